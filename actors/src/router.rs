@@ -20,9 +20,7 @@ pub use cors::Cors;
 pub use header_rules::HeaderRules;
 pub use hosts::Hosts;
 pub use retry::Retry;
-pub use route::{
-    Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, PathRewrite, Route, Scheme, Tls, Upstream,
-};
+pub use route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, Route, Scheme, Tls, Upstream};
 use table::Table;
 pub use upstream_auth::{SigningKey, TokenClient, UpstreamAuth};
 

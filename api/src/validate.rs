@@ -7,6 +7,7 @@ use prost_types::Timestamp;
 use crate::{Object, name};
 
 mod access;
+mod compression;
 mod config;
 mod cors;
 mod direct;

@@ -1,15 +1,20 @@
-//! What a plugin may know of a request, and what it may ask of the gateway.
+//! A request in the hands of a plugin.
 
-use std::time::Duration;
+use std::rc::Rc;
 
-use octelium_http::Rejection;
+use bytes::Bytes;
+use http::Method;
+use octelium_http::{Body, Headers, Rejection};
 use octelium_policy::{Budget, Context};
 
-use crate::{RequestEdits, ResponseStep, ResponseSteps, rate_limit::RateLimit};
+use crate::{
+    Caller, Host, RequestEdits, ResponseStep, ResponseSteps, Snapshot, buffer,
+    compression::{Coding, decode},
+};
 
-/// A request as it came, before any plugin runs.
+/// A request as the condition and the expressions of a plugin see it.
 pub struct RequestView<'a> {
-    /// As conditions and expressions see it.
+    /// `ctx`.
     pub context: &'a Context<'a>,
     /// Who asks; `None` before that is known, and where nobody wants to know.
     pub caller: Option<Caller<'a>>,
@@ -17,79 +22,163 @@ pub struct RequestView<'a> {
     pub budget: Budget,
 }
 
-/// A request on its way through the plugins of one phase.
-pub struct Call<'a, H> {
-    /// The gateway.
-    pub host: H,
-    /// What the plugins leave. It lies outside, so that a phase that is cut off keeps what was done.
-    effects: &'a mut Effects,
-    /// Of the plugin that runs.
-    pub(crate) rank: u8,
-}
-
-impl<'a, H: Host> Call<'a, H> {
-    /// `effects`: those of an earlier phase, to which this one adds.
-    pub fn new(host: H, effects: &'a mut Effects) -> Self {
-        Self { host, effects, rank: 0 }
-    }
-
-    /// Edits of the headers that the upstream gets.
-    pub fn edits(&mut self) -> &mut RequestEdits {
-        &mut self.effects.edits
-    }
-
-    /// Has the response pass `step`, whoever makes it: the upstream, a plugin or the gateway that refuses.
-    pub fn on_response(&mut self, step: impl ResponseStep + 'static) {
-        self.effects.steps.add(self.rank, Box::new(step));
-    }
-}
-
 /// What plugins leave for what comes after them.
 #[derive(Default)]
 pub struct Effects {
-    /// Edits of the headers that the upstream gets.
+    /// Edits of the request that the upstream gets.
     pub edits: RequestEdits,
     /// Steps that the response passes.
     pub steps: ResponseSteps,
 }
 
-/// Who asks.
-#[derive(Debug, Clone, Copy)]
-pub struct Caller<'a> {
-    /// Uid of the Session.
-    pub session: u128,
-    /// Uid of its User.
-    pub user: &'a str,
+/// The settings that plugins of all types have.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Settings {
+    /// A lower rank gets the request earlier and the response later. Plugins of one type share theirs, unless they run as written.
+    pub rank: u16,
+    /// `pluginOrder: AS_WRITTEN`.
+    pub sees_edits: bool,
+    /// `onError: ALLOW`.
+    pub allows_errors: bool,
 }
 
-/// The gateway, as plugins see it.
-pub trait Host {
-    /// Takes a token of a limit from those that `key` counts; waits for one if need be, within the node's bounds.
-    fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent>;
-
-    /// Reads the request's body whole and lets `look` see it as JSON, with the depth of its nesting. What isn't one JSON value, or has a key
-    /// twice, is the inner error. A large one is looked at on another thread.
-    fn json_body<T: Send + 'static>(
-        &mut self,
-        look: impl FnOnce(&serde_json::Value, usize) -> T + Send + 'static,
-    ) -> impl Future<Output = Result<Result<T, String>, Rejection>>;
+/// The request's body as it was before the running plugin.
+enum EarlierBody {
+    Unchanged,
+    Kept(Body),
+    /// The plugin took a stream, which can't be read again.
+    Lost,
 }
 
-/// What became of a request for a token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Spent {
-    /// There was one.
-    Admitted {
-        /// How many more there are now, as far as this node knows.
-        remaining: u64,
-        /// When that will have changed for the better.
-        reset: Duration,
-    },
-    /// The limit is reached.
-    Exceeded {
-        /// After that it's worth another try.
-        retry_after: Duration,
-    },
-    /// It isn't known whether the limit is reached.
-    Unavailable,
+/// A request on its way through the plugins of one phase.
+pub struct Call<'a, H> {
+    /// The gateway.
+    pub host: H,
+    /// What the plugins leave. It lies outside, so that a phase that is cut off keeps what was done.
+    pub(crate) effects: &'a mut Effects,
+    body: &'a mut Body,
+    /// Of the running plugin.
+    settings: Settings,
+    earlier_body: EarlierBody,
+    /// The numbers of edits and of steps before the running plugin.
+    checkpoint: (usize, usize),
+    /// The last snapshot, and the number of edits that it shows.
+    snapshot: Option<(usize, Rc<dyn Snapshot>)>,
+}
+
+impl<'a, H: Host> Call<'a, H> {
+    /// `effects`: those of an earlier phase, to which this one adds.
+    pub fn new(host: H, body: &'a mut Body, effects: &'a mut Effects) -> Self {
+        let (settings, earlier_body) = (Settings::default(), EarlierBody::Unchanged);
+        Self { host, effects, body, settings, earlier_body, checkpoint: (0, 0), snapshot: None }
+    }
+
+    /// Hands the request to the next plugin.
+    pub(crate) fn begin(&mut self, settings: Settings) {
+        self.settings = settings;
+        self.earlier_body = EarlierBody::Unchanged;
+        self.checkpoint = (self.effects.edits.len(), self.effects.steps.len());
+    }
+
+    /// Undoes all that the running plugin did. Returns whether that was possible.
+    pub(crate) fn roll_back(&mut self) -> bool {
+        self.effects.edits.truncate(self.checkpoint.0);
+        self.effects.steps.truncate(self.checkpoint.1);
+        self.snapshot = None;
+        match std::mem::replace(&mut self.earlier_body, EarlierBody::Unchanged) {
+            EarlierBody::Unchanged => {}
+            EarlierBody::Kept(body) => *self.body = body,
+            EarlierBody::Lost => return false,
+        }
+        true
+    }
+
+    /// Whether the plugin has `onError: ALLOW`. Only failures within a stream are the plugin's own to excuse.
+    pub fn allows_errors(&self) -> bool {
+        self.settings.allows_errors
+    }
+
+    /// The method, as edited so far.
+    pub fn method(&self) -> &Method {
+        self.effects.edits.method().unwrap_or_else(|| self.host.received().method)
+    }
+
+    /// Escaped path and query, as edited so far.
+    pub fn target(&self) -> &str {
+        self.effects.edits.target().unwrap_or_else(|| self.host.received().target)
+    }
+
+    /// A copy of the headers, as edited so far.
+    pub fn headers(&self) -> Headers {
+        let mut headers = self.host.received().headers.clone();
+        self.host.hide_claims(&mut headers);
+        self.effects.edits.apply(&mut headers);
+        headers
+    }
+
+    /// The source of `ctx`: the request as it came, or with `pluginOrder: AS_WRITTEN` as edited so far.
+    pub fn snapshot(&mut self) -> Rc<dyn Snapshot> {
+        let edits = if self.settings.sees_edits { self.effects.edits.len() } else { 0 };
+        self.snapshot.take_if(|(shown, _)| *shown != edits);
+        let edited = (edits > 0).then_some((&self.effects.edits, &*self.body));
+        self.snapshot.get_or_insert_with(|| (edits, self.host.snapshot(edited))).1.clone()
+    }
+
+    /// Edits of the request that the upstream gets, those of earlier plugins included.
+    pub fn edits(&mut self) -> &mut RequestEdits {
+        &mut self.effects.edits
+    }
+
+    /// The body, as edited so far.
+    pub fn body(&self) -> &Body {
+        self.body
+    }
+
+    /// Reads the body whole. It stays there to be sent, also if this fails or is cancelled.
+    ///
+    /// # Errors
+    /// If it is larger than `bytes_max` or the Service's limit, if it breaks off, or if the node has no room.
+    pub async fn whole_body(&mut self, bytes_max: usize) -> Result<Bytes, Rejection> {
+        let bytes_max = bytes_max.min(self.host.body_bytes_max());
+        Ok(buffer::whole(self.body, bytes_max, || self.host.reserve()).await?)
+    }
+
+    /// Reads the body whole and undoes its `Content-Encoding`. The upstream gets the decoded body too: it reads what was checked.
+    ///
+    /// # Errors
+    /// As [`Self::whole_body`], and if it can't be decoded within the limit.
+    pub async fn decoded_body(&mut self, bytes_max: usize) -> Result<Bytes, Rejection> {
+        if self.body.is_end() {
+            return Ok(Bytes::new());
+        }
+        let coding = Coding::of_body(&self.effects.edits.applied(self.host.received().headers))?;
+        let bytes = self.whole_body(bytes_max).await?;
+        let Some(coding) = coding else { return Ok(bytes) };
+        let bytes = decode(coding, bytes, bytes_max.min(self.host.body_bytes_max()), self.host.reserve()).await?;
+        self.set_body(Body::full(bytes.clone()));
+        self.effects.edits.remove_encoding();
+        Ok(bytes)
+    }
+
+    /// Replaces the body. Bytes that a plugin made are counted by [`buffer::counted`] first.
+    pub fn set_body(&mut self, body: Body) {
+        let earlier = std::mem::replace(self.body, body);
+        if matches!(self.earlier_body, EarlierBody::Unchanged) {
+            self.earlier_body = EarlierBody::Kept(earlier);
+        }
+        self.effects.edits.note_body();
+    }
+
+    /// Takes the body, to wrap it and set it again. If it is a stream, `onError: ALLOW` can't excuse a failure after that.
+    pub fn take_body(&mut self) -> Body {
+        if matches!(self.earlier_body, EarlierBody::Unchanged) {
+            self.earlier_body = self.body.replay().map_or(EarlierBody::Lost, EarlierBody::Kept);
+        }
+        std::mem::take(self.body)
+    }
+
+    /// Has the response pass `step`, whoever makes it: the upstream, a plugin or the gateway that refuses.
+    pub fn on_response(&mut self, step: impl ResponseStep + 'static) {
+        self.effects.steps.add(self.settings, Box::new(step));
+    }
 }

@@ -3,13 +3,19 @@
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode};
 use octelium_api::{
-    core::service::spec::config::http::{Plugin as Block, plugin},
+    core::service::spec::config::{
+        Http,
+        http::{Plugin as Block, PluginOrder, plugin},
+    },
     validate::Violation,
 };
 use octelium_http::FixedResponse;
 use octelium_policy::Condition;
 
-use crate::{Plugin, step::Step};
+use crate::{Plugin, Settings, step::Step};
+
+/// The first rank of phase POST_AUTH, above those of all plugins that a configuration can have.
+pub(crate) const POST_AUTH_RANK: u16 = 1 << 12;
 
 /// When a plugin runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,17 +33,21 @@ pub struct Source<'a> {
     pub name: &'a str,
     /// The path of the block in its resource.
     pub path: &'a str,
+    /// When the plugin runs.
+    pub phase: Phase,
 }
 
-/// Those of `blocks` that run in a phase, in the order in which they run: by their type, and those of one type as they are written. Adds to
-/// `violations` what is wrong.
-pub fn compile(blocks: &[Block], phase: Phase, path: &str, violations: &mut Vec<Violation>) -> Vec<Plugin> {
+/// The plugins of a phase, in the order in which they run. `path` is that of their list. Adds to `violations` what is wrong.
+pub fn compile(http: &Http, phase: Phase, path: &str, violations: &mut Vec<Violation>) -> Vec<Plugin> {
+    let is_as_written = http.plugin_order() == PluginOrder::AsWritten;
     let is_pre_auth = |block: &Block| block.phase() == plugin::Phase::PreAuth;
-    let blocks = blocks.iter().enumerate();
+    let blocks = (0..POST_AUTH_RANK).zip(&http.plugins);
     let blocks = blocks.filter(|(_, block)| !block.is_disabled && is_pre_auth(block) == (phase == Phase::PreAuth));
     let plugins = blocks.filter_map(|(index, block)| {
         let path = format!("{path}[{index}]");
-        let plugin = plugin(block, &path).map_err(|errors| violations.extend(errors)).ok()?;
+        let plugin = plugin(block, phase, is_as_written.then_some(index), &path)
+            .map_err(|errors| violations.extend(errors))
+            .ok()?;
         let reads = plugin.reads();
         if phase == Phase::PreAuth && (reads.body || reads.body_map || plugin.step.reads_body()) {
             let message = "reads the body, which isn't read for callers who aren't known yet; use phase POST_AUTH";
@@ -47,14 +57,20 @@ pub fn compile(blocks: &[Block], phase: Phase, path: &str, violations: &mut Vec<
         Some(plugin)
     });
     let mut plugins: Vec<Plugin> = plugins.collect();
-    plugins.sort_by_key(|plugin| plugin.step.rank());
+    plugins.sort_by_key(|plugin| plugin.settings.rank);
     plugins
 }
 
-fn plugin(block: &Block, path: &str) -> Result<Plugin, Vec<Violation>> {
-    let step = Step::compile(block.r#type.as_ref(), Source { name: &block.name, path })?;
+/// `place`: its place in the list, if plugins run as written.
+fn plugin(block: &Block, phase: Phase, place: Option<u16>, path: &str) -> Result<Plugin, Vec<Violation>> {
+    let step = Step::compile(block.r#type.as_ref(), Source { name: &block.name, path, phase })?;
+    let settings = Settings {
+        rank: place.unwrap_or_else(|| step.rank()) + if phase == Phase::PostAuth { POST_AUTH_RANK } else { 0 },
+        sees_edits: place.is_some(),
+        allows_errors: block.on_error() == plugin::OnError::Allow,
+    };
     let condition = Condition::compile(&block.condition.clone().unwrap_or_default(), &format!("{path}.condition"));
-    Ok(Plugin { name: block.name.as_str().into(), condition: condition.map_err(violations)?, step })
+    Ok(Plugin { name: block.name.as_str().into(), condition: condition.map_err(violations)?, step, settings })
 }
 
 /// Errors of expressions.

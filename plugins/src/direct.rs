@@ -23,6 +23,6 @@ impl PluginType for Direct {
     }
 
     async fn request<H: Host>(&self, (): (), _: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
-        Ok(Verdict::Respond(self.0.clone()))
+        Ok(Verdict::Fixed(self.0.clone()))
     }
 }

@@ -24,10 +24,13 @@ use octelium_policy::Condition;
 
 use self::schema::Schema;
 use crate::{
-    Call, Host, Plugin, Source, Verdict,
-    compile::{fixed_response, violations},
+    Call, Host, Plugin, Settings, Source, Verdict,
+    compile::{POST_AUTH_RANK, fixed_response, violations},
     step::{PluginType, Step},
 };
+
+/// The largest body that is checked, before and after it is decoded.
+const BODY_BYTES_MAX: usize = 2 << 20;
 
 /// What bodies must fit.
 pub struct JsonSchema {
@@ -44,7 +47,7 @@ impl PluginType for JsonSchema {
 
     const READS_BODY: bool = true;
 
-    fn compile(block: &plugin::JsonSchema, Source { name, path }: Source<'_>) -> Result<Self, Vec<Violation>> {
+    fn compile(block: &plugin::JsonSchema, Source { name, path, .. }: Source<'_>) -> Result<Self, Vec<Violation>> {
         let Some(json_schema::Type::Inline(text)) = &block.r#type else {
             return Err(vec![Violation { path: path.to_owned(), message: "needs `inline`".to_owned() }]);
         };
@@ -58,8 +61,9 @@ impl PluginType for JsonSchema {
 
     async fn request<H: Host>(&self, (): (), call: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
         let schema = self.schema.clone();
+        let body = Box::pin(call.decoded_body(BODY_BYTES_MAX)).await?;
         // A body that isn't JSON fits no better than one that is other JSON.
-        let checked = call.host.json_body(move |value, depth| schema.check(value, depth)).await?;
+        let checked = call.host.json(body, move |value, depth| schema.check(value, depth)).await?;
         checked.flatten().map_err(|cause| {
             let cause = format!("{}: {cause}", self.source);
             Rejection::new(Code::BodyMismatch, cause).with_response(self.refusal.clone(), None)
@@ -86,6 +90,7 @@ pub fn of_bodies(block: &Validation, path: &str) -> Result<Plugin, Vec<Violation
     let has_body = octelium_api::core::Condition { r#type: Some(Match(has_body.to_owned())) };
     Ok(Plugin {
         name: NAME.into(),
+        settings: Settings { rank: POST_AUTH_RANK, ..Settings::default() },
         condition: Condition::compile(&has_body, &path).map_err(violations)?,
         step: Step::JsonSchema(Box::new(JsonSchema { source: NAME.into(), schema, refusal: Arc::new(refusal) })),
     })

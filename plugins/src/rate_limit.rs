@@ -1,13 +1,6 @@
 //! Rate limits: whose requests are counted together, whether this one may go on, and what its caller is told.
 
-use std::{
-    collections::HashMap,
-    fmt::Write,
-    net::IpAddr,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{collections::HashMap, fmt::Write, net::IpAddr, sync::Arc, time::Duration};
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use octelium_api::{
@@ -22,7 +15,7 @@ use octelium_http::{Code, FixedResponse, Rejection};
 use octelium_policy::{EvalError, Expression, Reads, Value};
 
 use crate::{
-    Call, Host, Plugin, RequestView, ResponseHead, ResponseStep, Source, Spent, Verdict,
+    Answer, Call, Host, Plugin, RequestView, Responding, ResponseStep, Source, Spent, Verdict,
     compile::{fixed_response, violations},
     step::{PluginType, Step},
 };
@@ -69,7 +62,7 @@ impl PluginType for RateLimit {
     /// What the request is counted by.
     type Input = String;
 
-    fn compile(block: &plugin::RateLimit, Source { name, path }: Source<'_>) -> Result<Self, Vec<Violation>> {
+    fn compile(block: &plugin::RateLimit, Source { name, path, .. }: Source<'_>) -> Result<Self, Vec<Violation>> {
         let violation = |member: &str, message: String| vec![Violation { path: format!("{path}.{member}"), message }];
         let limit = u64::try_from(block.limit).ok().filter(|limit| *limit > 0);
         let limit = limit.ok_or_else(|| violation("limit", "must be 1 or more".to_owned()))?;
@@ -178,14 +171,14 @@ struct RateLimitHeaders {
 }
 
 impl ResponseStep for RateLimitHeaders {
-    fn poll_head(&mut self, head: &mut ResponseHead<'_>, _: &mut Context<'_>) -> Poll<Result<(), Rejection>> {
+    fn respond<'a>(self: Box<Self>, answer: &'a mut Answer<'_>) -> Responding<'a> {
         for (name, value) in [(&POLICY, &self.policy), (&LIMIT, &self.limit)] {
-            let is_configured = head.fixed.is_some_and(|fixed| fixed.headers.iter().any(|(other, _)| other == name));
+            let is_configured = answer.fixed.is_some_and(|fixed| fixed.headers.iter().any(|(other, _)| other == name));
             if !is_configured {
-                head.headers.append(name, value);
+                answer.response.headers.append(name, value);
             }
         }
-        Poll::Ready(Ok(()))
+        Box::pin(async { Ok(()) })
     }
 }
 

@@ -1,53 +1,150 @@
 //! The way back: what plugins do with the response to a request that they have seen.
 
-use std::{
-    future::poll_fn,
-    task::{Context, Poll},
+use std::pin::Pin;
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, StatusCode, header};
+use octelium_http::{Body, Code, FixedResponse, Headers, Rejection, Response};
+
+use crate::{
+    BufferError, EditError, Reservation, buffer,
+    call::Settings,
+    edits::{EDITED_BYTES_MAX, check_name},
+    run::is_failure,
 };
 
-use http::StatusCode;
-use octelium_http::{Body, FixedResponse, Headers, Rejection};
+/// Headers of a response that plugins edit.
+const HEADERS_MAX: usize = 1024;
+
+/// A step at work.
+pub type Responding<'a> = Pin<Box<dyn Future<Output = Result<(), Rejection>> + 'a>>;
 
 /// What a plugin does with a response.
 pub trait ResponseStep {
-    /// Edits its head. A step that has to wait returns `Pending`, and is asked again with the same head. It brings a time limit of its own: that of
-    /// whole requests may be off.
+    /// Edits, replaces or refuses it. Steps that come later see a refusal in its place.
     ///
-    /// # Errors
-    /// Why the caller may not have it. Steps that come later see the refusal in its place.
-    fn poll_head(&mut self, _head: &mut ResponseHead<'_>, _cx: &mut Context<'_>) -> Poll<Result<(), Rejection>> {
-        Poll::Ready(Ok(()))
-    }
-
-    /// Wraps its body, if the plugin reads or changes that. The new source passes on `take_trailers`, `awaits_end` and `poll_progress`, and has a
+    /// A step that waits brings a time limit of its own: that of whole requests may be off. One that fails leaves the body as it found it, since
+    /// `onError: ALLOW` restores the head alone. A source that wraps the body passes on `take_trailers`, `awaits_end` and `poll_progress`, and has a
     /// `length` only if it knows it.
-    fn wrap(self: Box<Self>, body: Body) -> Body {
-        body
-    }
+    fn respond<'a>(self: Box<Self>, answer: &'a mut Answer<'_>) -> Responding<'a>;
 }
 
-/// A response without its body.
-pub struct ResponseHead<'r> {
-    /// Its status.
-    pub status: &'r mut StatusCode,
-    /// Its headers.
-    pub headers: &'r mut Headers,
+/// Who made a response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// The upstream, or `http.response.direct` in its place.
+    Upstream,
+    /// This plugin, or, unless plugins run as written, another of its type and phase.
+    SameType,
+    /// Another plugin.
+    Plugin,
+    /// The gateway or a plugin refused, or the upstream failed.
+    Refusal(Code),
+}
+
+/// A response in the hands of a plugin. Names and statuses that come from outside go through the methods, which check them.
+pub struct Answer<'r> {
+    /// The response. It has an `upgrade` and no body if its status is 101.
+    pub response: &'r mut Response,
+    /// Who made it.
+    pub origin: Origin,
+    /// Whether the caller asked with HEAD.
+    pub is_head: bool,
     /// What a plugin answers or refuses with, as it is configured: its headers win over those that others would add.
     pub fixed: Option<&'r FixedResponse>,
+    /// Makes an empty share of the node's memory for bodies.
+    pub reserve: &'r dyn Fn() -> Box<dyn Reservation>,
 }
 
-/// The steps that a response passes: types in reverse, those of one type in the order in which their plugins ran.
+impl Answer<'_> {
+    /// Reads the body whole. It stays there to be sent, also if this fails or is cancelled.
+    ///
+    /// # Errors
+    /// With the code `too_large` above `bytes_max`; if it breaks off; if the node has no room.
+    pub async fn whole_body(&mut self, bytes_max: usize, too_large: Code) -> Result<Bytes, Rejection> {
+        buffer::whole(&mut self.response.body, bytes_max, self.reserve).await.map_err(|error| {
+            let code = match error {
+                BufferError::TooLarge(_) => too_large,
+                BufferError::Full => Code::Overloaded,
+                BufferError::Broken(error) => error.code_in_response(),
+            };
+            Rejection::new(code, format!("within the answer: {error}"))
+        })
+    }
+
+    /// Replaces the body. Bytes that a plugin made are counted by [`buffer::counted`] first.
+    pub fn set_body(&mut self, body: Body) {
+        self.response.headers.remove(header::CONTENT_LENGTH);
+        self.response.body = body;
+    }
+
+    /// Replaces the status. An upgrade doesn't take place then.
+    ///
+    /// # Errors
+    /// If it isn't that of a final response.
+    pub fn set_status(&mut self, status: u16) -> Result<(), EditError> {
+        self.response.status = final_status(status)?;
+        self.response.upgrade = None;
+        Ok(())
+    }
+}
+
+/// The status of a response that a plugin makes.
+///
+/// # Errors
+/// If it isn't from 200 to 599.
+pub fn final_status(status: u16) -> Result<StatusCode, EditError> {
+    StatusCode::from_u16(status).ok().filter(|_| (200..=599).contains(&status)).ok_or(EditError::Status)
+}
+
+/// Edits of a response's headers by names that come from outside. Each fails with the reason why it is refused.
+pub struct CheckedHeaders<'h>(pub &'h mut Headers);
+
+impl CheckedHeaders<'_> {
+    /// Puts a header in place of those of its name.
+    pub fn set(&mut self, name: &HeaderName, value: &HeaderValue) -> Result<(), EditError> {
+        self.remove(name)?;
+        self.append(name, value)
+    }
+
+    /// Adds a header after those of its name.
+    pub fn append(&mut self, name: &HeaderName, value: &HeaderValue) -> Result<(), EditError> {
+        check_name(name)?;
+        if self.0.len() >= HEADERS_MAX || self.0.held_bytes() + name.as_str().len() + value.len() > EDITED_BYTES_MAX {
+            return Err(EditError::TooMuch);
+        }
+        self.0.append(name, value);
+        Ok(())
+    }
+
+    /// Removes all headers of this name.
+    pub fn remove(&mut self, name: &HeaderName) -> Result<(), EditError> {
+        check_name(name)?;
+        self.0.remove(name);
+        Ok(())
+    }
+}
+
+/// The steps that a response passes: ranks in reverse, those of one rank in the order in which their plugins ran.
 #[derive(Default)]
 pub struct ResponseSteps {
-    steps: Vec<(u8, Box<dyn ResponseStep>)>,
-    /// Of these, how many have seen the head.
-    passed: usize,
+    /// In the order of their plugins, and so of their ranks.
+    steps: Vec<(Settings, Box<dyn ResponseStep>)>,
+    /// The rank of the plugin that answered.
+    pub(crate) answered_by: Option<u16>,
 }
 
 impl ResponseSteps {
-    pub(crate) fn add(&mut self, rank: u8, step: Box<dyn ResponseStep>) {
-        let at = self.steps.partition_point(|(other, _)| *other >= rank);
-        self.steps.insert(at, (rank, step));
+    pub(crate) fn add(&mut self, settings: Settings, step: Box<dyn ResponseStep>) {
+        self.steps.push((settings, step));
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.steps.len()
+    }
+
+    pub(crate) fn truncate(&mut self, len: usize) {
+        self.steps.truncate(len);
     }
 
     /// Whether there are none, as for most requests.
@@ -55,25 +152,26 @@ impl ResponseSteps {
         self.steps.is_empty()
     }
 
-    /// Has the head pass those that haven't seen one yet.
+    fn next(&mut self) -> Option<(Settings, Box<dyn ResponseStep>)> {
+        let rank = self.steps.last()?.0.rank;
+        Some(self.steps.remove(self.steps.partition_point(|(settings, _)| settings.rank < rank)))
+    }
+
+    /// Has a response pass the steps that haven't seen one yet.
     ///
     /// # Errors
-    /// The refusal of a plugin. What is sent in its place passes the rest alone, see [`Self::discard`].
-    pub async fn head(&mut self, head: &mut ResponseHead<'_>) -> Result<(), Rejection> {
-        while let Some((_, step)) = self.steps.get_mut(self.passed) {
-            self.passed += 1;
-            poll_fn(|cx| step.poll_head(head, cx)).await?;
+    /// The refusal of a plugin. What is sent in its place is to pass the rest.
+    pub async fn pass(&mut self, answer: &mut Answer<'_>) -> Result<(), Rejection> {
+        while let Some((settings, step)) = self.next() {
+            if let Some(rank) = self.answered_by.filter(|_| !matches!(answer.origin, Origin::Refusal(_))) {
+                answer.origin = if rank == settings.rank { Origin::SameType } else { Origin::Plugin };
+            }
+            let earlier = settings.allows_errors.then(|| (answer.response.status, answer.response.headers.clone()));
+            let Err(rejection) = step.respond(answer).await else { continue };
+            let Some(earlier) = earlier.filter(|_| is_failure(rejection.code)) else { return Err(rejection) };
+            crate::run::log_excused(&rejection);
+            (answer.response.status, answer.response.headers) = earlier;
         }
         Ok(())
-    }
-
-    /// The response that some have seen isn't sent: they have nothing to do with the one in its place.
-    pub fn discard(&mut self) {
-        self.steps.drain(..std::mem::take(&mut self.passed));
-    }
-
-    /// Wraps the body.
-    pub fn wrap(self, body: Body) -> Body {
-        self.steps.into_iter().fold(body, |body, (_, step)| step.wrap(body))
     }
 }

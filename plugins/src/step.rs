@@ -20,7 +20,7 @@ pub trait PluginType: Sized {
     /// What it takes of a request before any plugin runs; `()` if nothing.
     type Input: Default;
 
-    /// What [`Self::prepare`] reads of a request. In phase PRE_AUTH the gateway's credentials are taken out of the headers only if this has them.
+    /// What [`Self::prepare`] reads of a request.
     fn reads(&self) -> Reads {
         Reads::default()
     }
@@ -36,7 +36,7 @@ pub trait PluginType: Sized {
         Ok(Self::Input::default())
     }
 
-    /// Handles a request. What it wants of the response, it says by [`Call::on_response`].
+    /// Handles a request. What it wants of the response, it says by [`Call::on_response`]. A type with a large future boxes it: all types share the room.
     fn request<H: Host>(
         &self,
         input: Self::Input,
@@ -45,14 +45,14 @@ pub trait PluginType: Sized {
 }
 
 macro_rules! types {
-    ($($module:ident::$name:ident = $member:literal),* $(,)?) => {
-        $(use crate::$module::$name;)*
+    ($($(#[cfg(feature = $feature:literal)])? $module:ident::$name:ident = $member:literal),* $(,)?) => {
+        $($(#[cfg(feature = $feature)])? use crate::$module::$name;)*
 
         /// What a plugin does.
-        pub(crate) enum Step { $($name(Box<$name>)),* }
+        pub(crate) enum Step { $($(#[cfg(feature = $feature)])? $name(Box<$name>)),* }
 
         /// What a plugin took of a request.
-        pub(crate) enum Input { $($name(<$name as PluginType>::Input)),* }
+        pub(crate) enum Input { $($(#[cfg(feature = $feature)])? $name(<$name as PluginType>::Input)),* }
 
         impl Step {
             /// The members of a plugin's block that choose a type.
@@ -60,10 +60,14 @@ macro_rules! types {
 
             pub(crate) fn compile(block: Option<&Block>, source: Source<'_>) -> Result<Self, Vec<Violation>> {
                 match block {
-                    $(Some(Block::$name(block)) => {
+                    $($(#[cfg(feature = $feature)])? Some(Block::$name(block)) => {
                         let path = format!("{}.{}", source.path, $member);
                         $name::compile(block, Source { path: &path, ..source }).map(|step| Self::$name(Box::new(step)))
                     })*
+                    $($(#[cfg(not(feature = $feature))] Some(Block::$name(_)) => {
+                        let message = concat!("this node was built without the cargo feature `", $feature, "`").to_owned();
+                        Err(vec![Violation { path: format!("{}.{}", source.path, $member), message }])
+                    })?)*
                     _ => {
                         let message = format!("needs one of {}", Self::MEMBERS.join(", "));
                         Err(vec![Violation { path: source.path.to_owned(), message }])
@@ -72,21 +76,21 @@ macro_rules! types {
             }
 
             pub(crate) fn reads(&self) -> Reads {
-                match self { $(Self::$name(step) => step.reads()),* }
+                match self { $($(#[cfg(feature = $feature)])? Self::$name(step) => step.reads()),* }
             }
 
             pub(crate) fn reads_body(&self) -> bool {
-                match self { $(Self::$name(_) => $name::READS_BODY),* }
+                match self { $($(#[cfg(feature = $feature)])? Self::$name(_) => $name::READS_BODY),* }
             }
 
             /// Plugins of a lower rank come first in a phase.
-            pub(crate) fn rank(&self) -> u8 {
-                enum Rank { $($name),* }
-                match self { $(Self::$name(_) => Rank::$name as u8),* }
+            pub(crate) fn rank(&self) -> u16 {
+                enum Rank { $($(#[cfg(feature = $feature)])? $name),* }
+                match self { $($(#[cfg(feature = $feature)])? Self::$name(_) => Rank::$name as u16),* }
             }
 
             pub(crate) fn prepare(&self, view: &mut RequestView<'_>) -> Result<Input, Rejection> {
-                match self { $(Self::$name(step) => step.prepare(view).map(Input::$name)),* }
+                match self { $($(#[cfg(feature = $feature)])? Self::$name(step) => step.prepare(view).map(Input::$name)),* }
             }
 
             pub(crate) async fn request<H: Host>(
@@ -95,7 +99,7 @@ macro_rules! types {
                 call: &mut Call<'_, H>,
             ) -> Result<Verdict, Rejection> {
                 match (self, input) {
-                    $((Self::$name(step), Input::$name(input)) => step.request(input, call).await,)*
+                    $($(#[cfg(feature = $feature)])? (Self::$name(step), Input::$name(input)) => step.request(input, call).await,)*
                     _ => unreachable!("a step gets back what it has prepared"),
                 }
             }
@@ -103,8 +107,9 @@ macro_rules! types {
     };
 }
 
-// In the order in which they run within a phase.
+// In the order in which they run within a phase. A type behind a cargo feature has `#[cfg(feature = "…")]` before it.
 types! {
+    path::Path = "path",
     rate_limit::RateLimit = "rateLimit",
     json_schema::JsonSchema = "jsonSchema",
     direct::Direct = "direct",

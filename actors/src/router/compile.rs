@@ -19,7 +19,7 @@ use octelium_api::{
 };
 use octelium_consensus::{State, Stored};
 use octelium_http::FixedResponse;
-use octelium_plugins::{Phase, Plugin, json_schema, rate_limit};
+use octelium_plugins::{Phase, Plugin, compression::Compression, json_schema, path::PathRewrite, rate_limit};
 use octelium_policy::{Condition, Expression, PathIndex, Reads};
 use parking_lot::Mutex;
 use url::Url;
@@ -29,7 +29,7 @@ use super::{
     direct,
     header_rules::HeaderRules,
     retry::Retry,
-    route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, PathRewrite, Route, Scheme, Tls, Upstream},
+    route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, Route, Scheme, Tls, Upstream},
     upstream_auth::UpstreamAuth,
 };
 use crate::{policies::PolicyCache, subject::Resource};
@@ -170,8 +170,8 @@ fn cors(spec: &Spec, violations: &mut Vec<Violation>) -> Option<Cors> {
 /// Compiles the plugins that run before the caller is known, always those of the default configuration: nothing is
 /// known yet that could choose another one.
 fn pre_auth(spec: &Spec, violations: &mut Vec<Violation>) -> Vec<Plugin> {
-    let blocks = spec.config.as_ref().and_then(http_of).map_or(&[][..], |http| &http.plugins);
-    octelium_plugins::compile(blocks, Phase::PreAuth, "spec.config.http.plugins", violations)
+    let Some(http) = spec.config.as_ref().and_then(http_of) else { return Vec::new() };
+    octelium_plugins::compile(http, Phase::PreAuth, "spec.config.http.plugins", violations)
 }
 
 fn body(http: Option<&spec::config::Http>) -> Body {
@@ -348,6 +348,7 @@ fn effective(
             }
         },
         path: http.and_then(|http| http.path.as_ref()).and_then(rewrite).map(Box::new),
+        compression: http.and_then(|http| http.compression.as_ref()).map(Compression::compile).map(Box::new),
         headers: http
             .and_then(|http| http.header.as_ref())
             .map(|block| HeaderRules::compile(block, &format!("{path}.http.header"), violations)),
@@ -361,7 +362,7 @@ fn effective(
 
 /// Compiles the plugins. The schema that all bodies must fit comes first.
 fn steps(http: &spec::config::Http, path: &str, violations: &mut Vec<Violation>) -> Vec<Plugin> {
-    let mut plugins = octelium_plugins::compile(&http.plugins, Phase::PostAuth, &format!("{path}.plugins"), violations);
+    let mut plugins = octelium_plugins::compile(http, Phase::PostAuth, &format!("{path}.plugins"), violations);
     if let Some(validation) = http.body.as_ref().and_then(|body| body.validation.as_ref()) {
         match json_schema::of_bodies(validation, &format!("{path}.body.validation")) {
             Ok(check) => plugins.insert(0, check),
@@ -478,8 +479,7 @@ fn fingerprint(tls: &Tls) -> String {
 }
 
 fn rewrite(path: &spec::config::http::Path) -> Option<PathRewrite> {
-    let some = |text: &str| (!text.is_empty()).then(|| text.into());
-    let rewrite = PathRewrite { remove_prefix: some(&path.remove_prefix), add_prefix: some(&path.add_prefix) };
+    let rewrite = PathRewrite::new(&path.remove_prefix, &path.add_prefix);
     (rewrite != PathRewrite::default()).then_some(rewrite)
 }
 

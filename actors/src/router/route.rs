@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 use octelium_api::Reference;
 use octelium_http::FixedResponse;
-use octelium_plugins::Plugin;
+use octelium_plugins::{Plugin, compression::Compression, path::PathRewrite};
 use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
 use super::{cors::Cors, header_rules::HeaderRules, retry::Retry, upstream_auth::UpstreamAuth};
@@ -111,6 +111,8 @@ pub struct EffectiveConfig {
     pub auth: Option<Box<UpstreamAuth>>,
     /// How the path changes; `None`: not at all.
     pub path: Option<Box<PathRewrite>>,
+    /// Which responses are compressed; `None`: none.
+    pub compression: Option<Box<Compression>>,
     /// How headers change; `None`: only as for every Service.
     pub headers: Option<HeaderRules>,
     /// How a request may be sent more than once; `None`: it isn't.
@@ -175,13 +177,4 @@ pub struct Tls {
     pub insecure_skip_verify: bool,
     /// HTTP/2 is negotiated, instead of HTTP/1.1.
     pub is_http2: bool,
-}
-
-/// How the path changes: removed first, then added.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PathRewrite {
-    /// Removed where it ends at a segment's end.
-    pub remove_prefix: Option<Arc<str>>,
-    /// Put in front.
-    pub add_prefix: Option<Arc<str>>,
 }

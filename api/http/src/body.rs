@@ -1,11 +1,15 @@
 //! A request or response body: nothing, bytes at hand, or a source that is read only when asked.
 
+mod sources;
+
 use std::future::poll_fn;
 use std::io;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
+
+use crate::Code;
 
 /// Why a body ended before its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +32,28 @@ pub enum BodyError {
     /// Reading failed.
     #[error("reading the body: {0}")]
     Io(io::ErrorKind),
+    /// A plugin that the body passes has failed.
+    #[error("a plugin: {1}")]
+    Plugin(Code, &'static str),
+}
+
+impl BodyError {
+    /// The code of an exchange whose request's body ends so.
+    pub fn code_in_request(self) -> Code {
+        if let Self::Plugin(code, _) = self { code } else { Code::BodyBroken }
+    }
+
+    /// The code of an exchange whose response's body ends so.
+    pub fn code_in_response(self) -> Code {
+        match self {
+            Self::Framing(_) => Code::UpstreamMalformed,
+            Self::Timeout => Code::UpstreamTimeout,
+            Self::Closed | Self::Io(_) => Code::UpstreamClosed,
+            Self::Request => Code::BodyBroken,
+            Self::Withdrawn => Code::AccessWithdrawn,
+            Self::Plugin(code, _) => code,
+        }
+    }
 }
 
 /// Why a body couldn't be collected.
@@ -205,9 +231,14 @@ impl Body {
 
     /// A second copy of this body, if it can be sent twice.
     pub fn replay(&self) -> Option<Self> {
+        self.as_whole().map(Self::full)
+    }
+
+    /// All its bytes, if they are at hand.
+    pub fn as_whole(&self) -> Option<Bytes> {
         match &self.kind {
-            Kind::Empty => Some(Self::empty()),
-            Kind::Full(bytes) => Some(Self::full(bytes.clone())),
+            Kind::Empty => Some(Bytes::new()),
+            Kind::Full(bytes) => Some(bytes.clone()),
             Kind::Source(_) => None,
         }
     }

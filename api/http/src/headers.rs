@@ -112,6 +112,11 @@ impl Headers {
         self.has_nonstandard_names
     }
 
+    /// Bytes of all lines, those that were removed included.
+    pub fn held_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Number of lines.
     pub fn len(&self) -> usize {
         self.lines.len()

@@ -71,7 +71,7 @@ codes! {
     BodyInvalid = "BODY_INVALID", BAD_REQUEST,
     /// Not the JSON that a plugin's schema asks for.
     BodyMismatch = "BODY_MISMATCH", BAD_REQUEST,
-    /// Compressed, so that rules can't read it.
+    /// The body can't be decoded. Send it plain, or as gzip, deflate, br or zstd.
     BodyEncoded = "BODY_ENCODED", UNSUPPORTED_MEDIA_TYPE,
     /// The caller stopped sending or broke the framing.
     BodyBroken = "BODY_BROKEN", BAD_REQUEST,
@@ -87,6 +87,12 @@ codes! {
     ConfigInvalid = "CONFIG_INVALID", BAD_GATEWAY,
     /// An expression of the configuration's `header` makes no value.
     HeaderInvalid = "HEADER_INVALID", BAD_GATEWAY,
+    /// A Lua script of the Service failed.
+    ScriptFailed = "SCRIPT_FAILED", INTERNAL_SERVER_ERROR,
+    /// The external processor failed.
+    ProcessorFailed = "PROCESSOR_FAILED", BAD_GATEWAY,
+    /// A plugin made a change that isn't allowed.
+    EditRefused = "EDIT_REFUSED", INTERNAL_SERVER_ERROR,
     /// The request was here before, for the same Service: its upstream leads back to it.
     LoopDetected = "LOOP_DETECTED", LOOP_DETECTED,
     /// The chosen configuration has no upstream.

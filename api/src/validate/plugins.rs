@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::{
     Report, access,
     direct::{self, Body},
-    headers, supported, values,
+    headers, supported, url, values,
 };
 use crate::{
     config::DEFAULT,
@@ -45,12 +45,27 @@ pub(super) fn check(path: &str, plugins: &[Plugin], report: &mut Report) {
         }
         access::condition(&format!("{path}.condition"), plugin.condition.as_ref(), report);
         match &plugin.r#type {
+            Some(Type::Path(rule)) if rule.add_prefix.is_empty() && rule.remove_prefix.is_empty() => {
+                report.add(&format!("{path}.path"), "needs `addPrefix` or `removePrefix`");
+            }
+            Some(Type::Path(rule)) => prefixes(&format!("{path}.path"), &rule.add_prefix, &rule.remove_prefix, report),
             Some(Type::RateLimit(limit)) => rate_limit(&format!("{path}.rateLimit"), limit, report),
             Some(Type::JsonSchema(schema)) => json_schema(&format!("{path}.jsonSchema"), schema, report),
             Some(Type::Direct(direct)) => fixed(&format!("{path}.direct"), direct, report),
             // What isn't served is refused by name; rules for all else are those of the plugin itself, where it is compiled.
             Some(_) => {}
             None => report.add(&path, format!("needs one of {}", supported::alternatives::<Plugin>("type"))),
+        }
+    }
+}
+
+/// The members of `http.path` and of the plugin `path`.
+pub(super) fn prefixes(path: &str, add: &str, remove: &str, report: &mut Report) {
+    for (name, value) in [("addPrefix", add), ("removePrefix", remove)] {
+        if !value.is_empty()
+            && let Err(message) = url::rewrite_path(value)
+        {
+            report.add(&format!("{path}.{name}"), message);
         }
     }
 }

@@ -225,13 +225,10 @@ fn check_http(path: &str, http: &Http, spec: &Spec, report: &mut Report) {
         upstream_auth::check(&format!("{path}.auth"), auth, report);
     }
     if let Some(rewrite) = &http.path {
-        for (name, value) in [("addPrefix", &rewrite.add_prefix), ("removePrefix", &rewrite.remove_prefix)] {
-            if !value.is_empty()
-                && let Err(message) = url::rewrite_path(value)
-            {
-                report.add(&format!("{path}.path.{name}"), message);
-            }
-        }
+        plugins::prefixes(&format!("{path}.path"), &rewrite.add_prefix, &rewrite.remove_prefix, report);
+    }
+    if let Some(block) = &http.compression {
+        super::compression::check(&format!("{path}.compression"), block, report);
     }
     if let Some(body) = &http.body {
         let buffering = spec.config.as_ref().is_some_and(

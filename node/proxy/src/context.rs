@@ -37,6 +37,7 @@ pub struct RequestContext<'a> {
     others: OnceCell<Vec<Self>>,
     /// The body as a JSON object, if the request doesn't hold it any more.
     reparsed: Option<&'a Value>,
+    is_body_unread: bool,
 }
 
 /// A called gRPC method, from its path `/pkg.Service/Method`.
@@ -95,12 +96,18 @@ impl<'a> RequestContext<'a> {
             reading: None,
             others,
             reparsed: None,
+            is_body_unread: false,
         }
     }
 
     /// Adds the body as a JSON object that was parsed again.
     pub fn with_body_map(self, reparsed: Option<&'a Value>) -> Self {
         Self { reparsed, ..self }
+    }
+
+    /// Makes rules fail that read the body, for one that couldn't be parsed again.
+    pub fn with_unread_body(self) -> Self {
+        Self { is_body_unread: true, ..self }
     }
 
     fn target(&self) -> &Target {
@@ -117,6 +124,7 @@ impl<'a> RequestContext<'a> {
                 .map(|reading| Self {
                     reading: Some(reading),
                     reparsed: self.reparsed,
+                    is_body_unread: self.is_body_unread,
                     ..Self::new(self.request, self.grpc.clone())
                 })
                 .collect()
@@ -271,7 +279,8 @@ impl Request for RequestContext<'_> {
     }
 
     fn shows_body(&self) -> bool {
-        self.request.buffered.is_some() || self.request.declared_bytes == Some(0) && !self.is_message()
+        let is_empty = self.request.declared_bytes == Some(0) && !self.is_message();
+        (self.request.buffered.is_some() || is_empty) && !self.is_body_unread
     }
 
     fn body(&self) -> Option<&[u8]> {

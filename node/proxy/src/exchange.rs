@@ -1,6 +1,6 @@
 //! One request on its way through the pipeline, and what became known about it.
 
-use std::{cell::OnceCell, rc::Rc, sync::Arc, time::SystemTime};
+use std::{borrow::Cow, cell::OnceCell, rc::Rc, sync::Arc, time::SystemTime};
 
 use http::{Method, Version};
 use octelium_actors::{
@@ -9,12 +9,17 @@ use octelium_actors::{
 };
 use octelium_api::origin;
 use octelium_http::{Body, FixedResponse, Headers, Interims};
-use octelium_plugins::Effects;
+use octelium_plugins::{
+    Effects, RequestHead,
+    compression::{Coding, Compression},
+    path::{self, PathRewrite},
+};
 use octelium_policy::Value;
 
 use super::{
     admission::RequestPermit,
     body::Reservation,
+    canonicalize,
     cors::CorsRequest,
     decision::AccessDecision,
     header_rules::EvaluatedHeaders,
@@ -93,7 +98,7 @@ pub struct Request {
     pub interims: Interims,
     /// The whole body, if a rule reads it.
     pub buffered: Option<bytes::Bytes>,
-    /// The memory that is reserved for the buffered body.
+    /// The memory that is reserved for `body_map`.
     pub reservation: Option<Reservation>,
     /// The body as a JSON object, if a rule reads it.
     pub body_map: Option<Value>,
@@ -124,6 +129,8 @@ pub struct Outcome {
     pub headers: EvaluatedHeaders,
     /// What plugins change in the forwarded request, and the plugins that want the response.
     pub effects: Effects,
+    /// The coding that the caller accepts, if the configuration compresses responses.
+    pub coding: Option<Coding>,
     /// The configured response with which a plugin answered or refused.
     pub fixed_response: Option<Arc<FixedResponse>>,
     /// Why it was refused, if it was.
@@ -135,7 +142,7 @@ pub struct Outcome {
 }
 
 /// A request's target, and where its path ends.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     text: String,
     path_length: usize,
@@ -192,9 +199,79 @@ impl Exchange {
     pub fn session(&self) -> Option<&Arc<SessionEntry>> {
         self.caller.as_ref().map(|caller| &caller.session)
     }
+
+    /// The rules that the path goes through, each with the prefix that it removes.
+    pub fn path_rules(&self) -> impl Iterator<Item = (&PathRewrite, &str)> {
+        let last = self.outcome.config.as_ref().and_then(|config| config.path.as_deref());
+        path::applied(self.request.escaped_path(), &self.outcome.effects.edits, last)
+    }
+}
+
+impl Outcome {
+    /// How the chosen configuration compresses responses.
+    pub fn compression(&self) -> Option<&Compression> {
+        self.config.as_ref()?.compression.as_deref()
+    }
 }
 
 impl Request {
+    /// Brings the path into its one form.
+    ///
+    /// # Errors
+    /// If it has two readings.
+    pub fn canonicalize(&mut self) -> Result<(), Rejection> {
+        let is_options = self.method == http::Method::OPTIONS;
+        let canonical = canonicalize::path(self.escaped_path(), is_options)
+            .map_err(|error| Rejection::new(Code::PathInvalid, error.to_string()))?;
+        let query = self.query();
+        let target = match canonical.escaped {
+            Cow::Borrowed(_) => None,
+            Cow::Owned(ref path) => Some(query.map_or_else(|| path.clone(), |query| format!("{path}?{query}"))),
+        };
+        let has_readings = !canonical.is_plain || query.is_some_and(|query| query.as_bytes().contains(&b';'));
+        self.decoded_path = (canonical.path != canonical.escaped).then(|| canonical.path.into_owned());
+        self.has_readings = has_readings;
+        if let Some(target) = target {
+            self.target = target.into();
+        }
+        Ok(())
+    }
+
+    /// Its head, for plugins.
+    pub fn head(&self) -> RequestHead<'_> {
+        RequestHead {
+            method: &self.method,
+            is_https: self.peer.is_https,
+            host: &self.host,
+            port: self.port,
+            target: self.target.as_str(),
+            headers: &self.headers,
+            wants_websocket: self.wants_websocket,
+        }
+    }
+
+    /// A copy of all that rules read. It has no body to send, and no tie to the caller's connection.
+    pub fn copy(&self) -> Self {
+        Self {
+            trace: self.trace.clone(),
+            peer: self.peer.clone(),
+            method: self.method.clone(),
+            host: self.host.clone(),
+            decoded_path: self.decoded_path.clone(),
+            target: self.target.clone(),
+            headers: self.headers.clone(),
+            buffered: self.buffered.clone(),
+            route: self.route.clone(),
+            body: Body::empty(),
+            interims: Interims::default(),
+            reservation: None,
+            body_map: None,
+            cors: None,
+            permit: None,
+            ..*self
+        }
+    }
+
     /// The rejection of a request whose host belongs to no Service.
     pub fn unknown_host(&self) -> Rejection {
         match self.peer.tls_name.get() {

@@ -18,12 +18,13 @@ use http::{HeaderName, HeaderValue, StatusCode, Uri, Version, header, uri::PathA
 use octelium_actors::router::{Choice, EffectiveConfig, Route, Routes, Scheme, Upstream, UpstreamAuth};
 use octelium_http::{Body, Headers, Interims, Request, Response};
 use octelium_http1::{Pool, SendError};
+use octelium_plugins::path;
 
 use self::{balance::Attempt, connect::Dialer, endpoints::Endpoints};
 use super::{
     cors,
-    exchange::Exchange,
-    header_rules, in_flight, path,
+    exchange::{Exchange, Target},
+    header_rules, in_flight,
     respond::{self, Code, Rejection},
     scrub,
     secrets::Secrets,
@@ -98,7 +99,7 @@ impl Forwarder {
         }
         let rules = config.headers.as_ref();
         // Some upstreams refuse a request without `Content-Length: 0` (411).
-        let says_empty = exchange.request.declared_bytes == Some(0) && headers.contains_key(header::CONTENT_LENGTH);
+        let says_empty = exchange.request.body.is_end() && headers.contains_key(header::CONTENT_LENGTH);
         // `TE` is a hop-by-hop header, but gRPC servers require `TE: trailers`.
         let takes_trailers = upstream.is_http2 && headers.get_one("te") == Some(b"trailers");
         exchange.outcome.effects.edits.apply(&mut headers);
@@ -124,11 +125,12 @@ impl Forwarder {
             headers.append(&header::TE, &HeaderValue::from_static("trailers"));
         }
         let target = target(exchange, route, config);
+        let method = exchange.outcome.effects.edits.method().unwrap_or(&exchange.request.method).clone();
         if let Some(credential) = &credential {
-            credential.sign(&exchange.request.method, &target, &mut headers);
+            credential.sign(&method, &target, &mut headers);
         }
         let request = Request {
-            method: exchange.request.method.clone(),
+            method,
             host: String::new(),
             target,
             version: Version::HTTP_11,
@@ -237,17 +239,16 @@ fn logged_headers(headers: &Headers) -> Headers {
 }
 
 fn target(exchange: &Exchange, route: &Route, config: &EffectiveConfig) -> String {
-    // `OPTIONS *` asks about the server, not about a path (RFC 9112 §3.2.4).
-    let rules = config.path.as_ref().filter(|_| exchange.request.escaped_path() != "*");
-    let rewritten = rules.and_then(|rules| path::rewrite(exchange.request.escaped_path(), rules));
-    let query =
-        exchange.request.query().map(|query| match exchange.request.has_readings && goes_by_query(route, config) {
-            true => Cow::Owned(query.replace(';', "%3B")),
-            false => Cow::Borrowed(query),
-        });
+    let edited = exchange.outcome.effects.edits.target().map(|target| Target::from(target.to_owned()));
+    let target = edited.as_ref().unwrap_or(&exchange.request.target);
+    let rewritten = config.path.as_ref().and_then(|rules| path::rewrite(target.path(), rules));
+    let query = target.query().map(|query| match exchange.request.has_readings && goes_by_query(route, config) {
+        true => Cow::Owned(query.replace(';', "%3B")),
+        false => Cow::Borrowed(query),
+    });
     match (rewritten, query) {
-        (None, None | Some(Cow::Borrowed(_))) => exchange.request.target.as_str().to_owned(),
-        (path, Some(query)) => format!("{}?{query}", path.as_deref().unwrap_or(exchange.request.escaped_path())),
+        (None, None | Some(Cow::Borrowed(_))) => target.as_str().to_owned(),
+        (path, Some(query)) => format!("{}?{query}", path.as_deref().unwrap_or(target.path())),
         (Some(path), None) => path,
     }
 }
@@ -268,7 +269,7 @@ fn rejection(error: &SendError) -> Rejection {
         SendError::ConnectTimeout | SendError::HeadTimeout => Code::UpstreamTimeout,
         SendError::Closed | SendError::Io(_) => Code::UpstreamClosed,
         SendError::Framing(_) => Code::UpstreamMalformed,
-        SendError::RequestBody(_) => Code::BodyBroken,
+        SendError::RequestBody(error) => error.code_in_request(),
     };
     Rejection::new(code, error.to_string())
 }

@@ -11,7 +11,6 @@ use octelium_policy::{Budget, Context, Expression, Value};
 use super::{
     exchange::Exchange,
     forwarded::{self, Caller},
-    path,
     respond::{Code, Rejection},
     scrub::KeptHeaders,
 };
@@ -124,8 +123,7 @@ pub fn request(rules: Option<&HeaderRules>, exchange: &Exchange, route: &Route, 
             );
         }
         Forwarded::Set => {
-            let path = exchange.outcome.config.as_ref().and_then(|config| config.path.as_ref());
-            let prefix = path.map_or("", |rules| path::removed(exchange.request.escaped_path(), rules));
+            let prefix = &exchange.path_rules().map(|(_, removed)| removed).collect::<String>();
             let caller = Caller {
                 ip: &exchange.request.peer.ip,
                 is_https: exchange.request.peer.is_https,

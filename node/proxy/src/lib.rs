@@ -20,7 +20,6 @@ mod header_rules;
 mod hex;
 pub mod in_flight;
 mod json_body;
-mod path;
 mod pipeline;
 mod plugins;
 pub mod random;
@@ -167,7 +166,10 @@ impl Now {
     /// Reads the clock.
     #[allow(clippy::disallowed_methods, reason = "the edge of the request path is where the clock is read")]
     pub fn read() -> Self {
-        let time = SystemTime::now();
+        Self::at(SystemTime::now())
+    }
+
+    fn at(time: SystemTime) -> Self {
         let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             time,

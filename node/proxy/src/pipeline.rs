@@ -1,6 +1,6 @@
 //! One request, one straight line: the only place that knows the order of the stages.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{rc::Rc, sync::Arc};
 
 use octelium_actors::router::{Access, Route, Routes};
 use octelium_http::{Body, Request, Response};
@@ -8,7 +8,7 @@ use octelium_http1::{Handler, MalformedRequest};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    BUILT_IN_TIMEOUT, Connection, Now, Proxy, authenticate, authorize, body, canonicalize, configure,
+    BUILT_IN_TIMEOUT, Connection, Now, Proxy, authenticate, authorize, body, configure,
     context::RequestContext,
     cors,
     exchange::{self, Exchange, Outcome},
@@ -49,6 +49,10 @@ impl Handler for Connection {
         if !exchange.outcome.effects.steps.is_empty() {
             Box::pin(plugins::on_response(exchange, &mut response, deadline)).await;
         }
+        // After the plugins, which read and store plain bodies.
+        if let Some(compression) = exchange.outcome.compression() {
+            compression.apply(exchange.outcome.coding, &mut response, || body::reserve(&exchange.request));
+        }
         // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
         let is_own = exchange.outcome.rejection.is_some() || exchange.request.route.is_none();
         let deadline = if is_own { Some(Instant::now() + BUILT_IN_TIMEOUT) } else { deadline };
@@ -77,9 +81,14 @@ impl Handler for Connection {
 }
 
 /// Decides and forwards one request. A stage that isn't written out here is the file of its name.
-async fn run(proxy: &Proxy, exchange: &mut Exchange, routes: &Arc<Routes>, now: Now) -> Result<Response, Rejection> {
+async fn run(
+    proxy: &Rc<Proxy>,
+    exchange: &mut Exchange,
+    routes: &Arc<Routes>,
+    now: Now,
+) -> Result<Response, Rejection> {
     // Before anything reads it: policy and upstream see one path.
-    canonical(exchange)?;
+    exchange.request.canonicalize()?;
     if proxy.built_in.serves(exchange, routes) {
         return proxy.built_in.answer(proxy, exchange, routes, now).await;
     }
@@ -106,7 +115,7 @@ async fn run(proxy: &Proxy, exchange: &mut Exchange, routes: &Arc<Routes>, now: 
         return Ok(response);
     }
     // Credential → Session, asked of the view on every request. Nobody after this sees the credential.
-    let Proxy { views, token_verifier, view_age, .. } = proxy;
+    let Proxy { views, token_verifier, view_age, .. } = &**proxy;
     authenticate::identify(exchange, route.access, routes, &views.sessions, token_verifier, view_age, now.unix)?;
     // From here on the guard ends the request when its caller loses access.
     exchange.guard = Some(proxy.in_flight.enter(exchange, route));
@@ -144,9 +153,13 @@ async fn run(proxy: &Proxy, exchange: &mut Exchange, routes: &Arc<Routes>, now: 
     let config = config?;
     exchange.outcome.config = config.clone();
     exchange.outcome.headers = headers?;
+    if let Some(compression) = exchange.outcome.compression() {
+        exchange.outcome.coding = compression.negotiate(&exchange.request.headers);
+    }
     let selected = selected?;
     if let Some(config) = config.as_ref().filter(|_| !selected.is_empty())
-        && let Some(response) = Box::pin(plugins::on_request(proxy, exchange, route, &config.plugins, selected)).await?
+        && let Some(response) =
+            Box::pin(plugins::on_request(proxy, exchange, route, routes, &config.plugins, selected)).await?
     {
         return Ok(response);
     }
@@ -159,14 +172,14 @@ async fn run(proxy: &Proxy, exchange: &mut Exchange, routes: &Arc<Routes>, now: 
 
 /// The plugins that run before the caller is known.
 async fn pre_auth(
-    proxy: &Proxy,
+    proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
-    route: &Route,
-    routes: &Routes,
+    route: &Arc<Route>,
+    routes: &Arc<Routes>,
     now: Now,
 ) -> Result<Option<Response>, Rejection> {
-    // Expressions don't see credentials. Authentication still needs the headers as received, so they are put back.
-    let reads_headers = route.pre_auth.iter().any(|plugin| plugin.reads().headers);
+    // Plugins don't see credentials. Authentication still needs the headers as received, so they are put back.
+    let reads_headers = route.pre_auth.iter().any(octelium_plugins::Plugin::sees_headers);
     let received = reads_headers.then(|| exchange.request.headers.clone());
     if reads_headers {
         hide_credentials(&mut exchange.request.headers, proxy, routes);
@@ -176,10 +189,10 @@ async fn pre_auth(
         let seen = octelium_actors::context_of(route, None, Some(&context), now.unix_nanos);
         plugins::select(&route.pre_auth, route, None, &seen)
     };
+    let response = plugins::on_request(proxy, exchange, route, routes, &route.pre_auth, selected?).await?;
     if let Some(received) = received {
         exchange.request.headers = received;
     }
-    let response = plugins::on_request(proxy, exchange, route, &route.pre_auth, selected?).await?;
     if response.is_some() {
         // For everybody: nobody was asked who he is.
         exchange.outcome.decision = Some(authorize::ANONYMOUS);
@@ -201,24 +214,6 @@ fn is_settled(route: &Route) -> bool {
         return false;
     }
     route.access == Access::Anonymous && route.rules.is_empty() && headers.is_none_or(|rules| !rules.has_evals)
-}
-
-fn canonical(exchange: &mut Exchange) -> Result<(), Rejection> {
-    let is_options = exchange.request.method == http::Method::OPTIONS;
-    let canonical = canonicalize::path(exchange.request.escaped_path(), is_options)
-        .map_err(|error| Rejection::new(Code::PathInvalid, error.to_string()))?;
-    let query = exchange.request.query();
-    let target = match canonical.escaped {
-        Cow::Borrowed(_) => None,
-        Cow::Owned(ref path) => Some(query.map_or_else(|| path.clone(), |query| format!("{path}?{query}"))),
-    };
-    let has_readings = !canonical.is_plain || query.is_some_and(|query| query.as_bytes().contains(&b';'));
-    exchange.request.decoded_path = (canonical.path != canonical.escaped).then(|| canonical.path.into_owned());
-    exchange.request.has_readings = has_readings;
-    if let Some(target) = target {
-        exchange.request.target = target.into();
-    }
-    Ok(())
 }
 
 impl Connection {

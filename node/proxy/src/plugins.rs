@@ -1,26 +1,31 @@
 //! Runs the plugins of a phase, and gives them what they ask of the gateway.
 
-use std::{pin::pin, time::Duration};
+mod snapshot;
 
+use std::{pin::pin, rc::Rc, sync::Arc, time::Duration};
+
+use bytes::Bytes;
 use http::{HeaderValue, header};
 use octelium_actors::{
     rate_limiter::{CounterId, CounterName, Rule, SpendError},
-    router::Route,
+    router::{Route, Routes},
     sessions::SessionEntry,
 };
-use octelium_http::{Body, ConfiguredResponse, Response};
+use octelium_http::{Body, ConfiguredResponse, Headers, Response};
 use octelium_plugins::{
-    Call, Caller, Host, Plugin, ResponseHead, Selected, Spent, Verdict,
+    Answer, Call, Caller, Host, Origin, Plugin, RequestEdits, RequestHead, Reservation, Selected, Snapshot, Spent,
+    Verdict,
     rate_limit::{RateLimit, whole_seconds},
 };
 use octelium_policy::Context;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Proxy, body,
+    Proxy, body, canonicalize,
     exchange::{self, Exchange},
     header_rules, in_flight,
     respond::{self, Rejection},
+    scrub,
 };
 
 /// Which plugins a request passes, with all that they ask of it.
@@ -33,8 +38,11 @@ pub fn select(
     session: Option<&SessionEntry>,
     context: &Context<'_>,
 ) -> Result<Vec<Selected>, Rejection> {
-    let caller = session.map(|session| Caller { session: session.uid, user: &session.user.reference.uid });
-    octelium_plugins::select(plugins, &route.reference.name, context, caller)
+    octelium_plugins::select(plugins, &route.reference.name, context, session.map(caller))
+}
+
+fn caller(session: &SessionEntry) -> Caller<'_> {
+    Caller { session: session.uid, user: &session.user.reference.uid }
 }
 
 /// Has a request pass those that were selected; the answer, if one of them gives it.
@@ -42,23 +50,28 @@ pub fn select(
 /// # Errors
 /// The refusal, of a plugin or because the caller may not go on.
 pub async fn on_request(
-    proxy: &Proxy,
+    proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
-    route: &Route,
+    route: &Arc<Route>,
+    routes: &Arc<Routes>,
     plugins: &[Plugin],
     selected: Vec<Selected>,
 ) -> Result<Option<Response>, Rejection> {
     // Plugins may read it, while the guard looks at the rest of the request.
-    let body = std::mem::take(&mut exchange.request.body);
+    let mut body = std::mem::take(&mut exchange.request.body);
     let (guard, watched, effects) = exchange.guarded();
-    let mut call = Call::new(Gateway { proxy, route, request: watched.request, body }, effects);
+    let session = watched.caller.map(|caller| &caller.session);
+    let mut call = Call::new(Gateway { proxy, route, routes, session, request: watched.request }, &mut body, effects);
     let result =
         in_flight::until_revoked(guard, watched, pin!(octelium_plugins::run(plugins, selected, &mut call))).await;
-    let Gateway { body, .. } = call.host;
     exchange.request.body = body;
     match result?? {
         Verdict::Pass => Ok(None),
-        Verdict::Respond(fixed) => {
+        Verdict::Respond(mut response) => {
+            scrub::response(&mut response.headers);
+            Ok(Some(response))
+        }
+        Verdict::Fixed(fixed) => {
             let response = fixed.response();
             exchange.outcome.fixed_response = Some(fixed);
             Ok(Some(response))
@@ -69,25 +82,20 @@ pub async fn on_request(
 /// Has the response pass the plugins that have seen its request. Where one refuses it, or takes longer than the request may, the refusal passes
 /// the rest.
 pub async fn on_response(exchange: &mut Exchange, response: &mut Response, deadline: Option<Instant>) {
-    while let Err(rejection) = pass_head(exchange, response, deadline).await {
-        exchange.outcome.effects.steps.discard();
+    while let Err(rejection) = pass(exchange, response, deadline).await {
         *response = respond::refuse(exchange, rejection);
         header_rules::response(exchange, &mut response.headers);
     }
-    let steps = std::mem::take(&mut exchange.outcome.effects.steps);
-    response.body = steps.wrap(std::mem::take(&mut response.body));
 }
 
-async fn pass_head(
-    exchange: &mut Exchange,
-    response: &mut Response,
-    deadline: Option<Instant>,
-) -> Result<(), Rejection> {
+async fn pass(exchange: &mut Exchange, response: &mut Response, deadline: Option<Instant>) -> Result<(), Rejection> {
     let fixed = exchange.outcome.fixed_response.clone();
+    let origin = exchange.outcome.rejection.as_ref().map_or(Origin::Upstream, |refusal| Origin::Refusal(refusal.code));
     let (guard, watched, effects) = exchange.guarded();
-    let Response { status, headers, .. } = response;
-    let mut head = ResponseHead { status, headers, fixed: fixed.as_deref() };
-    let steps = pin!(effects.steps.head(&mut head));
+    let is_head = watched.request.method == http::Method::HEAD;
+    let reserve = &|| body::reserve(watched.request);
+    let mut answer = Answer { response, origin, is_head, fixed: fixed.as_deref(), reserve };
+    let steps = pin!(effects.steps.pass(&mut answer));
     let passing = in_flight::until_revoked(guard, watched, steps);
     match deadline {
         Some(deadline) => timeout_at(deadline, passing).await.unwrap_or_else(|_| Err(respond::late()))?,
@@ -113,14 +121,46 @@ pub fn refusal(ConfiguredResponse { fixed, retry_after }: &ConfiguredResponse, r
 
 /// The gateway, for the plugins of one request.
 struct Gateway<'a> {
-    proxy: &'a Proxy,
-    route: &'a Route,
+    proxy: &'a Rc<Proxy>,
+    route: &'a Arc<Route>,
+    routes: &'a Arc<Routes>,
+    session: Option<&'a Arc<SessionEntry>>,
     request: &'a exchange::Request,
-    /// The request's.
-    body: Body,
 }
 
 impl Host for Gateway<'_> {
+    fn service(&self) -> &str {
+        &self.route.reference.name
+    }
+
+    fn caller(&self) -> Option<Caller<'_>> {
+        self.session.map(|session| caller(session))
+    }
+
+    fn received(&self) -> RequestHead<'_> {
+        self.request.head()
+    }
+
+    fn hide_claims(&self, headers: &mut Headers) {
+        headers.retain(|name, _| !scrub::is_claim(name, || header_rules::may_keep_forwarded(self.route)));
+    }
+
+    fn snapshot(&self, edited: Option<(&RequestEdits, &Body)>) -> Rc<dyn Snapshot> {
+        Rc::new(snapshot::RequestCopy::new(self, edited))
+    }
+
+    fn is_canonical(&self, path: &str) -> bool {
+        canonicalize::path(path, false).is_ok_and(|canonical| canonical.escaped == path)
+    }
+
+    fn reserve(&self) -> Box<dyn Reservation> {
+        body::reserve(self.request)
+    }
+
+    fn body_bytes_max(&self) -> usize {
+        self.route.body.bytes_max
+    }
+
     async fn spend(&mut self, limit: &RateLimit, key: &str) -> Spent {
         let Self { proxy, route, .. } = self;
         let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
@@ -144,11 +184,12 @@ impl Host for Gateway<'_> {
         }
     }
 
-    async fn json_body<T: Send + 'static>(
-        &mut self,
+    async fn json<T: Send + 'static>(
+        &self,
+        body: Bytes,
         look: impl FnOnce(&serde_json::Value, usize) -> T + Send + 'static,
     ) -> Result<Result<T, String>, Rejection> {
         // Boxed: most requests have no such check, and need no room for it.
-        Box::pin(body::json(self.request, &mut self.body, self.route, look)).await
+        Box::pin(body::json(self.request, body, look)).await
     }
 }

@@ -100,13 +100,10 @@ impl Guarded {
 
     /// Notes for the record why the response broke off.
     fn record_error(&mut self, error: BodyError) {
-        let code = match error {
-            BodyError::Framing(_) => Code::UpstreamMalformed,
-            BodyError::Timeout => Code::UpstreamTimeout,
-            BodyError::Closed | BodyError::Io(_) => Code::UpstreamClosed,
-            BodyError::Request => Code::BodyBroken,
-            BodyError::Withdrawn => return,
-        };
+        if error == BodyError::Withdrawn {
+            return;
+        }
+        let code = error.code_in_response();
         self.exchange.outcome.rejection = Some(Rejection::new(code, format!("within the answer: {error}")));
     }
 }

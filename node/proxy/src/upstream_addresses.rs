@@ -9,8 +9,9 @@ use http::{HeaderName, HeaderValue, header, uri::Scheme};
 use octelium_actors::router::{EffectiveConfig, Route, Upstream, header_rules::HeaderRules};
 use octelium_api::origin::{self, Origin};
 use octelium_http::Headers;
+use octelium_plugins::path;
 
-use super::{exchange::Exchange, header_rules, path};
+use super::{exchange::Exchange, header_rules};
 
 /// Rewrites the headers that hold addresses, unless the configuration keeps them.
 pub fn rewrite(exchange: &Exchange, route: &Route, config: &EffectiveConfig, headers: &mut Headers) {
@@ -91,10 +92,8 @@ impl<'a> Addresses<'a> {
             return None;
         }
         let (path, rest) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
-        let path = match &self.config.path {
-            Some(rules) => path::restore(path, path::removed(self.exchange.request.escaped_path(), rules), rules),
-            None => path.to_owned(),
-        };
+        let applied: Vec<_> = self.exchange.path_rules().collect();
+        let path = applied.iter().rfold(path.to_owned(), |path, (rules, removed)| path::restore(&path, removed, rules));
         Some(format!("{}://{}{path}{rest}", self.scheme, self.authority))
     }
 
@@ -134,8 +133,9 @@ impl<'a> Addresses<'a> {
             match name.trim().to_ascii_lowercase().as_str() {
                 "domain" if self.is_own_domain(value) => Some(format!(" Domain={}", self.exchange.request.host)),
                 "path" => {
-                    let rules = self.config.path.as_ref()?;
-                    let path = path::restore(value, "", rules);
+                    let applied: Vec<_> = self.exchange.path_rules().collect();
+                    let path =
+                        applied.iter().rfold(value.to_owned(), |path, (rules, _)| path::restore(&path, "", rules));
                     (value.starts_with('/') && path != value).then(|| format!(" Path={path}"))
                 }
                 _ => None,

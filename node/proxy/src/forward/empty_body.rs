@@ -11,7 +11,6 @@ use octelium_http::{Body, BodyError};
 use tokio::time::timeout;
 
 use crate::{
-    body,
     exchange::Exchange,
     in_flight,
     respond::{Code, Rejection},
@@ -39,7 +38,7 @@ async fn peek(exchange: &mut Exchange) -> Result<(), Rejection> {
     exchange.request.body = match found {
         Err(_) => body,
         Ok(None) => Body::empty(),
-        Ok(Some(Ok(first))) => body::prefixed(first, body),
+        Ok(Some(Ok(first))) => Body::prefixed(first, body),
         Ok(Some(Err(error))) => return Err(Rejection::new(Code::BodyBroken, error.to_string())),
     };
     Ok(())

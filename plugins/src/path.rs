@@ -1,9 +1,72 @@
-//! Rewrites a path: a prefix is removed where it ends with a segment, then another is put in front.
+//! Rewrites a path: a prefix is removed where it ends with a segment, then another is put in front. Both the plugin `path` and `http.path` do so.
 
-use octelium_actors::router::PathRewrite;
+use std::sync::Arc;
+
+use octelium_api::{core::service::spec::config::http::plugin, validate::Violation};
+use octelium_http::Rejection;
+
+use crate::{Call, Host, RequestEdits, Source, Verdict, step::PluginType};
+
+/// How the path changes: removed first, then added.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PathRewrite {
+    /// Removed where it ends at a segment's end.
+    pub remove_prefix: Option<Arc<str>>,
+    /// Put in front.
+    pub add_prefix: Option<Arc<str>>,
+}
+
+impl PathRewrite {
+    /// An empty prefix is none.
+    pub fn new(remove_prefix: &str, add_prefix: &str) -> Self {
+        let some = |text: &str| (!text.is_empty()).then(|| text.into());
+        Self { remove_prefix: some(remove_prefix), add_prefix: some(add_prefix) }
+    }
+}
+
+/// The plugin.
+pub struct Path(Arc<PathRewrite>);
+
+impl PluginType for Path {
+    type Block = plugin::Path;
+    type Input = ();
+
+    fn compile(block: &plugin::Path, _: Source<'_>) -> Result<Self, Vec<Violation>> {
+        Ok(Self(Arc::new(PathRewrite::new(&block.remove_prefix, &block.add_prefix))))
+    }
+
+    async fn request<H: Host>(&self, (): (), call: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
+        let (path, query) = split_target(call.target());
+        if let Some(target) = rewrite(path, &self.0).map(|path| path + query) {
+            call.edits().rewrite_target(target, Some(self.0.clone()))?;
+        }
+        Ok(Verdict::Pass)
+    }
+}
+
+/// The path of a target, and its query with the `?`.
+pub fn split_target(target: &str) -> (&str, &str) {
+    target.split_at(target.find('?').unwrap_or(target.len()))
+}
+
+/// The rules that a request's path went through, those of plugins and then `http.path`, each with the prefix that it removed.
+pub fn applied<'a>(
+    mut target: &'a str,
+    edits: &'a RequestEdits,
+    last: Option<&'a PathRewrite>,
+) -> impl Iterator<Item = (&'a PathRewrite, &'a str)> {
+    edits.targets().chain([("", last)]).filter_map(move |(after, rules)| {
+        let (before, _) = split_target(std::mem::replace(&mut target, after));
+        rules.map(|rules| (rules, removed(before, rules)))
+    })
+}
 
 /// Rewrites `escaped`, a canonical path as the caller escaped it. `None`: it stays as it is.
 pub fn rewrite(escaped: &str, rules: &PathRewrite) -> Option<String> {
+    // `OPTIONS *` asks about the server, not about a path (RFC 9112 §3.2.4).
+    if escaped == "*" {
+        return None;
+    }
     let removed = rules.remove_prefix.as_deref().and_then(|prefix| without_prefix(escaped, prefix));
     match (removed, rules.add_prefix.as_deref()) {
         (None, None) => None,
@@ -18,7 +81,7 @@ pub fn rewrite(escaped: &str, rules: &PathRewrite) -> Option<String> {
 }
 
 /// The prefix that is removed, as the caller wrote it; empty if there is none.
-pub fn removed<'a>(escaped: &'a str, rules: &PathRewrite) -> &'a str {
+fn removed<'a>(escaped: &'a str, rules: &PathRewrite) -> &'a str {
     let rest = rules.remove_prefix.as_deref().and_then(|prefix| without_prefix(escaped, prefix));
     rest.map_or("", |rest| &escaped[..escaped.len() - rest.len()])
 }
@@ -81,8 +144,7 @@ mod tests {
             ("/", "", "/prefix", Some("/prefix/")),
             ("/other", "/v1", "", None),
         ] {
-            let some = |text: &str| (!text.is_empty()).then(|| text.into());
-            let rules = PathRewrite { remove_prefix: some(remove), add_prefix: some(add) };
+            let rules = PathRewrite::new(remove, add);
             assert_eq!(rewrite(path, &rules).as_deref(), after, "{path} -{remove} +{add}");
         }
     }

@@ -1,0 +1,60 @@
+//! The copy of a request that plugins keep.
+
+use std::{cell::OnceCell, sync::Arc};
+
+use octelium_actors::{router::Route, sessions::SessionEntry};
+use octelium_http::Body;
+use octelium_plugins::{Host, RequestEdits, RequestHead, Snapshot};
+use octelium_policy::{Context, Reads, Value};
+
+use super::Gateway;
+use crate::{Now, body, context::RequestContext, exchange};
+
+pub(super) struct RequestCopy {
+    request: exchange::Request,
+    route: Arc<Route>,
+    session: Option<Arc<SessionEntry>>,
+    body_map: OnceCell<Result<Option<(Value, body::Reservation)>, ()>>,
+}
+
+impl RequestCopy {
+    pub(super) fn new(gateway: &Gateway<'_>, edited: Option<(&RequestEdits, &Body)>) -> Self {
+        let mut request = gateway.request.copy();
+        gateway.hide_claims(&mut request.headers);
+        if let Some((edits, body)) = edited {
+            edits.apply(&mut request.headers);
+            if let Some(method) = edits.method() {
+                request.method = method.clone();
+            }
+            if let Some(target) = edits.target() {
+                request.target = target.to_owned().into();
+                // A plugin that leaves another path than a canonical one has failed, and its edits are gone.
+                request.canonicalize().ok();
+            }
+            if edits.has_body() {
+                (request.buffered, request.declared_bytes) = (body.as_whole(), body.length());
+            }
+        }
+        request.buffered.take_if(|bytes| bytes.len() > body::POLICY_BYTES_MAX);
+        Self { request, route: gateway.route.clone(), session: gateway.session.cloned(), body_map: OnceCell::new() }
+    }
+}
+
+impl Snapshot for RequestCopy {
+    fn head(&self) -> RequestHead<'_> {
+        self.request.head()
+    }
+
+    fn show(&self, reads: Reads, look: &mut dyn FnMut(&Context<'_>)) {
+        let request = RequestContext::new(&self.request, None);
+        let parsed =
+            reads.body_map.then(|| self.body_map.get_or_init(|| body::map_of_copy(&self.request).map_err(drop)));
+        let request = match parsed {
+            Some(Ok(map)) => request.with_body_map(map.as_ref().map(|(map, _)| map)),
+            Some(Err(())) => request.with_unread_body(),
+            None => request,
+        };
+        let now = Now::at(self.request.started).unix_nanos;
+        look(&octelium_actors::context_of(&self.route, self.session.as_deref(), Some(&request), now));
+    }
+}

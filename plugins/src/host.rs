@@ -1,0 +1,113 @@
+//! What a plugin may ask of the gateway.
+
+use std::{rc::Rc, time::Duration};
+
+use bytes::Bytes;
+use http::Method;
+use octelium_http::{Body, Headers, Rejection};
+use octelium_policy::{Context, Reads};
+
+use crate::{RequestEdits, Reservation, rate_limit::RateLimit};
+
+/// The gateway, as the plugins of one request see it.
+pub trait Host {
+    /// The name of the Service, for the log.
+    fn service(&self) -> &str;
+
+    /// Who asks; `None` before that is known, and at anonymous Services.
+    fn caller(&self) -> Option<Caller<'_>>;
+
+    /// The request as it came. Its headers lack the gateway's credentials, but not the claims of [`Self::hide_claims`].
+    fn received(&self) -> RequestHead<'_>;
+
+    /// Removes the headers by which a caller claims to be the gateway or a proxy. Rules don't see them either.
+    fn hide_claims(&self, headers: &mut Headers);
+
+    /// A copy of the request: as it came, or with these edits and this body.
+    fn snapshot(&self, edited: Option<(&RequestEdits, &Body)>) -> Rc<dyn Snapshot>;
+
+    /// Whether an escaped path is in the form that the gateway gives to the paths of callers.
+    fn is_canonical(&self, path: &str) -> bool;
+
+    /// An empty share of the node's memory for bodies.
+    fn reserve(&self) -> Box<dyn Reservation>;
+
+    /// The Service's limit for request bodies that are read whole.
+    fn body_bytes_max(&self) -> usize;
+
+    /// Takes a token of a limit from those that `key` counts; waits for one if need be, within the node's bounds.
+    fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent>;
+
+    /// Lets `look` see `body` as JSON, with the depth of its nesting. What isn't one JSON value, or has a key twice, is the inner error. A large
+    /// one is looked at on another thread.
+    fn json<T: Send + 'static>(
+        &self,
+        body: Bytes,
+        look: impl FnOnce(&serde_json::Value, usize) -> T + Send + 'static,
+    ) -> impl Future<Output = Result<Result<T, String>, Rejection>>;
+}
+
+/// A copy of a request with its caller and Service, which a plugin may keep for the response.
+pub trait Snapshot {
+    /// The request's head, without credentials of the gateway and without claims.
+    fn head(&self) -> RequestHead<'_>;
+
+    /// Shows `ctx` to `look`. The body is there if the Service buffers it, and `bodyMap` only if `reads` asks for it too.
+    fn show(&self, reads: Reads, look: &mut dyn FnMut(&Context<'_>));
+}
+
+impl dyn Snapshot {
+    /// [`Snapshot::show`], with a result.
+    pub fn with_context<T>(&self, reads: Reads, look: impl FnOnce(&Context<'_>) -> T) -> T {
+        let (mut look, mut result) = (Some(look), None);
+        self.show(reads, &mut |context| result = look.take().map(|look| look(context)));
+        result.expect("a snapshot shows its context once")
+    }
+}
+
+/// A request without its body.
+#[derive(Debug, Clone, Copy)]
+pub struct RequestHead<'a> {
+    /// Its method.
+    pub method: &'a Method,
+    /// Whether the caller uses https.
+    pub is_https: bool,
+    /// Its host: lower case, without port.
+    pub host: &'a str,
+    /// The port that the caller wrote behind the host.
+    pub port: Option<u16>,
+    /// Escaped path and query.
+    pub target: &'a str,
+    /// Its headers.
+    pub headers: &'a Headers,
+    /// Whether the caller asks to go on with WebSocket.
+    pub wants_websocket: bool,
+}
+
+/// Who asks.
+#[derive(Debug, Clone, Copy)]
+pub struct Caller<'a> {
+    /// Uid of the Session.
+    pub session: u128,
+    /// Uid of its User.
+    pub user: &'a str,
+}
+
+/// What became of a request for a token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Spent {
+    /// There was one.
+    Admitted {
+        /// How many more there are now, as far as this node knows.
+        remaining: u64,
+        /// When that will have changed for the better.
+        reset: Duration,
+    },
+    /// The limit is reached.
+    Exceeded {
+        /// After that it's worth another try.
+        retry_after: Duration,
+    },
+    /// It isn't known whether the limit is reached.
+    Unavailable,
+}

@@ -1,0 +1,132 @@
+//! A request's way through the plugins of a phase.
+
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
+
+use octelium_http::{Code, Rejection};
+use octelium_policy::{Budget, Context};
+
+use crate::{Call, Caller, EditError, Host, Plugin, RequestView, Verdict, path::split_target, step::Input};
+
+/// The least time between two warnings of one worker about failures that `onError: ALLOW` excuses.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A plugin that a request is to pass.
+pub struct Selected {
+    /// Its place among the plugins of the phase.
+    index: usize,
+    /// What it took of the request; `None` if it looks at the request only when its turn has come.
+    input: Option<Input>,
+}
+
+/// The plugins whose condition holds for a request as it came, with what their expressions make of it. Plugins that run as written are all
+/// selected: [`run`] evaluates each after the edits of those before it. `service` is for the log.
+///
+/// # Errors
+/// If a plugin can't take what it needs of the request, e.g. the key that it counts by.
+pub fn select(
+    plugins: &[Plugin],
+    service: &str,
+    context: &Context<'_>,
+    caller: Option<Caller<'_>>,
+) -> Result<Vec<Selected>, Rejection> {
+    let mut selected = Vec::new();
+    if plugins.is_empty() {
+        return Ok(selected);
+    }
+    let mut view = RequestView { context, caller, budget: Budget::default() };
+    for (index, plugin) in plugins.iter().enumerate() {
+        if plugin.settings.sees_edits {
+            selected.push(Selected { index, input: None });
+        } else if let Some(input) = prepare(plugin, service, &mut view)? {
+            selected.push(Selected { index, input: Some(input) });
+        }
+    }
+    Ok(selected)
+}
+
+/// What a plugin takes of a request; `None` if it doesn't run.
+///
+/// A condition that can't be evaluated holds, unless errors are allowed: a limit or a check that is skipped by mistake is none. So does one that
+/// holds only for the path as some upstreams read it.
+fn prepare(plugin: &Plugin, service: &str, view: &mut RequestView<'_>) -> Result<Option<Input>, Rejection> {
+    let allows_errors = plugin.settings.allows_errors;
+    let holds = plugin.condition.holds_for_some_reading(view.context, &mut view.budget).unwrap_or_else(|error| {
+        tracing::debug!(service, plugin = %plugin.name, %error, "a plugin's condition failed");
+        !allows_errors
+    });
+    match holds.then(|| plugin.step.prepare(view)).transpose() {
+        Err(rejection) if allows_errors && is_failure(rejection.code) => {
+            log_excused(&rejection);
+            Ok(None)
+        }
+        prepared => prepared,
+    }
+}
+
+/// Runs those of `plugins` that were selected, one after the other; the first that answers or refuses is the last.
+///
+/// # Errors
+/// The refusal.
+pub async fn run<H: Host>(
+    plugins: &[Plugin],
+    selected: Vec<Selected>,
+    call: &mut Call<'_, H>,
+) -> Result<Verdict, Rejection> {
+    let mut budget = Budget::default();
+    for Selected { index, mut input } in selected {
+        let Some(plugin) = plugins.get(index) else { continue };
+        call.begin(plugin.settings);
+        if input.is_none() {
+            input = call.snapshot().with_context(plugin.reads(), |context| {
+                let mut view = RequestView { context, caller: call.host.caller(), budget: std::mem::take(&mut budget) };
+                let input = prepare(plugin, call.host.service(), &mut view);
+                budget = view.budget;
+                input
+            })?;
+        }
+        let Some(input) = input else { continue };
+        let passed = match plugin.step.request(input, call).await {
+            Ok(Verdict::Pass) => check_target(plugin, call),
+            Ok(answered) => {
+                call.effects.steps.answered_by = Some(plugin.settings.rank);
+                return Ok(answered);
+            }
+            Err(rejection) => Err(rejection),
+        };
+        if let Err(rejection) = passed {
+            if !(is_failure(rejection.code) && call.roll_back() && plugin.settings.allows_errors) {
+                return Err(rejection);
+            }
+            log_excused(&rejection);
+        }
+    }
+    Ok(Verdict::Pass)
+}
+
+/// A plugin may build a path from what the caller sent. Dot segments in it would lead the upstream to a place that nobody decided about.
+fn check_target<H: Host>(plugin: &Plugin, call: &Call<'_, H>) -> Result<(), Rejection> {
+    if call.effects.edits.target().is_none_or(|target| call.host.is_canonical(split_target(target).0)) {
+        return Ok(());
+    }
+    Err(Rejection::new(Code::EditRefused, format!("plugin `{}`: {}", plugin.name, EditError::Target)))
+}
+
+/// Whether a refusal says that a plugin couldn't do its work, and not that the request is at fault.
+pub(crate) fn is_failure(code: Code) -> bool {
+    matches!(code, Code::ScriptFailed | Code::ProcessorFailed | Code::EditRefused | Code::RateLimitUnavailable)
+}
+
+/// Tells the operator of a failure that the caller doesn't notice.
+pub(crate) fn log_excused(Rejection { code, cause, .. }: &Rejection) {
+    thread_local!(static WARNED: Cell<Option<Instant>> = const { Cell::new(None) });
+    const MESSAGE: &str = "a plugin failed and was skipped, as its onError is ALLOW";
+    if WARNED.get().is_some_and(|warned| warned.elapsed() < WARNING_INTERVAL) {
+        tracing::debug!(code = code.text(), cause, "{MESSAGE}");
+    } else {
+        WARNED.set(Some(Instant::now()));
+        tracing::warn!(code = code.text(), cause, "{MESSAGE}");
+    }
+}
