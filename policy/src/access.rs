@@ -5,7 +5,7 @@ use std::{borrow::Cow, cell::Cell};
 use base64::{Engine, prelude::BASE64_STANDARD};
 
 use crate::{
-    Budget, Context, EvalError, Grpc, Request, Subject, Value,
+    Budget, Context, EvalError, Grpc, Reads, Request, Subject, Value,
     value::{Val, View},
 };
 
@@ -103,6 +103,40 @@ pub(crate) enum Access {
     Whole(CtxNode),
     /// A key that is always missing.
     Absent,
+}
+
+impl Access {
+    /// The parts of the input that it reads.
+    pub(crate) fn reads(&self) -> Reads {
+        let request = Reads { request: true, ..Reads::default() };
+        let http = Reads { headers: true, query: true, body: true, body_map: true, ..request };
+        match self {
+            Self::Ip | Self::Grpc(_) => request,
+            Self::QueryParam(..) => Reads { query: true, ..request },
+            Self::Header(..) => Reads { headers: true, ..request },
+            Self::Http(Via::Http | Via::Grpc, field) => match field {
+                HttpField::Headers | HttpField::HeadersAll => Reads { headers: true, ..request },
+                HttpField::Uri | HttpField::QueryParams | HttpField::QueryParamsAll => Reads { query: true, ..request },
+                HttpField::Body => Reads { body: true, ..request },
+                HttpField::BodyMap => Reads { body_map: true, ..request },
+                _ => request,
+            },
+            Self::Subject(which, _) => {
+                let none = Reads::default();
+                match which {
+                    SubjectKind::Session => Reads { session: true, ..none },
+                    SubjectKind::User => Reads { user: true, ..none },
+                    SubjectKind::Groups => Reads { groups: true, ..none },
+                    SubjectKind::Device => Reads { device: true, ..none },
+                    SubjectKind::Service => Reads { service: true, ..none },
+                    SubjectKind::Namespace => Reads { namespace: true, ..none },
+                }
+            }
+            Self::Whole(CtxNode::Ctx) => Reads { now: false, ..Reads::ALL },
+            Self::Whole(_) => http,
+            Self::Attrs(_) | Self::Absent => Reads::default(),
+        }
+    }
 }
 
 /// The context, and the attributes of the policy that is evaluated.

@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
-use octelium_api::core::{self, condition::Type};
+use octelium_api::core::{
+    self,
+    condition::{Type, opa},
+};
 
 use crate::{
     Error, Reads, Value, batch,
     expr::Expr,
     lower::{self, Absence, Lowered, UnguardedSelection},
     parse::{self, Source},
+    rego,
     schema::Ty,
 };
 
@@ -17,6 +21,9 @@ const CHILDREN_MAX: usize = 100;
 /// The most levels of nested conditions.
 const NESTING_MAX: usize = 16;
 
+/// The package of a Rego module, and the rule that it is asked for.
+pub(crate) type EntryPoint = [&'static str; 3];
+
 /// A compiled condition.
 #[derive(Debug)]
 pub(crate) enum ConditionNode {
@@ -24,6 +31,7 @@ pub(crate) enum ConditionNode {
     Always,
     Match(Arc<Expr>),
     Not(Arc<Expr>),
+    Rego(Box<rego::Module>),
     All(Box<[ConditionNode]>),
     Any(Box<[ConditionNode]>),
     NoneOf(Box<[ConditionNode]>),
@@ -105,7 +113,23 @@ impl Compiler {
                 let level = Level { negated: !level.negated, ..level };
                 self.children(&none.of, &format!("{path}.none"), level, ConditionNode::NoneOf)
             }
-            Some(Type::Opa(_)) => self.fail(&format!("{path}.opa"), "conditions in Rego are not supported yet"),
+            Some(Type::Opa(opa)) => match &opa.r#type {
+                Some(opa::Type::Inline(text)) => self.module(text, &format!("{path}.opa.inline")),
+                None => self.fail(&format!("{path}.opa"), "needs `inline`"),
+            },
+        }
+    }
+
+    fn module(&mut self, text: &str, path: &str) -> ConditionNode {
+        match rego::Module::compile(text, ["octelium", "condition", "match"], path).map(Box::new) {
+            Ok(module) => {
+                self.reads |= module.reads();
+                ConditionNode::Rego(module)
+            }
+            Err(error) => {
+                self.errors.push(error);
+                ConditionNode::Never
+            }
         }
     }
 

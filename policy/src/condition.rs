@@ -95,6 +95,12 @@ fn holds<'a>(node: &'a ConditionNode, input: Input<'a>, budget: &mut Budget) -> 
         ConditionNode::Always => Ok(true),
         ConditionNode::Match(expr) => truth(expr, input, budget),
         ConditionNode::Not(expr) => truth(expr, input, budget).map(|truth| !truth),
+        ConditionNode::Rego(module) => match module.evaluate(input, budget) {
+            Ok(Value::Bool(holds)) => Ok(holds),
+            Ok(_) => Err(EvalError::NotBool),
+            Err(EvalError::Missing) => Ok(false),
+            Err(error) => Err(error),
+        },
         ConditionNode::All(of) => find(of, false, input, budget).map(|found| !found),
         ConditionNode::Any(of) => find(of, true, input, budget),
         ConditionNode::NoneOf(of) => find(of, true, input, budget).map(|found| !found),

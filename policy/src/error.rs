@@ -63,6 +63,9 @@ pub enum EvalError {
     /// A function refused the value of an argument.
     #[error("{0}")]
     Invalid(&'static str),
+    /// A builtin of Rego refused the type or value of an argument.
+    #[error("`{0}` refused its arguments")]
+    Builtin(&'static str),
     /// The result of arithmetic or of a conversion doesn't fit.
     #[error("a number, timestamp or duration is out of range")]
     Overflow,

@@ -4,14 +4,20 @@ use std::sync::Arc;
 
 use crate::{
     Budget, Context, Error, EvalError, Reads, Value, access::Input, compile, eval::Interpreter, expr::Expr,
-    lower::Lowered, parse, schema::Ty, value::Val,
+    lower::Lowered, parse, rego, schema::Ty, value::Val,
 };
 
 /// A compiled expression of any type.
 #[derive(Debug)]
 pub struct Expression {
-    expr: Arc<Expr>,
+    code: Code,
     reads: Reads,
+}
+
+#[derive(Debug)]
+enum Code {
+    Cel(Arc<Expr>),
+    Rego(Box<rego::Module>),
 }
 
 impl Expression {
@@ -39,6 +45,18 @@ impl Expression {
         Self::compile_where(text, path, "a map", Ty::is_map)
     }
 
+    /// Compiles a Rego module of the package `octelium.eval`. Its value is that of the rule `result`, which has no static type.
+    ///
+    /// # Errors
+    /// The first thing that is wrong with it.
+    pub fn compile_rego(text: &str, path: &str) -> Result<Self, Vec<Error>> {
+        parse::on_deep_stack(path, || {
+            let module = rego::Module::compile(text, ["octelium", "eval", "result"], path);
+            let module = module.map(Box::new).map_err(|error| vec![error])?;
+            Ok(Self { reads: module.reads(), code: Code::Rego(module) })
+        })
+    }
+
     fn compile_where(text: &str, path: &str, wanted: &str, is_it: fn(&Ty) -> bool) -> Result<Self, Vec<Error>> {
         parse::on_deep_stack(path, || {
             let Lowered { expr, ty, reads, .. } = compile::expression(text, path)?;
@@ -46,16 +64,20 @@ impl Expression {
                 let error = Error::at(path, format!("must make {wanted}, and this is {ty}"));
                 return Err(vec![Error { line: 1, column: 1, ..error }]);
             }
-            Ok(Self { expr, reads })
+            Ok(Self { code: Code::Cel(expr), reads })
         })
     }
 
     /// Evaluates the expression.
     ///
     /// # Errors
-    /// If it has no value; [`EvalError::Missing`] if it selects something that isn't there.
+    /// If it has no value; [`EvalError::Missing`] if it selects something that isn't there, or if `result` is undefined.
     pub fn evaluate(&self, ctx: &Context<'_>, attrs: Option<&Value>, budget: &mut Budget) -> Result<Value, EvalError> {
-        Interpreter::new(Input { ctx, attrs, needs_request: None }, budget).eval(&self.expr).map(Val::into_value)
+        let input = Input { ctx, attrs, needs_request: None };
+        match &self.code {
+            Code::Cel(expr) => Interpreter::new(input, budget).eval(expr).map(Val::into_value),
+            Code::Rego(module) => module.evaluate(input, budget),
+        }
     }
 
     /// The parts of `ctx` that may be read.

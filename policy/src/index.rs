@@ -119,6 +119,7 @@ fn node_constraint(node: &ConditionNode) -> Option<PathConstraint<'_>> {
         ConditionNode::Never
         | ConditionNode::Always
         | ConditionNode::Not(_)
+        | ConditionNode::Rego(_)
         | ConditionNode::Any(_)
         | ConditionNode::NoneOf(_) => None,
     }

@@ -1,10 +1,11 @@
-//! Decides requests by policy: conditions written in CEL are checked and compiled once, then evaluated often.
+//! Decides requests by policy: conditions written in CEL or Rego are checked and compiled once, then evaluated often.
 //!
 //! Everything here is a pure function of its arguments: no clock, no I/O, no state between calls. See [`Policy`], [`decide`] and,
 //! where one caller asks often, [`Plan`].
 //!
 //! An expression's way: `scan` bounds it, `parse` reads it (with the `cel` crate's parser), `lower` checks it against
 //! `schema` and turns it into the tree of `expr`, `eval` computes that over borrowed values with `builtins`.
+//! Modules in Rego go another way, see `rego`. They have a timer behind their budget, and may ask for random numbers.
 
 mod access;
 mod batch;
@@ -26,6 +27,8 @@ mod parse;
 mod plan;
 mod policy;
 mod reads;
+#[cfg_attr(not(feature = "opa"), path = "no_rego.rs")]
+mod rego;
 mod scan;
 mod schema;
 mod value;

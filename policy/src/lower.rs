@@ -260,7 +260,7 @@ fn literal_value(literal: &LiteralValue) -> Typed {
 }
 
 /// "did you mean `x`?", if a known name is near. One typo more is allowed than elsewhere, so that `upper` finds `toUpper`.
-fn did_you_mean<'n>(name: &str, known: impl IntoIterator<Item = &'n str>) -> Option<String> {
+pub(crate) fn did_you_mean<'n>(name: &str, known: impl IntoIterator<Item = &'n str>) -> Option<String> {
     let typos_max = name.chars().count() / 3 + 1;
     suggest::nearest_within(name, known, typos_max).map(|meant| format!("did you mean `{meant}`?"))
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use octelium_api::{core, descriptor};
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
-use crate::access::{CtxNode, GrpcField, HttpField, SubjectKind, Via};
+use crate::access::{Access, CtxNode, GrpcField, HttpField, SubjectKind, Via};
 
 /// The static type of an expression.
 #[derive(Debug, Clone, PartialEq)]
@@ -127,6 +127,20 @@ pub(crate) enum Child {
     Grpc(GrpcField),
     /// A member of the API that no supported request has.
     Absent(Ty),
+}
+
+impl Child {
+    /// How it is read, and its type.
+    pub(crate) fn access(self) -> (Access, Ty) {
+        match self {
+            Self::Node(node) => (Access::Whole(node), Ty::Node(node)),
+            Self::Subject(which, ty) => (Access::Subject(which, Vec::new()), ty),
+            Self::Ip => (Access::Ip, Ty::String),
+            Self::Http(via, field, ty) => (Access::Http(via, field), ty),
+            Self::Grpc(field) => (Access::Grpc(field), Ty::String),
+            Self::Absent(ty) => (Access::Absent, ty),
+        }
+    }
 }
 
 /// The child `name` of `node`, if there is one.

@@ -143,6 +143,25 @@ pub(crate) fn is_match(pattern: &Pattern, text: &str, budget: &mut Budget) -> Re
     Ok(pattern.regex.is_match(text))
 }
 
+/// The first `count` matches with their groups. Each search may read all the rest of the text.
+#[cfg(feature = "opa")]
+pub(crate) fn captures<'t>(
+    pattern: &Pattern,
+    text: &'t str,
+    count: usize,
+    budget: &mut Budget,
+) -> Result<Vec<regex::Captures<'t>>, EvalError> {
+    let weight = pattern.weight.saturating_mul(pattern.regex.captures_len() as u64);
+    let (mut searches, mut found, mut end) = (pattern.regex.captures_iter(text), Vec::new(), 0);
+    while found.len() < count {
+        budget.spend(((text.len() - end) as u64 / 16 + 4).saturating_mul(weight))?;
+        let Some(next) = searches.next() else { break };
+        end = next.get_match().end();
+        found.push(next);
+    }
+    Ok(found)
+}
+
 /// Compiles and matches.
 pub(super) fn matches(text: &str, pattern: &str, budget: &mut Budget) -> Result<bool, EvalError> {
     budget.spend(COMPILE_UNITS)?;

@@ -8,7 +8,7 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use super::{Lowerer, Typed, did_you_mean, fold};
 use crate::{
     Reads, Value,
-    access::{Access, CtxNode, HttpField, SubjectKind, Via},
+    access::{Access, HttpField},
     expr::{Expr, HasField},
     functions::Function,
     schema::{self, Child, Ty},
@@ -187,14 +187,7 @@ fn type_name(operand: &IdedExpr, name: &str) -> Option<crate::Type> {
 }
 
 fn child_access(child: Child) -> Typed {
-    let (access, ty) = match child {
-        Child::Node(node) => (Access::Whole(node), Ty::Node(node)),
-        Child::Subject(which, ty) => (Access::Subject(which, Vec::new()), ty),
-        Child::Ip => (Access::Ip, Ty::String),
-        Child::Http(via, field, ty) => (Access::Http(via, field), ty),
-        Child::Grpc(field) => (Access::Grpc(field), Ty::String),
-        Child::Absent(ty) => (Access::Absent, ty),
-    };
+    let (access, ty) = child.access();
     Typed::new(Expr::Access(access), ty)
 }
 
@@ -246,7 +239,7 @@ pub(super) fn reads(expr: &Expr) -> Reads {
     let any = |of: &[Expr]| of.iter().map(reads).fold(Reads::default(), |a, b| a | b);
     match expr {
         Expr::Const(_) | Expr::Local(_) => Reads::default(),
-        Expr::Access(access) | Expr::Has(access) => access_reads(access),
+        Expr::Access(access) | Expr::Has(access) => access.reads(),
         Expr::Select(of, _) | Expr::Not(of) | Expr::Neg(of) | Expr::InStrings(of, _) | Expr::Matches(of, _) => {
             reads(of)
         }
@@ -263,36 +256,5 @@ pub(super) fn reads(expr: &Expr) -> Reads {
         Expr::Collect(collect) => {
             reads(&collect.range) | reads(&collect.body) | collect.filter.as_ref().map(reads).unwrap_or_default()
         }
-    }
-}
-
-fn access_reads(access: &Access) -> Reads {
-    let request = Reads { request: true, ..Reads::default() };
-    let http = Reads { headers: true, query: true, body: true, body_map: true, ..request };
-    match access {
-        Access::Ip | Access::Grpc(_) => request,
-        Access::QueryParam(..) => Reads { query: true, ..request },
-        Access::Header(..) => Reads { headers: true, ..request },
-        Access::Http(Via::Http | Via::Grpc, field) => match field {
-            HttpField::Headers | HttpField::HeadersAll => Reads { headers: true, ..request },
-            HttpField::Uri | HttpField::QueryParams | HttpField::QueryParamsAll => Reads { query: true, ..request },
-            HttpField::Body => Reads { body: true, ..request },
-            HttpField::BodyMap => Reads { body_map: true, ..request },
-            _ => request,
-        },
-        Access::Subject(which, _) => {
-            let none = Reads::default();
-            match which {
-                SubjectKind::Session => Reads { session: true, ..none },
-                SubjectKind::User => Reads { user: true, ..none },
-                SubjectKind::Groups => Reads { groups: true, ..none },
-                SubjectKind::Device => Reads { device: true, ..none },
-                SubjectKind::Service => Reads { service: true, ..none },
-                SubjectKind::Namespace => Reads { namespace: true, ..none },
-            }
-        }
-        Access::Whole(CtxNode::Ctx) => Reads { now: false, ..Reads::ALL },
-        Access::Whole(_) => http,
-        Access::Attrs(_) | Access::Absent => Reads::default(),
     }
 }

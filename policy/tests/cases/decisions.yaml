@@ -295,9 +295,9 @@
 - id: C-17
   policies: [{owner: svc, spec: {rules: [{effect: ALLOW, condition: {match: ctx.service.metadata.name == "my-api.default"}}]}}]
   expect: {effect: ALLOW}
-- id: opa is refused
-  policies: [{owner: svc, spec: {rules: [{effect: ALLOW, condition: {opa: {inline: package x}}}]}}]
-  expect: {refused: "spec.rules[0].condition.opa: conditions in Rego are not supported yet"}
+- id: opa without a module is refused
+  policies: [{owner: svc, spec: {rules: [{effect: ALLOW, condition: {opa: {}}}]}}]
+  expect: {refused: "spec.rules[0].condition.opa: needs `inline`"}
 
 - id: L-01 a missing key is false
   policies: [{owner: svc, spec: {rules: [{effect: ALLOW, condition: {match: ctx.user.spec.attrs.none.deep == 1}}]}}]

@@ -11,6 +11,8 @@ mod hostile;
 mod oracle;
 mod plans;
 mod reads;
+#[cfg(feature = "opa")]
+mod rego;
 mod support;
 mod textproto;
 mod values;
