@@ -75,6 +75,10 @@ impl PluginType for RateLimit {
                 let expression = Expression::compile_text(text, &format!("{path}.key.eval"));
                 Key::Eval(Box::new(expression.map_err(violations)?))
             }
+            Some(rate_limit::key::Type::Opa(text)) => {
+                let expression = Expression::compile_rego(text, &format!("{path}.key.opa"));
+                Key::Eval(Box::new(expression.map_err(violations)?))
+            }
         };
         // Structured fields have integers of at most 15 digits (RFC 9651 §3.3.1).
         let shown = limit.min(999_999_999_999_999);

@@ -237,15 +237,22 @@ fn configs(service: &Spec, upstreams: &Upstreams, violations: &mut Vec<Violation
                 }
                 Choice::Named(named.get(name).cloned())
             }
-            Some(rule::Type::Eval(text)) => match Expression::compile_map(text, &format!("{path}.eval")) {
-                Ok(expression) => Choice::Generated(Box::new(expression)),
-                Err(errors) => {
-                    violations.extend(errors.into_iter().map(Violation::from));
-                    continue;
+            Some(language @ (rule::Type::Eval(text) | rule::Type::Opa(text))) => {
+                let compiled = match language {
+                    rule::Type::Opa(_) => Expression::compile_rego(text, &format!("{path}.opa")),
+                    _ => Expression::compile_map(text, &format!("{path}.eval")),
+                };
+                match compiled {
+                    Ok(expression) => Choice::Generated(Box::new(expression)),
+                    Err(errors) => {
+                        violations.extend(errors.into_iter().map(Violation::from));
+                        continue;
+                    }
                 }
-            },
-            _ => {
-                violations.push(Violation { path: path.clone(), message: "needs `configName` or `eval`".into() });
+            }
+            None => {
+                violations
+                    .push(Violation { path: path.clone(), message: "needs `configName`, `eval` or `opa`".into() });
                 continue;
             }
         };

@@ -130,7 +130,11 @@ impl HeaderRules {
                 value.map_or(Host::Upstream, |value| Host::Text(Box::new(Text::Fixed(value))))
             }
             Some(header::host::Type::Eval(text)) => {
-                let eval = compiler.eval(&format!("{path}.host.eval"), text);
+                let eval = compiler.eval(Expression::compile_text(text, &format!("{path}.host.eval")));
+                eval.map_or(Host::Upstream, |eval| Host::Text(Box::new(Text::Eval(eval))))
+            }
+            Some(header::host::Type::Opa(text)) => {
+                let eval = compiler.eval(Expression::compile_rego(text, &format!("{path}.host.opa")));
                 eval.map_or(Host::Upstream, |eval| Host::Text(Box::new(Text::Eval(eval))))
             }
         };
@@ -173,11 +177,15 @@ impl Compiler<'_> {
                     Some(AddHeader::fixed(&name, text, rule.append))
                 }
                 Some(header::key_value::Type::Eval(text)) => {
-                    let eval = self.eval(&format!("{path}.eval"), text)?;
+                    let eval = self.eval(Expression::compile_text(text, &format!("{path}.eval")))?;
+                    Some(AddHeader { eval: Some(eval), ..AddHeader::fixed(&name, "", rule.append) })
+                }
+                Some(header::key_value::Type::Opa(text)) => {
+                    let eval = self.eval(Expression::compile_rego(text, &format!("{path}.opa")))?;
                     Some(AddHeader { eval: Some(eval), ..AddHeader::fixed(&name, "", rule.append) })
                 }
                 None => {
-                    self.problem(path, "needs `value` or `eval`");
+                    self.problem(path, "needs `value`, `eval` or `opa`");
                     None
                 }
             }
@@ -205,8 +213,8 @@ impl Compiler<'_> {
         made
     }
 
-    fn eval(&mut self, path: &str, text: &str) -> Option<Box<Expression>> {
-        match Expression::compile_text(text, path) {
+    fn eval(&mut self, compiled: Result<Expression, Vec<octelium_policy::Error>>) -> Option<Box<Expression>> {
+        match compiled {
             Ok(expression) => {
                 self.reads |= expression.reads();
                 self.has_evals = true;

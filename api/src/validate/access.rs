@@ -20,7 +20,7 @@ const PRIORITIES: std::ops::RangeInclusive<i32> = -4..=4;
 const POLICY_BYTES_MAX: usize = 100_000;
 const CONDITION_DEPTH_MAX: usize = 16;
 pub(super) const EXPRESSION_BYTES_MAX: usize = 10_000;
-const OPA_BYTES_MAX: usize = 20_000;
+pub(super) const OPA_BYTES_MAX: usize = 20_000;
 
 /// Policies by name and inline.
 pub(super) fn authorization(path: &str, policies: &[String], inline: &[InlinePolicy], report: &mut Report) {

@@ -78,7 +78,7 @@ pub(super) fn check(path: &str, header: &Header, report: &mut Report) {
     if let Some(host) = &header.host {
         let path = format!("{path}.host");
         match &host.r#type {
-            None => report.add(&path, "needs one of preserve, value, eval"),
+            None => report.add(&path, "needs one of preserve, value, eval, opa"),
             Some(header::host::Type::Preserve(_)) => {}
             Some(header::host::Type::Value(value)) => {
                 if let Err(message) = self::host(value) {
@@ -88,6 +88,9 @@ pub(super) fn check(path: &str, header: &Header, report: &mut Report) {
             Some(header::host::Type::Eval(text)) => {
                 access::expression(&format!("{path}.eval"), text, access::EXPRESSION_BYTES_MAX, report);
             }
+            Some(header::host::Type::Opa(text)) => {
+                access::expression(&format!("{path}.opa"), text, access::OPA_BYTES_MAX, report);
+            }
         }
     }
 }
@@ -95,12 +98,15 @@ pub(super) fn check(path: &str, header: &Header, report: &mut Report) {
 fn addition(path: &str, rule: &header::KeyValue, operation: Operation, report: &mut Report) {
     check_name(&format!("{path}.key"), &rule.key, operation, report);
     match &rule.r#type {
-        None => report.add(path, "needs `value` or `eval`"),
+        None => report.add(path, "needs `value`, `eval` or `opa`"),
         Some(header::key_value::Type::Value(value)) => {
             check_value(&format!("{path}.value"), value, operation, report);
         }
         Some(header::key_value::Type::Eval(text)) => {
             access::expression(&format!("{path}.eval"), text, access::EXPRESSION_BYTES_MAX, report);
+        }
+        Some(header::key_value::Type::Opa(text)) => {
+            access::expression(&format!("{path}.opa"), text, access::OPA_BYTES_MAX, report);
         }
     }
 }

@@ -131,6 +131,9 @@ fn rate_limit(path: &str, limit: &RateLimit, report: &mut Report) {
             Some(rate_limit::key::Type::Eval(text)) => {
                 access::expression(&format!("{path}.eval"), text, access::EXPRESSION_BYTES_MAX, report);
             }
+            Some(rate_limit::key::Type::Opa(text)) => {
+                access::expression(&format!("{path}.opa"), text, access::OPA_BYTES_MAX, report);
+            }
             Some(rate_limit::key::Type::PerSession(true) | rate_limit::key::Type::PerUser(true)) => {}
             Some(rate_limit::key::Type::PerSession(false)) => {
                 report.add(&format!("{path}.perSession"), "write `true`, or leave `key` out");
@@ -138,7 +141,7 @@ fn rate_limit(path: &str, limit: &RateLimit, report: &mut Report) {
             Some(rate_limit::key::Type::PerUser(false)) => {
                 report.add(&format!("{path}.perUser"), "write `true`, or leave `key` out");
             }
-            None => report.add(&path, "needs one of eval, perSession, perUser"),
+            None => report.add(&path, "needs one of eval, opa, perSession, perUser"),
         }
     }
     let body = limit.body.as_ref().map(|body| match &body.r#type {

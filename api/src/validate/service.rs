@@ -121,8 +121,11 @@ fn check_dynamic(dynamic: &DynamicConfig, mode: Mode, spec: &Spec, report: &mut 
                 Some(rule::Type::Eval(text)) => {
                     access::expression(&format!("{path}.eval"), text, access::EXPRESSION_BYTES_MAX, report);
                 }
+                Some(rule::Type::Opa(text)) => {
+                    access::expression(&format!("{path}.opa"), text, access::OPA_BYTES_MAX, report);
+                }
                 Some(_) => {}
-                None => report.add(&path, "needs `configName` or `eval`"),
+                None => report.add(&path, "needs `configName`, `eval` or `opa`"),
             }
         }
     }

@@ -36,8 +36,6 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.Config.HTTP.Plugin.cache", "plugins of type cache are"),
     ("Service.Spec.Config.HTTP.Plugin.path", "plugins of type path (other than `http.path`) are"),
     ("Service.Spec.Config.HTTP.visibility", "bodies and headers in access logs are"),
-    ("Service.Spec.DynamicConfig.Rule.opa", "configurations made by OPA are"),
-    ("Condition.opa", "OPA policies are"),
     ("IdentityProvider.Spec.github", "log-ins with GitHub are"),
     ("IdentityProvider.Spec.oidc", "log-ins with OpenID Connect are"),
     ("IdentityProvider.Spec.saml", "log-ins with SAML are"),

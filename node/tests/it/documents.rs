@@ -18,7 +18,7 @@ const PAGES: [(&str, &str); 6] = [
 ];
 
 /// The blocks of YAML on a page.
-fn blocks(page: &str) -> Vec<&str> {
+pub fn blocks(page: &str) -> Vec<&str> {
     page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect()
 }
 

@@ -194,7 +194,7 @@ async fn rules_that_can_not_work_are_refused() {
         (add("Host"), "addRequestHeaders[0].key", "set by `header.host`"),
         (add("X-Octelium-Session-Uid"), "addRequestHeaders[0].key", "belong to the gateway"),
         (add("X-Forwarded-For"), "addRequestHeaders[0].key", "decided by `header.forwardedMode`"),
-        (json!({ "addRequestHeaders": [{ "key": "X-A" }] }), "addRequestHeaders[0]", "needs `value` or `eval`"),
+        (json!({ "addRequestHeaders": [{ "key": "X-A" }] }), "addRequestHeaders[0]", "needs `value`, `eval` or `opa`"),
         (
             json!({ "addRequestHeaders": [{ "key": "X-A", "value": "a\r\nb" }] }),
             "addRequestHeaders[0].value",

@@ -33,6 +33,8 @@ mod metrics;
 mod nodes;
 mod oauth2;
 mod octeliumctl;
+#[cfg(feature = "opa")]
+mod opa;
 mod plugins;
 mod policy;
 mod process;
