@@ -77,6 +77,7 @@ impl<'a> BodyWriter<'a> {
     }
 
     fn poll_pieces(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+        let mut has_window = false;
         loop {
             if self.share.poll_ready(cx).is_pending() {
                 return self.stream.poll_reset(cx).map(|_| Err(StreamError::Closed));
@@ -86,7 +87,7 @@ impl<'a> BodyWriter<'a> {
             }
             if self.piece.is_empty() {
                 // Nothing is pulled before there is window for some of it; the end needs none.
-                if self.left != Some(0) {
+                if self.left != Some(0) && !has_window {
                     ready!(self.poll_window(1, cx))?;
                 }
                 match self.body.poll_next(cx) {
@@ -105,7 +106,9 @@ impl<'a> BodyWriter<'a> {
                     }
                 }
             }
-            let capacity = ready!(self.poll_window(self.piece.len(), cx))?;
+            // One more byte is reserved for the next piece, which saves a call of its own.
+            let capacity = ready!(self.poll_window(self.piece.len() + usize::from(self.left != Some(0)), cx))?;
+            has_window = capacity > self.piece.len();
             let piece = self.piece.split_to(capacity.min(self.piece.len()));
             self.share.consume(piece.len());
             if let Some(waiter) = &self.budget {

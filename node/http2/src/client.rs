@@ -73,15 +73,15 @@ impl Pool {
         hint: &dyn Fn(&Headers),
     ) -> Result<Response<Body>, SendError> {
         let (head, body) = exchange::head(request)?;
-        let again = body.replay();
+        let again = body.replay().map(|body| (head.clone(), body));
         let has_body = !body.is_end();
         let permit = self.acquire(key, connect, has_body).await?;
-        let failed = match exchange::send(permit, head.clone(), body, hint, &self.0.limits).await {
+        let failed = match exchange::send(permit, head, body, hint, &self.0.limits).await {
             Ok(response) => return Ok(response),
             Err(failed) => failed,
         };
         match again {
-            Some(body) if failed.is_retryable => {
+            Some((head, body)) if failed.is_retryable => {
                 let permit = self.acquire(key, connect, has_body).await?;
                 exchange::send(permit, head, body, hint, &self.0.limits)
                     .await
@@ -157,8 +157,14 @@ impl Upstream {
     /// closed.
     fn try_acquire(&self, has_body: bool) -> Option<StreamPermit> {
         let mut connections = self.connections.borrow_mut();
+        while let Some(index) = connections.iter().position(|connection| connection.has_capacity(has_body)) {
+            if connections[index].is_open() {
+                return Some(StreamPermit::new(connections[index].clone()));
+            }
+            connections.remove(index);
+        }
         connections.retain(|connection| connection.is_open());
-        connections.iter().find(|connection| connection.has_capacity(has_body)).cloned().map(StreamPermit::new)
+        None
     }
 }
 

@@ -13,6 +13,7 @@ mod body_writer;
 mod client;
 mod flood_guard;
 mod frames;
+mod header_map;
 mod incoming;
 mod limits;
 mod request;
@@ -26,6 +27,7 @@ mod wire;
 
 pub use client::Pool;
 pub use flood_guard::Flood;
+pub use header_map::header_map;
 pub use limits::Limits;
 pub use server::{ServeError, serve};
 

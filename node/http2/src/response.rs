@@ -1,12 +1,11 @@
 //! A response's head as it goes to the client, and how its body ends.
 
-use http::header::{CONNECTION, CONTENT_LENGTH, DATE, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, DATE, HeaderMap, HeaderName, HeaderValue};
 use http::{Response, StatusCode, Version};
 use octelium_http::Body;
 use octelium_http1::shared::{date, decimal};
 
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+use crate::header_map::{is_connection_specific, remove_matching};
 
 /// The head to send, and whether it is all of the response.
 pub(crate) fn head(status: StatusCode, mut headers: HeaderMap, body: &Body, is_head: bool) -> (Response<()>, bool) {
@@ -21,10 +20,10 @@ pub(crate) fn head(status: StatusCode, mut headers: HeaderMap, body: &Body, is_h
         length if has_no_body => described_length(&headers).or(length.filter(|length| *length > 0)),
         length => length,
     };
-    headers.remove(CONTENT_LENGTH);
-    if let Some(length) = length {
-        headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
-    }
+    match length {
+        Some(length) => headers.insert(CONTENT_LENGTH, HeaderValue::from(length)),
+        None => headers.remove(CONTENT_LENGTH),
+    };
     set_date(&mut headers);
     let mut response = Response::new(());
     *response.status_mut() = status;
@@ -66,9 +65,7 @@ fn scrub(headers: &mut HeaderMap) {
             headers.remove(name);
         }
     }
-    for name in [CONNECTION, TRANSFER_ENCODING, UPGRADE, KEEP_ALIVE, PROXY_CONNECTION] {
-        headers.remove(name);
-    }
+    remove_matching(headers, is_connection_specific);
 }
 
 /// The `Content-Length` of a response without a body: that of the body it stands for.

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
 
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::header::HOST;
+use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use octelium_http::{Body, Headers, InterimSink, Interims};
 use octelium_http1::Handler;
@@ -17,6 +19,7 @@ use octelium_http1::shared::host;
 use crate::Limits;
 use crate::body_writer::{BodyWriter, StreamError};
 use crate::flood_guard::FloodGuard;
+use crate::header_map::header_map;
 use crate::incoming::{Incoming, is_live};
 use crate::request::{self, BodyInfo};
 use crate::response;
@@ -57,7 +60,7 @@ pub(crate) async fn answer<H: Handler>(
     let host = parts.headers.get(HOST).and_then(|value| host::split(value.as_bytes()));
     let request = octelium_http::Request {
         host: host.map(|(host, _)| host::normal(host)).unwrap_or_default(),
-        target: parts.uri.path_and_query().map_or_else(|| parts.uri.path().to_owned(), ToString::to_string),
+        target: parts.uri.path_and_query().map_or_else(|| parts.uri.path(), PathAndQuery::as_str).to_owned(),
         method: parts.method,
         version: Version::HTTP_2,
         body: body(stream, &parts.headers, body_info, wanted.clone(), &unread, flood_guard, limits),
@@ -70,9 +73,10 @@ pub(crate) async fn answer<H: Handler>(
         handler.given_up(request);
         return Err(StreamError::Closed);
     }
+    // The handler's future is large. Pinned here, it is neither copied nor held twice.
     let octelium_http::Response { status, headers, body, .. } =
-        handle(handler.handle(request), &mut respond, wanted, &hints).await?;
-    let (head, is_all) = response::head(status, headers.to_map(), &body, is_head);
+        handle(pin!(handler.handle(request)), &mut respond, wanted, &hints).await?;
+    let (head, is_all) = response::head(status, header_map(&headers), &body, is_head);
     let stream = respond.send_response(head, is_all).map_err(|_| StreamError::Closed)?;
     if is_all {
         // Dropping the body also drops what it held, such as the request's body.
@@ -130,12 +134,11 @@ fn body(
 }
 
 async fn handle(
-    handling: impl Future<Output = octelium_http::Response>,
+    mut handling: Pin<&mut impl Future<Output = octelium_http::Response>>,
     respond: &mut SendResponse<Bytes>,
     mut wanted: Option<Rc<Cell<bool>>>,
     hints: &Hints,
 ) -> Result<octelium_http::Response, StreamError> {
-    let mut handling = std::pin::pin!(handling);
     poll_fn(|cx| {
         let handled = handling.as_mut().poll(cx);
         if handled.is_pending() && wanted.as_ref().is_some_and(|wanted| wanted.get()) {

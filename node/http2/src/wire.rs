@@ -28,6 +28,8 @@ struct Inner<IO> {
 struct State<IO> {
     io: IO,
     out: BytesMut,
+    /// Bytes that were buffered last. The next buffer begins with room for as many, so that it seldom has to grow.
+    batch_bytes: usize,
     /// Bytes that the stream has taken so far, and how many these were at the last look at the timer.
     sent: u64,
     seen: u64,
@@ -48,6 +50,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
         let state = RefCell::new(State {
             io,
             out: BytesMut::new(),
+            batch_bytes: 0,
             sent: 0,
             seen: 0,
             write_timer: Timer::default(),
@@ -111,11 +114,12 @@ impl<IO: AsyncWrite + Unpin> State<IO> {
         let length: usize = bufs.iter().map(|buf| buf.len()).sum();
         if self.out.len() + length <= GATHERED_BYTES_MAX {
             if self.out.capacity() == 0 {
-                self.out.reserve(length.max(1024));
+                self.out.reserve(length.max(self.batch_bytes).max(1024));
             }
             for buf in bufs {
                 self.out.extend_from_slice(buf);
             }
+            self.batch_bytes = self.out.len();
             return Poll::Ready(Ok(length));
         }
         loop {

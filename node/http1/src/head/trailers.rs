@@ -58,9 +58,10 @@ const FORBIDDEN_PREFIXES: [&str; 3] = ["x-envoy-", "x-forwarded-", "x-octelium-"
 
 /// Whether a trailer of this name may be passed on.
 pub fn is_allowed(name: &str) -> bool {
-    let name = name.replace('_', "-");
-    FORBIDDEN.binary_search(&name.as_str()).is_err()
-        && !FORBIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    if name.contains('_') {
+        return is_allowed(&name.replace('_', "-"));
+    }
+    FORBIDDEN.binary_search(&name).is_err() && !FORBIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Parses a scanned trailer section (final empty line included); forbidden trailers are left out.

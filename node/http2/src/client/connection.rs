@@ -130,7 +130,8 @@ impl Connection {
 
     pub(super) fn has_capacity(&self, has_body: bool) -> bool {
         let streams_max = STREAMS_MAX.min(self.flood_guard.windows.streams_max());
-        self.streams.get() < streams_max.min(self.send.borrow().current_max_send_streams())
+        self.streams.get() < streams_max
+            && self.streams.get() < self.send.borrow().current_max_send_streams()
             && (!has_body || self.flood_guard.window() >= WINDOW_BYTES_MIN)
     }
 
@@ -210,6 +211,6 @@ impl StreamPermit {
 impl Drop for StreamPermit {
     fn drop(&mut self) {
         self.0.streams.set(self.0.streams.get() - 1);
-        self.0.last_used.set(Instant::now());
+        self.0.last_used.set(clock::now());
     }
 }

@@ -8,9 +8,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::ResponseFuture;
-use http::header::{
-    CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, LINK, TE, TRANSFER_ENCODING, UPGRADE,
-};
+use http::header::{CONTENT_LENGTH, HOST, HeaderMap, LINK, TE};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
 use octelium_http::{Body, BodyError, Headers, Source};
@@ -20,20 +18,8 @@ use octelium_http1::{PoolLimits, SendError};
 use super::connection::StreamPermit;
 use super::{is_unprocessed, send_error};
 use crate::body_writer::{BodyWriter, StreamError};
+use crate::header_map::{is_connection_specific, remove_matching};
 use crate::incoming::{Incoming, is_live};
-
-/// Headers that belong to a connection, or that the engine sets.
-const OURS: [HeaderName; 9] = [
-    CONNECTION,
-    CONTENT_LENGTH,
-    EXPECT,
-    HOST,
-    TE,
-    TRANSFER_ENCODING,
-    UPGRADE,
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-];
 
 /// A request that failed.
 pub(super) struct FailedAttempt {
@@ -70,9 +56,12 @@ pub(super) fn head(request: Request<Body>) -> Result<(Request<()>, Body), SendEr
     parts.uri = Uri::from_parts(uri).map_err(|_| SendError::Framing("request target"))?;
     parts.version = Version::HTTP_2;
     let wants_trailers = parts.headers.get(TE).is_some_and(|te| te.as_bytes().eq_ignore_ascii_case(b"trailers"));
-    for name in OURS {
-        parts.headers.remove(name);
-    }
+    parts.headers.remove(HOST);
+    remove_matching(&mut parts.headers, |name| match name {
+        "content-length" | "expect" => true,
+        "te" => !wants_trailers,
+        other => is_connection_specific(other),
+    });
     if wants_trailers {
         parts.headers.insert(TE, HeaderValue::from_static("trailers"));
     }
@@ -91,19 +80,13 @@ pub(super) async fn send(
     hint: &dyn Fn(&Headers),
     limits: &PoolLimits,
 ) -> Result<Response<Body>, FailedAttempt> {
-    let mut send = permit.send();
     let has_no_body = body.length() == Some(0);
     let is_idempotent = head.method().is_idempotent();
     // Such an error means that the connection had ended before, so that nothing left this node.
     let unprocessed = |error| FailedAttempt { error: send_error(error), is_retryable: true };
-    let ready = tokio::time::timeout(limits.write_timeout, poll_fn(|cx| send.poll_ready(cx)));
-    match ready.await {
-        Ok(ready) => ready.map_err(unprocessed)?,
-        Err(_) => return Err(SendError::Io(io::ErrorKind::TimedOut.into()).into()),
-    }
     let read = permit.bytes_read();
-    let (response, stream) = send.send_request(head, has_no_body).map_err(unprocessed)?;
-    drop(send);
+    // A new handle is always ready: only its own earlier stream could hold it up.
+    let (response, stream) = permit.send().send_request(head, has_no_body).map_err(unprocessed)?;
     let upload = (!has_no_body).then(|| BodyWriter::new(stream, body, limits.write_timeout, None));
     let mut pending = PendingResponse { response, upload, hint, interims: 0, waiting: Timer::default(), limits };
     let response = match poll_fn(|cx| pending.poll(cx)).await {
