@@ -82,6 +82,12 @@ pub trait Source {
         None
     }
 
+    /// The trailers that tell the recipient of an error of [`poll_progress`](Self::poll_progress). Over HTTP/2 they end
+    /// the stream in place of a reset.
+    fn take_error_trailers(&mut self) -> Option<HeaderMap> {
+        None
+    }
+
     /// Whether its sender says the end by itself, and takes a source for given up that is dropped before it was asked for that.
     fn awaits_end(&self) -> bool {
         false
@@ -179,6 +185,14 @@ impl Body {
     /// The trailers, once, after [`next`](Self::next) returned `None`.
     pub fn take_trailers(&mut self) -> Option<HeaderMap> {
         self.trailers.take().map(|trailers| *trailers)
+    }
+
+    /// See [`Source::take_error_trailers`].
+    pub fn take_error_trailers(&mut self) -> Option<HeaderMap> {
+        match &mut self.kind {
+            Kind::Source(source) => source.take_error_trailers(),
+            _ => None,
+        }
     }
 
     /// All bytes that are left, if they are at most `bytes_max`.

@@ -10,7 +10,7 @@ use octelium_http::{Body, BodyError};
 use octelium_http1::fair_share::FairShare;
 use octelium_http1::shared::Timer;
 
-use crate::incoming::allowed;
+use crate::incoming::{Activity, allowed};
 use crate::send_budget::{BudgetWaiter, SendBudget};
 
 /// Why a stream ended before the body did.
@@ -39,6 +39,8 @@ pub(crate) struct BodyWriter<'a> {
     write_timeout: Duration,
     share: FairShare,
     budget: Option<BudgetWaiter<'a>>,
+    /// Shared with the body that arrives on the same stream.
+    pub(crate) activity: Option<Activity>,
 }
 
 impl<'a> BodyWriter<'a> {
@@ -60,12 +62,19 @@ impl<'a> BodyWriter<'a> {
             write_timeout,
             share: FairShare::default(),
             budget: budget.map(BudgetWaiter::new),
+            activity: None,
         }
     }
 
     /// Sends what is possible. Ready when everything is sent, or when the stream has ended early.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
         let result = ready!(self.poll_pieces(cx));
+        // Trailers need no window, so they also reach a recipient that gives none.
+        if matches!(result, Err(StreamError::Body(_)))
+            && let Some(trailers) = self.body.take_error_trailers()
+        {
+            return Poll::Ready(self.stream.send_trailers(trailers).map_err(|_| StreamError::Closed));
+        }
         match &result {
             Ok(()) | Err(StreamError::Closed) => {}
             Err(StreamError::Timeout | StreamError::Body(BodyError::Withdrawn)) => {
@@ -113,6 +122,9 @@ impl<'a> BodyWriter<'a> {
             self.share.consume(piece.len());
             if let Some(waiter) = &self.budget {
                 waiter.budget.spend(piece.len());
+            }
+            if let Some(activity) = &self.activity {
+                activity.set(true);
             }
             let is_last = self.piece.is_empty() && self.left == Some(0) && self.ends_plainly(cx)?;
             self.stream.send_data(piece, is_last).map_err(|_| StreamError::Closed)?;

@@ -19,6 +19,10 @@ use crate::window_tuner::ReadRate;
 /// Shorter pieces are joined while nobody takes them, because each piece has a cost of its own.
 const SMALL_BYTES: usize = 4 << 10;
 
+/// Set whenever something is sent on a stream. One direction of a gRPC call may be silent for as long as the other
+/// isn't.
+pub(crate) type Activity = Rc<Cell<bool>>;
+
 pub(crate) struct Incoming {
     /// `None` only once this is being dropped.
     stream: Option<RecvStream>,
@@ -40,6 +44,8 @@ pub(crate) struct Incoming {
     has_data_ended: bool,
     trailers: Option<HeaderMap>,
     idle: Timer,
+    /// Restarts the idle timeout.
+    pub(crate) activity: Option<Activity>,
 }
 
 impl Incoming {
@@ -65,6 +71,7 @@ impl Incoming {
             has_data_ended: false,
             trailers: None,
             idle: Timer::default(),
+            activity: None,
         }
     }
 
@@ -128,6 +135,9 @@ impl Source for Incoming {
                 Poll::Ready(next)
             }
             Poll::Pending => {
+                if self.activity.as_ref().is_some_and(|activity| activity.take()) {
+                    self.idle.clear();
+                }
                 ready!(self.idle.poll_after(self.idle_timeout, cx));
                 Poll::Ready(Some(Err(BodyError::Timeout)))
             }
@@ -170,9 +180,17 @@ impl Drop for Incoming {
 
 /// Whether a body is a stream of events or of gRPC messages, which may be far apart.
 pub(crate) fn is_live(headers: &HeaderMap) -> bool {
-    const TYPES: [&[u8]; 2] = [b"text/event-stream", b"application/grpc"];
-    let Some(found) = headers.get(CONTENT_TYPE).map(|found| found.as_bytes()) else { return false };
-    TYPES.iter().any(|live| found.get(..live.len()).is_some_and(|start| start.eq_ignore_ascii_case(live)))
+    is_grpc(headers) || has_type(headers, b"text/event-stream")
+}
+
+/// Whether a body consists of gRPC messages.
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+    has_type(headers, b"application/grpc")
+}
+
+fn has_type(headers: &HeaderMap, prefix: &[u8]) -> bool {
+    let start = headers.get(CONTENT_TYPE).and_then(|found| found.as_bytes().get(..prefix.len()));
+    start.is_some_and(|start| start.eq_ignore_ascii_case(prefix))
 }
 
 /// Removes the trailers that a recipient would have to know before the body.

@@ -11,7 +11,7 @@ use h2::RecvStream;
 use h2::server::SendResponse;
 use http::header::HOST;
 use http::uri::PathAndQuery;
-use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
+use http::{Method, Request, Response, StatusCode, Version};
 use octelium_http::{Body, Headers, InterimSink, Interims};
 use octelium_http1::Handler;
 use octelium_http1::shared::host;
@@ -20,8 +20,8 @@ use crate::Limits;
 use crate::body_writer::{BodyWriter, StreamError};
 use crate::flood_guard::FloodGuard;
 use crate::header_map::header_map;
-use crate::incoming::{Incoming, is_live};
-use crate::request::{self, BodyInfo};
+use crate::incoming::{Activity, Incoming, is_live};
+use crate::request;
 use crate::response;
 use crate::send_budget::SendBudget;
 use crate::unread_body::{self, UnreadBody};
@@ -56,6 +56,21 @@ pub(crate) async fn answer<H: Handler>(
     };
     let wanted = body_info.expects_continue.then(|| Rc::new(Cell::new(false)));
     let (parts, ()) = request.into_parts();
+    let mut activity = None;
+    let body = if stream.is_end_stream() {
+        drop(stream);
+        Body::empty()
+    } else {
+        let is_live = is_live(&parts.headers);
+        activity = (is_live && body_info.length.is_none()).then(Activity::default);
+        let idle_timeout = if is_live { limits.live_idle_timeout } else { limits.body_idle_timeout };
+        let mut incoming =
+            Incoming::new(stream, flood_guard.clone(), body_info.length, limits.trailers_max, idle_timeout);
+        incoming.unread_slot = Some(unread.clone());
+        incoming.wanted = wanted.clone();
+        incoming.activity = activity.clone();
+        Body::from_source(incoming)
+    };
     let hints = Rc::new(Hints::default());
     let host = parts.headers.get(HOST).and_then(|value| host::split(value.as_bytes()));
     let request = octelium_http::Request {
@@ -63,7 +78,7 @@ pub(crate) async fn answer<H: Handler>(
         target: parts.uri.path_and_query().map_or_else(|| parts.uri.path(), PathAndQuery::as_str).to_owned(),
         method: parts.method,
         version: Version::HTTP_2,
-        body: body(stream, &parts.headers, body_info, wanted.clone(), &unread, flood_guard, limits),
+        body,
         headers: Headers::from(&parts.headers),
         wants_websocket: false,
         interims: Interims::new(hints.clone(), 0),
@@ -83,6 +98,7 @@ pub(crate) async fn answer<H: Handler>(
         drop(body);
     } else {
         let mut writer = BodyWriter::new(stream, body, limits.write_timeout, Some(send_budget));
+        writer.activity = activity;
         poll_fn(|cx| {
             let sent = writer.poll(cx);
             unread_body::discard(&unread, cx);
@@ -90,8 +106,9 @@ pub(crate) async fn answer<H: Handler>(
         })
         .await?;
     }
-    // After a success, curl goes on sending and reads nothing more: a later reset would never reach it.
-    if !status.is_success() {
+    // After a success, curl goes on sending and reads nothing more: a later reset would never reach it. A refused
+    // gRPC call has the status 200 too.
+    if !status.is_success() || headers.contains_key("grpc-status") {
         unread_body::discard_rest(&unread).await;
     }
     Ok(())
@@ -112,25 +129,6 @@ impl InterimSink for Hints {
             waiting.push(hint);
         }
     }
-}
-
-fn body(
-    stream: RecvStream,
-    headers: &HeaderMap,
-    body_info: BodyInfo,
-    wanted: Option<Rc<Cell<bool>>>,
-    unread: &unread_body::Slot,
-    flood_guard: &Rc<FloodGuard>,
-    limits: &Limits,
-) -> Body {
-    if stream.is_end_stream() {
-        return Body::empty();
-    }
-    let idle_timeout = if is_live(headers) { limits.live_idle_timeout } else { limits.body_idle_timeout };
-    let mut incoming = Incoming::new(stream, flood_guard.clone(), body_info.length, limits.trailers_max, idle_timeout);
-    incoming.unread_slot = Some(unread.clone());
-    incoming.wanted = wanted;
-    Body::from_source(incoming)
 }
 
 async fn handle(

@@ -4,6 +4,7 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use h2::RecvStream;
@@ -19,7 +20,7 @@ use super::connection::StreamPermit;
 use super::{is_unprocessed, send_error};
 use crate::body_writer::{BodyWriter, StreamError};
 use crate::header_map::{is_connection_specific, remove_matching};
-use crate::incoming::{Incoming, is_live};
+use crate::incoming::{Activity, Incoming, is_grpc, is_live};
 
 /// A request that failed.
 pub(super) struct FailedAttempt {
@@ -82,13 +83,17 @@ pub(super) async fn send(
 ) -> Result<Response<Body>, FailedAttempt> {
     let has_no_body = body.length() == Some(0);
     let is_idempotent = head.method().is_idempotent();
+    // A gRPC server sends its head with its first message, which may take as long as any other.
+    let head_timeout =
+        if is_grpc(head.headers()) { limits.event_stream_idle_timeout } else { limits.response_head_timeout };
     // Such an error means that the connection had ended before, so that nothing left this node.
     let unprocessed = |error| FailedAttempt { error: send_error(error), is_retryable: true };
     let read = permit.bytes_read();
     // A new handle is always ready: only its own earlier stream could hold it up.
     let (response, stream) = permit.send().send_request(head, has_no_body).map_err(unprocessed)?;
     let upload = (!has_no_body).then(|| BodyWriter::new(stream, body, limits.write_timeout, None));
-    let mut pending = PendingResponse { response, upload, hint, interims: 0, waiting: Timer::default(), limits };
+    let mut pending =
+        PendingResponse { response, upload, hint, interims: 0, waiting: Timer::default(), head_timeout, limits };
     let response = match poll_fn(|cx| pending.poll(cx)).await {
         Ok(response) => response,
         Err(mut failed) => {
@@ -108,7 +113,10 @@ pub(super) async fn send(
     } else {
         let idle_timeout =
             if is_live(&parts.headers) { limits.event_stream_idle_timeout } else { limits.body_idle_timeout };
-        let incoming = Incoming::new(stream, permit.flood_guard(), length, limits.trailers_max, idle_timeout);
+        let mut incoming = Incoming::new(stream, permit.flood_guard(), length, limits.trailers_max, idle_timeout);
+        if let Some(upload) = pending.upload.as_mut().filter(|_| is_grpc(&parts.headers)) {
+            incoming.activity = Some(upload.activity.insert(Activity::default()).clone());
+        }
         Body::from_source(ResponseBody { incoming, upload: pending.upload, _permit: permit })
     };
     Ok(Response::from_parts(parts, body))
@@ -142,6 +150,7 @@ struct PendingResponse<'a> {
     hint: &'a dyn Fn(&Headers),
     interims: usize,
     waiting: Timer,
+    head_timeout: Duration,
     limits: &'a PoolLimits,
 }
 
@@ -182,7 +191,7 @@ impl PendingResponse<'_> {
             // While the request is being sent, the timeouts for its body and for window apply.
             Poll::Pending if self.upload.is_some() => Poll::Pending,
             Poll::Pending => {
-                ready!(self.waiting.poll_after(self.limits.response_head_timeout, cx));
+                ready!(self.waiting.poll_after(self.head_timeout, cx));
                 Poll::Ready(Err(SendError::HeadTimeout.into()))
             }
         }
