@@ -5,6 +5,7 @@ pub mod compile;
 pub mod cors;
 pub mod direct;
 pub mod header_rules;
+pub mod health_check;
 pub mod hosts;
 pub mod retry;
 pub mod route;
@@ -18,6 +19,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
 pub use cors::Cors;
 pub use header_rules::HeaderRules;
+pub use health_check::HealthCheck;
 pub use hosts::Hosts;
 pub use retry::Retry;
 pub use route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, Route, Scheme, Tls, Upstream};

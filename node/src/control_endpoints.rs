@@ -10,9 +10,10 @@ use octelium_http::{Body, CollectError, Response};
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Now, Proxy, authenticate, authorize,
     built_in::{BuiltInEndpoints, ResponseFuture},
-    context::{GrpcName, RequestContext},
+    context::RequestContext,
     decision::{AccessDecision, Reason},
     exchange::Exchange,
+    grpc,
     respond::{Code, Rejection},
     strip_credentials,
 };
@@ -227,7 +228,7 @@ fn may_introspect_all(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, n
     let received = exchange.request.headers.clone();
     strip_credentials::from_request(&mut exchange.request.headers, &proxy.token_verifier, routes);
     let decision = {
-        let context = RequestContext::new(&exchange.request, GrpcName::parse(INTROSPECT));
+        let context = RequestContext::new(&exchange.request, grpc::parse_path(INTROSPECT));
         authorize::decide_request(exchange.session(), &route, &context, now.unix_nanos)
     };
     // The endpoint itself reads the credentials again.

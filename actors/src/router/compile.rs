@@ -28,6 +28,7 @@ use super::{
     cors::Cors,
     direct,
     header_rules::HeaderRules,
+    health_check::HealthCheck,
     retry::Retry,
     route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, Route, Scheme, Tls, Upstream},
     upstream_auth::UpstreamAuth,
@@ -194,8 +195,10 @@ fn rule_count(header: &spec::config::http::Header) -> usize {
 type Configs = (Option<Arc<EffectiveConfig>>, Vec<ConfigRule>);
 
 fn configs(service: &Spec, upstreams: &Upstreams, violations: &mut Vec<Violation>) -> Configs {
-    let default =
-        service.config.as_ref().map(|config| Arc::new(effective(config, "spec.config", upstreams, violations)));
+    let default = service
+        .config
+        .as_ref()
+        .map(|config| Arc::new(effective(config, service.mode(), "spec.config", upstreams, violations)));
     let Some(dynamic) = &service.dynamic_config else { return (default, Vec::new()) };
     let mut named = HashMap::new();
     let (mut header_rules, mut plugins) = (0, 0);
@@ -218,7 +221,7 @@ fn configs(service: &Spec, upstreams: &Upstreams, violations: &mut Vec<Violation
             violations.push(Violation { path, message });
             return (default, Vec::new());
         }
-        named.insert(config.name.clone(), Arc::new(effective(&merged, &path, upstreams, violations)));
+        named.insert(config.name.clone(), Arc::new(effective(&merged, service.mode(), &path, upstreams, violations)));
     }
     let mut rules = Vec::new();
     for (index, rule) in dynamic.rules.iter().enumerate() {
@@ -311,7 +314,7 @@ pub fn generated(service: &Service, value: &serde_json::Value) -> Result<Effecti
     }
     config.name = if name.is_empty() { "generated".into() } else { name };
     let mut violations = Vec::new();
-    let mut config = effective(&config, "config", &Upstreams::default(), &mut violations);
+    let mut config = effective(&config, written.mode(), "config", &Upstreams::default(), &mut violations);
     if let Some(problem) = violations.first() {
         return Err(format!("{}: {}", problem.path, problem.message));
     }
@@ -331,12 +334,13 @@ pub fn generated(service: &Service, value: &serde_json::Value) -> Result<Effecti
 
 fn effective(
     config: &spec::Config,
+    mode: spec::Mode,
     path: &str,
     upstreams: &Upstreams,
     violations: &mut Vec<Violation>,
 ) -> EffectiveConfig {
     let http = http_of(config);
-    let endpoints = endpoints(config, path, upstreams, violations);
+    let endpoints = endpoints(config, mode, path, upstreams, violations);
     let retry = http.and_then(|http| http.retry.as_ref()).map(Retry::compile).transpose();
     let retry = retry.unwrap_or_else(|message| {
         violations.push(Violation { path: format!("{path}.http.retry"), message });
@@ -345,8 +349,13 @@ fn effective(
     EffectiveConfig {
         name: if config.name.is_empty() { "default".into() } else { config.name.as_str().into() },
         upstream: endpoints.first().cloned(),
-        delivery: (endpoints.len() > 1 || retry.is_some())
-            .then(|| Box::new(Delivery { endpoints: endpoints.into(), retry })),
+        delivery: (endpoints.len() > 1 || retry.is_some()).then(|| {
+            Box::new(Delivery {
+                endpoints: endpoints.into(),
+                retry,
+                health_check: HealthCheck::of(config).map(Arc::new),
+            })
+        }),
         auth: match http.and_then(|http| http.auth.as_ref()).map(UpstreamAuth::compile).transpose() {
             Ok(auth) => auth.flatten().map(Box::new),
             Err(message) => {
@@ -381,14 +390,20 @@ fn steps(http: &spec::config::Http, path: &str, violations: &mut Vec<Violation>)
 
 fn endpoints(
     config: &spec::Config,
+    mode: spec::Mode,
     path: &str,
     upstreams: &Upstreams,
     violations: &mut Vec<Violation>,
 ) -> Vec<Arc<Upstream>> {
     let (tls, mut endpoints) = (tls(config), Vec::new());
+    let is_grpc = mode == spec::Mode::Grpc;
     for (path, url) in octelium_api::config::upstream_urls(config, path) {
-        match upstream(url, &tls, is_upstream_http2(config)) {
-            Ok(upstream) => endpoints.push(upstreams.share(upstream)),
+        match upstream(url, &tls, is_grpc || is_upstream_http2(config)) {
+            Ok(mut upstream) => {
+                // gRPC needs HTTP/2, also where the scheme is `http`.
+                upstream.is_http2 |= is_grpc;
+                endpoints.push(upstreams.share(upstream));
+            }
             Err(message) => violations.push(Violation { path, message }),
         }
     }
@@ -429,7 +444,10 @@ pub(super) fn upstream(text: &str, tls: &spec::config::Tls, wants_http2: bool) -
         "http" | "ws" => (Scheme::Http, false),
         "h2c" | "grpc" => (Scheme::Http, true),
         "https" | "wss" => (Scheme::Https, wants_http2),
-        other => return Err(format!("scheme `{other}` is not supported; use http, https, ws, wss, h2c or grpc")),
+        "grpcs" => (Scheme::Https, true),
+        other => {
+            return Err(format!("scheme `{other}` is not supported; use http, https, ws, wss, h2c, grpc or grpcs"));
+        }
     };
     let host = match url.host() {
         Some(url::Host::Domain(domain)) => domain.to_owned(),
@@ -514,5 +532,41 @@ impl Upstreams {
         let upstream = Arc::new(upstream);
         known.upstreams.insert(upstream.clone());
         upstream
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn p_t02_the_pool_key_follows_the_settings() {
+        let key = |url, tls: &spec::config::Tls| upstream(url, tls, false).unwrap().pool_key;
+        let plain = spec::config::Tls::default();
+        assert_eq!(key("https://a.test", &plain), key("wss://A.test:443/", &plain));
+        let keys = HashSet::from([
+            key("https://a.test", &plain),
+            key("https://a.test:444", &plain),
+            key("http://a.test:443", &plain),
+            key("grpcs://a.test", &plain),
+            key("https://a.test", &spec::config::Tls { insecure_skip_verify: true, ..plain.clone() }),
+            key("https://a.test", &spec::config::Tls { trusted_c_as: vec!["pem".into()], ..plain.clone() }),
+        ]);
+        assert_eq!(keys.len(), 6);
+    }
+
+    #[test]
+    fn p_t03_the_scheme_implies_port_and_protocol() {
+        for (url, expected) in [
+            ("http://a.test", Some((Scheme::Http, 80, false))),
+            ("https://a.test", Some((Scheme::Https, 443, false))),
+            ("h2c://a.test", Some((Scheme::Http, 80, true))),
+            ("grpc://a.test:50051", Some((Scheme::Http, 50051, true))),
+            ("grpcs://a.test", Some((Scheme::Https, 443, true))),
+            ("grpc://a.test", None),
+        ] {
+            let found = upstream(url, &spec::config::Tls::default(), false).ok();
+            assert_eq!(found.map(|found| (found.scheme, found.port, found.is_http2)), expected, "{url}");
+        }
     }
 }

@@ -8,7 +8,9 @@ use octelium_http::FixedResponse;
 use octelium_plugins::{Plugin, compression::Compression, path::PathRewrite};
 use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
-use super::{cors::Cors, header_rules::HeaderRules, retry::Retry, upstream_auth::UpstreamAuth};
+use super::{
+    cors::Cors, header_rules::HeaderRules, health_check::HealthCheck, retry::Retry, upstream_auth::UpstreamAuth,
+};
 use crate::subject::Resource;
 
 /// A compiled Service.
@@ -135,6 +137,8 @@ pub struct Delivery {
     pub endpoints: Box<[Arc<Upstream>]>,
     /// When a request that failed is sent again; `None`: never, if it may have reached anybody.
     pub retry: Option<Retry>,
+    /// How the endpoints are asked whether they are serving; `None`: they aren't.
+    pub health_check: Option<Arc<HealthCheck>>,
 }
 
 /// Where requests go.

@@ -1,9 +1,22 @@
 //! Several upstreams of one configuration: alike enough to stand for each other.
 
+use std::{ops::RangeInclusive, time::Duration};
+
 use super::{Report, url};
-use crate::core::service::{Spec, spec::config::upstream::loadbalance::Endpoint};
+use crate::{
+    core::service::{
+        Spec,
+        spec::{
+            Mode,
+            config::upstream::loadbalance::{Endpoint, GrpcHealthCheck},
+        },
+    },
+    duration,
+};
 
 const ENDPOINTS_MAX: usize = 100;
+const CHECKED_SERVICE_BYTES_MAX: usize = 256;
+const CHECK_INTERVALS: RangeInclusive<Duration> = duration::MIN..=Duration::from_secs(60);
 
 pub(super) fn check(path: &str, endpoints: &[Endpoint], spec: &Spec, report: &mut Report) {
     if endpoints.is_empty() {
@@ -41,5 +54,17 @@ pub(super) fn check(path: &str, endpoints: &[Endpoint], spec: &Spec, report: &mu
             );
             report.add(&path, message);
         }
+    }
+}
+
+pub(super) fn health_check(path: &str, check: &GrpcHealthCheck, mode: Mode, report: &mut Report) {
+    if mode != Mode::Grpc {
+        report.add(path, "needs mode GRPC");
+    }
+    report.length(&format!("{path}.service"), &check.service, CHECKED_SERVICE_BYTES_MAX);
+    if let Some(interval) = &check.interval
+        && !duration::checked(interval).is_ok_and(|interval| CHECK_INTERVALS.contains(&interval))
+    {
+        report.add(&format!("{path}.interval"), "must be from 1 second to 1 minute");
     }
 }

@@ -181,6 +181,14 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
             }
             Some(upstream::Type::Loadbalance(balance)) => {
                 endpoints::check(&format!("{path}.upstream.loadbalance.endpoints"), &balance.endpoints, spec, report);
+                if let Some(check) = &balance.grpc_health_check {
+                    endpoints::health_check(
+                        &format!("{path}.upstream.loadbalance.grpcHealthCheck"),
+                        check,
+                        mode,
+                        report,
+                    );
+                }
             }
             Some(upstream::Type::Container(_)) => {}
             None => report.add(&format!("{path}.upstream"), "needs `url` or `loadbalance`"),

@@ -69,10 +69,10 @@ pub fn unsupported(object: &Object) -> Vec<Violation> {
         for (path, config) in default.chain(named) {
             for (path, text) in config::upstream_urls(config, &path) {
                 if let Ok(url) = url::upstream(text)
-                    && !matches!(url.scheme(), "http" | "https" | "ws" | "wss" | "h2c" | "grpc")
+                    && !matches!(url.scheme(), "http" | "https" | "ws" | "wss" | "h2c" | "grpc" | "grpcs")
                 {
                     let message = format!(
-                        "upstreams of scheme `{}` are not supported yet; http, https, ws, wss, h2c and grpc are",
+                        "upstreams of scheme `{}` are not supported yet; http, https, ws, wss, h2c, grpc and grpcs are",
                         url.scheme()
                     );
                     push(&mut list, &path, message);
@@ -99,8 +99,8 @@ pub(crate) fn value_not_served(choices: &EnumDescriptor, number: i32) -> Option<
 }
 
 fn unsupported_mode(mode: Mode) -> Option<String> {
-    let served = matches!(mode, Mode::Unset | Mode::Http | Mode::Web);
-    (!served).then(|| format!("mode {} is not supported yet; HTTP and WEB are", mode.as_str_name()))
+    let served = matches!(mode, Mode::Unset | Mode::Http | Mode::Web | Mode::Grpc);
+    (!served).then(|| format!("mode {} is not supported yet; HTTP, WEB and GRPC are", mode.as_str_name()))
 }
 
 fn push(list: &mut Vec<Violation>, path: &str, message: String) {

@@ -10,7 +10,7 @@ const PATH_BYTES_MAX: usize = 512;
 pub fn default_port(scheme: &str) -> Option<u16> {
     Some(match scheme {
         "http" | "ws" | "h2c" => 80,
-        "https" | "wss" => 443,
+        "https" | "wss" | "grpcs" => 443,
         "ssh" => 22,
         "dns" => 53,
         "postgres" | "postgresql" => 5432,

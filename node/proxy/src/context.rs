@@ -12,7 +12,7 @@ use octelium_policy::{Grpc, Map, Request, Value};
 
 use super::{
     exchange::{self, Target},
-    header_rules,
+    grpc, header_rules,
     readings::{self, Reading},
     scrub,
 };
@@ -25,7 +25,9 @@ const SEARCHED_BYTES_MAX: usize = 4096;
 pub struct RequestContext<'a> {
     request: &'a exchange::Request,
     protocol: &'static str,
-    grpc: Option<GrpcName>,
+    grpc: Option<Grpc<'a>>,
+    /// Whether this is a call of the control API, whose body the exchange doesn't hold.
+    is_control_call: bool,
     headers: OnceCell<Value>,
     headers_all: OnceCell<Value>,
     params: OnceCell<Value>,
@@ -40,42 +42,10 @@ pub struct RequestContext<'a> {
     is_body_unread: bool,
 }
 
-/// A called gRPC method, from its path `/pkg.Service/Method`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GrpcName {
-    full: String,
-    /// Where the service's short name starts in `full`.
-    service_at: usize,
-    method: String,
-}
-
-impl GrpcName {
-    /// Splits the path of a gRPC call; `None` if it isn't one.
-    pub fn parse(path: &str) -> Option<Self> {
-        let (full, method) = path.strip_prefix('/')?.split_once('/')?;
-        let (package, service) = full.rsplit_once('.')?;
-        let plain =
-            |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        if !plain(service) || !plain(method) || !package.split('.').all(plain) {
-            return None;
-        }
-        Some(Self { full: full.to_owned(), service_at: package.len() + 1, method: method.to_owned() })
-    }
-
-    /// The parts.
-    pub fn parts(&self) -> Grpc<'_> {
-        Grpc {
-            service: &self.full[self.service_at..],
-            service_full_name: &self.full,
-            method: &self.method,
-            package: &self.full[..self.service_at - 1],
-        }
-    }
-}
-
 impl<'a> RequestContext<'a> {
-    /// A context of which nothing is built yet.
-    pub fn new(request: &'a exchange::Request, grpc: Option<GrpcName>) -> Self {
+    /// A context of which nothing is built yet. `control_method` is for calls of the control API: the method of a call
+    /// to a Service of mode GRPC is found here.
+    pub fn new(request: &'a exchange::Request, control_method: Option<Grpc<'a>>) -> Self {
         let protocol = match request.version {
             http::Version::HTTP_10 => "HTTP/1.0",
             http::Version::HTTP_2 => "HTTP/2.0",
@@ -87,7 +57,8 @@ impl<'a> RequestContext<'a> {
         Self {
             request,
             protocol,
-            grpc,
+            grpc: control_method.or_else(|| grpc::method(request)),
+            is_control_call: control_method.is_some(),
             headers,
             headers_all,
             params,
@@ -125,15 +96,10 @@ impl<'a> RequestContext<'a> {
                     reading: Some(reading),
                     reparsed: self.reparsed,
                     is_body_unread: self.is_body_unread,
-                    ..Self::new(self.request, self.grpc.clone())
+                    ..Self::new(self.request, self.grpc.filter(|_| self.is_control_call))
                 })
                 .collect()
         })
-    }
-
-    /// Whether the body is a gRPC message, which the exchange doesn't hold.
-    fn is_message(&self) -> bool {
-        self.grpc.is_some()
     }
 
     /// Counts bytes that are searched. Returns whether a map should answer instead.
@@ -240,7 +206,7 @@ impl Request for RequestContext<'_> {
     fn size(&self) -> i64 {
         match &self.request.buffered {
             Some(body) => i64::try_from(body.len()).unwrap_or(i64::MAX),
-            None if self.is_message() => -1,
+            None if self.is_control_call => -1,
             None => self.request.declared_bytes.map_or(-1, |length| i64::try_from(length).unwrap_or(i64::MAX)),
         }
     }
@@ -279,7 +245,7 @@ impl Request for RequestContext<'_> {
     }
 
     fn shows_body(&self) -> bool {
-        let is_empty = self.request.declared_bytes == Some(0) && !self.is_message();
+        let is_empty = self.request.declared_bytes == Some(0) && !self.is_control_call;
         (self.request.buffered.is_some() || is_empty) && !self.is_body_unread
     }
 
@@ -292,29 +258,10 @@ impl Request for RequestContext<'_> {
     }
 
     fn grpc(&self) -> Option<Grpc<'_>> {
-        self.grpc.as_ref().map(GrpcName::parts)
+        self.grpc
     }
 
     fn other_reading(&self, number: usize) -> Option<&dyn Request> {
         self.others().get(number).map(|other| other as &dyn Request)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_grpc_path_is_package_service_and_method() {
-        let name = GrpcName::parse("/octelium.api.main.core.v1.MainService/ListUser").expect("a gRPC path");
-        let parts = name.parts();
-        assert_eq!(
-            (parts.package, parts.service, parts.method),
-            ("octelium.api.main.core.v1", "MainService", "ListUser")
-        );
-        assert_eq!(parts.service_full_name, "octelium.api.main.core.v1.MainService");
-        for wrong in ["", "/", "/Service/Method", "/a.B", "/a.B/", "/a.B/c/d", "/.B/c", "/a./c", "a.B/c", "/a.B/c?d"] {
-            assert_eq!(GrpcName::parse(wrong), None, "{wrong}");
-        }
     }
 }

@@ -104,6 +104,8 @@ pub struct Request {
     pub body_map: Option<Value>,
     /// Set if a page of another origin asks.
     pub cors: Option<Box<CorsRequest>>,
+    /// Set if it is a gRPC call to a Service of that mode.
+    pub grpc: Option<super::grpc::Call>,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
     /// Counts it among the requests in flight, until its record is written.

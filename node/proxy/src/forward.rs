@@ -5,6 +5,7 @@ mod client_certificate;
 pub mod connect;
 mod empty_body;
 pub mod endpoints;
+mod health;
 pub mod resolver;
 mod retry;
 pub mod tcp;
@@ -24,7 +25,7 @@ use self::{balance::Attempt, connect::Dialer, endpoints::Endpoints};
 use super::{
     cors,
     exchange::{Exchange, Target},
-    header_rules, in_flight,
+    grpc, header_rules, in_flight,
     respond::{self, Code, Rejection},
     scrub,
     secrets::Secrets,
@@ -101,7 +102,11 @@ impl Forwarder {
         // Some upstreams refuse a request without `Content-Length: 0` (411).
         let says_empty = exchange.request.body.is_end() && headers.contains_key(header::CONTENT_LENGTH);
         // `TE` is a hop-by-hop header, but gRPC servers require `TE: trailers`.
-        let takes_trailers = upstream.is_http2 && headers.get_one("te") == Some(b"trailers");
+        let takes_trailers =
+            upstream.is_http2 && (exchange.request.grpc.is_some() || headers.get_one("te") == Some(b"trailers"));
+        if let Some(call) = exchange.request.grpc {
+            call.set_upstream_headers(&mut headers);
+        }
         exchange.outcome.effects.edits.apply(&mut headers);
         scrub::request(&mut headers, header_rules::kept_headers(rules, route.access));
         exchange.request.trace.set_request_headers(exchange.request.id, &mut headers);
@@ -157,8 +162,8 @@ impl Forwarder {
             in_flight::or_revoked(exchange, sending).await?
         };
         let mut response = sent.map_err(|error| rejection(&error))?;
-        if response.status == StatusCode::UNAUTHORIZED
-            && let Some(UpstreamAuth::ClientCredentials(client)) = config.auth.as_deref()
+        if let Some(UpstreamAuth::ClientCredentials(client)) = config.auth.as_deref()
+            && (response.status == StatusCode::UNAUTHORIZED || grpc::status::is_unauthenticated(&response.headers))
         {
             self.upstream_tokens.mark_rejected(client);
         }
@@ -215,16 +220,16 @@ fn as_http2(request: Request, scheme: Scheme) -> Result<http::Request<Body>, Rej
     if target.contains(ESCAPED.map(|(sign, _)| sign)) {
         target = ESCAPED.into_iter().fold(target, |target, (sign, escaped)| target.replace(sign, escaped));
     }
-    let target = PathAndQuery::from_maybe_shared(target.into_bytes()).map_err(|error| invalid(&error))?;
+    let target = PathAndQuery::from_maybe_shared(bytes::Bytes::from(target)).map_err(|error| invalid(&error))?;
     let mut uri = http::uri::Parts::default();
     uri.scheme = Some(scheme);
     uri.path_and_query = Some(target);
     // A placeholder, which the engine replaces by the host.
-    uri.authority = Some(http::uri::Authority::from_static("host"));
+    uri.authority = Some(const { http::uri::Authority::from_static("host") });
     let mut sent = http::Request::new(request.body);
     *sent.method_mut() = request.method;
     *sent.uri_mut() = Uri::from_parts(uri).map_err(|error| invalid(&error))?;
-    *sent.headers_mut() = request.headers.to_map();
+    *sent.headers_mut() = octelium_http2::header_map(&request.headers);
     Ok(sent)
 }
 

@@ -16,6 +16,7 @@ pub mod decision;
 pub mod exchange;
 pub mod forward;
 mod forwarded;
+pub mod grpc;
 mod header_rules;
 mod hex;
 pub mod in_flight;

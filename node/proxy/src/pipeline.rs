@@ -12,7 +12,7 @@ use super::{
     context::RequestContext,
     cors,
     exchange::{self, Exchange, Outcome},
-    forward,
+    forward, grpc,
     header_rules::{self, EvaluatedHeaders},
     plugins,
     respond::{self, Code, Rejection},
@@ -28,6 +28,7 @@ impl Handler for Connection {
         let mut pending = ResponseGuard::new(&self.proxy.access_log, || self.exchange(request, &now));
         let routes = self.proxy.routes();
         let deadline = self.proxy.request_timeout.map(|timeout| Instant::now() + timeout);
+        let deadline = deadline.into_iter().chain(grpc::begin(&mut pending.exchange().request, &routes)).min();
         let result = match (self.admit_request(pending.exchange()), deadline) {
             (Err(rejection), _) => Err(rejection),
             (Ok(()), None) => run(&self.proxy, pending.exchange(), &routes, now).await,
@@ -63,7 +64,11 @@ impl Handler for Connection {
         }
         exchange.request.trace.set_response_headers(exchange.request.id, &mut response.headers);
         // The record is written when the guard is dropped, at the end of the body.
-        response_guard::observe(pending, response, deadline)
+        match exchange.request.grpc {
+            // Last, so that whatever answered or refused, the caller gets a status.
+            Some(call) => grpc::respond(call, pending, response, deadline),
+            None => response_guard::observe(pending, response, deadline),
+        }
     }
 
     fn given_up(&self, request: Request) {
@@ -108,6 +113,8 @@ async fn run(
     if let Some(answer) = cors::preflight(exchange, route) {
         return answer;
     }
+    // Before any rule: in mode GRPC they are about the method that the path names.
+    grpc::check(&exchange.request, route)?;
     // Plugins that need no caller run before the token is verified, which costs more.
     if !route.pre_auth.is_empty()
         && let Some(response) = Box::pin(pre_auth(proxy, exchange, route, routes, now)).await?
@@ -122,6 +129,7 @@ async fn run(
     hide_credentials(&mut exchange.request.headers, proxy, routes);
     // Only now: an unauthenticated caller can't make us buffer.
     let reads = exchange.session().map_or(route.reads, |session| route.reads | session.reads);
+    grpc::check_encoding(&exchange.request, route, reads)?;
     body::buffer(exchange, route, reads).await?;
     // The body may have taken a while.
     let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
@@ -245,6 +253,7 @@ impl Connection {
                 reservation: None,
                 body_map: None,
                 cors: None,
+                grpc: None,
                 route: None,
                 permit: None,
             },

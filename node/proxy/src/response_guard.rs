@@ -12,6 +12,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::{
     access_log::AccessLog,
     exchange::Exchange,
+    grpc::status::Status,
     respond::{Code, Rejection},
 };
 
@@ -20,8 +21,8 @@ use super::{
 pub struct ResponseSummary {
     /// The response's status; `None`: the caller went away before there was one.
     pub status: Option<u16>,
-    /// The gRPC status of a failed call of the control API.
-    pub grpc_status: Option<u32>,
+    /// The gRPC status of a call to a Service, or of a failed call of the control API.
+    pub grpc_status: Option<Status>,
     /// The response's `Content-Type`.
     pub content_type: Option<Vec<u8>>,
     /// Body bytes that were handed to the caller's connection.
@@ -35,10 +36,10 @@ pub struct ResponseSummary {
 pub struct ResponseGuard(Box<Guarded>);
 
 /// The exchange, the response's body, and what else the record needs, in one allocation for each request.
-struct Guarded {
+pub(crate) struct Guarded {
     log: AccessLog,
-    exchange: Exchange,
-    summary: ResponseSummary,
+    pub(crate) exchange: Exchange,
+    pub(crate) summary: ResponseSummary,
     body: Body,
     deadline: Option<Pin<Box<Sleep>>>,
 }
@@ -57,7 +58,21 @@ impl ResponseGuard {
 
     /// Notes the gRPC status of a failed call of the control API.
     pub fn set_grpc_status(&mut self, code: u32) {
-        self.0.summary.grpc_status = Some(code);
+        self.0.summary.grpc_status = Some(Status { code, message: String::new() });
+    }
+
+    /// What the record will say of the response.
+    pub(crate) fn summary(&mut self) -> &mut ResponseSummary {
+        &mut self.0.summary
+    }
+
+    /// Takes over the response's body, and returns the source that stands for it. It fails at `deadline`.
+    pub(crate) fn hold_body(self, response: &mut Response, deadline: Option<Instant>) -> Box<Guarded> {
+        let Self(mut guarded) = self;
+        guarded.record_head(response.status, response.headers.get("content-type"));
+        guarded.body = std::mem::take(&mut response.body);
+        guarded.deadline = deadline.map(|at| Box::pin(sleep_until(at)));
+        guarded
     }
 
     /// The exchange itself.
@@ -121,19 +136,16 @@ impl Drop for Guarded {
 /// Ties the guard to the response. The record is written when the response's body ends, whole or not, or after a 101
 /// when the connection ends. A body that isn't complete at `deadline` ends with an error.
 pub fn observe(guard: ResponseGuard, mut response: Response, deadline: Option<Instant>) -> Response {
+    if response.upgrade.is_none() && !response.body.is_end() && guard.0.exchange.request.method != http::Method::HEAD {
+        response.body = Body::from_box(guard.hold_body(&mut response, deadline));
+        return response;
+    }
     let ResponseGuard(mut guarded) = guard;
     guarded.record_head(response.status, response.headers.get("content-type"));
-    if let Some(upgrade) = &mut response.upgrade {
-        upgrade.observe(Box::new(ObservedUpgrade(guarded)));
-        return response;
+    match &mut response.upgrade {
+        Some(upgrade) => upgrade.observe(Box::new(ObservedUpgrade(guarded))),
+        None => guarded.summary.is_complete = true,
     }
-    if response.body.is_end() || guarded.exchange.request.method == http::Method::HEAD {
-        guarded.summary.is_complete = true;
-        return response;
-    }
-    guarded.body = std::mem::take(&mut response.body);
-    guarded.deadline = deadline.map(|at| Box::pin(sleep_until(at)));
-    response.body = Body::from_box(guarded);
     response
 }
 
@@ -196,6 +208,9 @@ impl Source for Guarded {
         if self.is_revoked(cx) {
             return Err(BodyError::Withdrawn);
         }
-        if self.is_timed_out(cx) { Err(BodyError::Timeout) } else { self.body.poll_progress(cx) }
+        if self.is_timed_out(cx) {
+            return Err(BodyError::Timeout);
+        }
+        self.body.poll_progress(cx).inspect_err(|error| self.record_error(*error))
     }
 }

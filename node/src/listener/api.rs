@@ -24,8 +24,9 @@ use octelium_http::{Body, BodyError, Request, Response, Source};
 use octelium_http1::{Drain, Handler, MalformedRequest};
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy, authenticate, authorize,
-    context::{GrpcName, RequestContext},
+    context::RequestContext,
     exchange::Exchange,
+    grpc,
     respond::{self, Rejection},
     response_guard::{self, ResponseGuard},
     strip_credentials,
@@ -106,7 +107,7 @@ async fn call(connection: &Connection, control: &ControlEndpoints, drain: &Drain
     // The control plane refuses a change that would lock its author out. It tests this with a call like the present
     // one.
     let lockout_call = (!is_login && !is_read)
-        .then(|| Arc::new(lockout::Call::of(&RequestContext::new(&exchange.request, GrpcName::parse(&path)))));
+        .then(|| Arc::new(lockout::Call::of(&RequestContext::new(&exchange.request, grpc::parse_path(&path)))));
     let client = ClientInfo { ip: exchange.request.peer.ip.to_string(), user_agent: user_agent.unwrap_or_default() };
     scrub(&mut headers);
     let (sender, arriving) = mpsc::channel(1);
@@ -282,7 +283,7 @@ fn admit(proxy: &Proxy, exchange: &mut Exchange, path: &str, now: Now) -> Result
                    nodes are missing, and so does `octelium-node status` on this node's machine";
     let view_age = if path == GET_CLUSTER { &proxy.view_age.unbounded() } else { &proxy.view_age };
     view_age.check().map_err(|rejection| refused(Code::Unavailable, too_old, rejection))?;
-    let Some(name) = GrpcName::parse(path) else {
+    let Some(name) = grpc::parse_path(path).filter(|name| !name.package.is_empty()) else {
         let rejection = Rejection::new(respond::Code::NotFound, "not the path of a gRPC method");
         return Err(refused(Code::Unimplemented, "the path is not /package.Service/Method", rejection));
     };
@@ -291,7 +292,7 @@ fn admit(proxy: &Proxy, exchange: &mut Exchange, path: &str, now: Now) -> Result
         return Err(refused(Code::Unavailable, "the control API is not ready", rejection));
     };
     exchange.request.route = Some(route.clone());
-    if name.parts().package == AUTH_PACKAGE {
+    if name.package == AUTH_PACKAGE {
         let reason = octelium_proxy::decision::Reason::Anonymous;
         exchange.outcome.decision = Some(octelium_proxy::decision::AccessDecision { is_allowed: true, reason });
         return Ok(None);

@@ -470,7 +470,8 @@ fn the_table_has_every_row_and_names_tests_that_exist() {
     wanted.extend((1..=7).map(|number| format!("P-R{number:02}")));
     wanted.insert("W-20".to_owned());
     // The data plane's.
-    for (letter, count) in [('A', 16), ('B', 7), ('P', 7), ('C', 9), ('D', 10), ('H', 11), ('T', 11), ('V', 11)] {
+    wanted.extend((1..=11).map(|number| format!("P-T{number:02}")));
+    for (letter, count) in [('A', 16), ('B', 7), ('P', 7), ('C', 9), ('D', 10), ('H', 11), ('V', 11)] {
         wanted.extend((1..=count).map(|number| format!("H-{letter}{number:02}")));
     }
     let rows = rows();

@@ -1,4 +1,4 @@
-//! Several upstreams for one Service (H-T03).
+//! Several upstreams for one Service (P-T03).
 
 use serde_json::{Value, json};
 

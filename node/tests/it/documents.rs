@@ -8,7 +8,8 @@ use crate::support::{
     manifest::secret,
 };
 
-const PAGES: [(&str, &str); 6] = [
+const PAGES: &[(&str, &str)] = &[
+    ("grpc.md", include_str!("../../../docs/src/grpc.md")),
     ("upstream-tls.md", include_str!("../../../docs/src/upstream-tls.md")),
     ("upstreams.md", include_str!("../../../docs/src/upstreams.md")),
     ("headers.md", include_str!("../../../docs/src/headers.md")),

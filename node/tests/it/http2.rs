@@ -42,7 +42,7 @@ async fn client(io: Box<dyn Io>) -> SendRequest<Bytes> {
     client
 }
 
-async fn plain(address: SocketAddr) -> SendRequest<Bytes> {
+pub async fn plain(address: SocketAddr) -> SendRequest<Bytes> {
     client(Box::new(TcpStream::connect(address).await.unwrap())).await
 }
 
@@ -302,6 +302,7 @@ async fn h_a6_an_upstream_may_speak_http2() {
         tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config))
     };
     let secure = http2_upstream(Some(config(b"h2"))).await;
+    let trusting = json!({ "tls": { "trustedCAs": [key.cert.pem()] } });
     let with_tls = |port: u16| {
         json!({ "config": {
             "upstream": { "url": format!("https://localhost:{port}") },
@@ -322,6 +323,12 @@ async fn h_a6_an_upstream_may_speak_http2() {
             } } } }),
             ),
             service("secure", "", with_tls(secure.port())),
+            service("grpcs", &format!("grpcs://localhost:{}", secure.port()), json!({ "config": trusting })),
+            service(
+                "by-mode",
+                &format!("https://localhost:{}", secure.port()),
+                json!({ "mode": "GRPC", "config": trusting }),
+            ),
         ])
         .await;
     let token = cluster.api.caller("alice").await;
@@ -331,6 +338,12 @@ async fn h_a6_an_upstream_may_speak_http2() {
         let port = if host == "secure" { secure.port() } else { clear.port() };
         let name = if host == "secure" { "localhost" } else { "127.0.0.1" };
         assert_eq!(answer.text(), format!("POST {scheme}://{name}:{port}/a?b=c  hello"), "{host}");
+    }
+    for host in ["grpcs", "by-mode"] {
+        assert!(
+            cluster.call(&post(host, "/a.B/C", "").token(&token)).await.text().starts_with("POST https://"),
+            "{host}"
+        );
     }
     // From one end to the other over HTTP/2: trailers pass, and the caller may ask for them.
     let mut client = plain(cluster.http).await;

@@ -21,6 +21,7 @@ mod documents;
 mod doors;
 mod examples;
 mod gossip;
+mod grpc;
 mod headers;
 mod http2;
 mod identity;

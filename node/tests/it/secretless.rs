@@ -99,7 +99,7 @@ fn certificate(chain: &str, key: &str) -> Value {
     json!({ "kind": "Secret", "metadata": { "name": "shown" }, "spec": { "data": { "value": chain } }, "data": { "value": key } })
 }
 
-/// H-A05, H-T07: the next request after a change shows the new certificate, whatever connections there are.
+/// H-A05, P-T07: the next request after a change shows the new certificate, whatever connections there are.
 #[tokio::test]
 async fn an_upstream_is_shown_a_client_certificate() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();

@@ -1,5 +1,5 @@
 //! Anonymous Services, disabled ones, and the choice among configurations (H-A13, H-D04, H-D07,
-//! H-D08, H-T08, H-T09).
+//! H-D08, P-T08, P-T09).
 
 use serde_json::{Value, json};
 
@@ -100,7 +100,7 @@ fn choice(expression: &str, name: &str) -> Value {
     json!({ "condition": { "match": expression }, "configName": name })
 }
 
-/// H-T08: by path, by header, by who asks; the default one where no rule holds.
+/// P-T08: by path, by header, by who asks; the default one where no rule holds.
 #[tokio::test]
 async fn the_first_rule_that_holds_chooses_the_configuration() {
     let (cluster, upstream, other) = (Cluster::start().await, Upstream::ok().await, Upstream::ok().await);
@@ -178,7 +178,7 @@ async fn an_expression_makes_the_configuration() {
     assert!(other.seen().is_empty());
 }
 
-/// H-T09.
+/// P-T09.
 #[tokio::test]
 async fn a_configuration_is_laid_over_its_parent() {
     let (cluster, upstream, other) = (Cluster::start().await, Upstream::ok().await, Upstream::ok().await);

@@ -1,4 +1,4 @@
-//! The upstream is shown a token that an OAuth2 server issues to the gateway (H-A04, H-T06).
+//! The upstream is shown a token that an OAuth2 server issues to the gateway (H-A04, P-T06).
 
 use std::{
     net::TcpListener,
@@ -66,7 +66,7 @@ async fn the_upstream_is_shown_an_issued_token_which_is_kept() {
     assert_eq!(String::from_utf8_lossy(&asked.body), "grant_type=client_credentials&scope=read+write");
 }
 
-/// H-T06: the very next request has a token that was issued for the new Secret.
+/// P-T06: the very next request has a token that was issued for the new Secret.
 #[tokio::test]
 async fn a_changed_secret_asks_for_another_token_at_once() {
     let (cluster, upstream, issuer) = (Cluster::start().await, Upstream::ok().await, issuer(3600).await);

@@ -301,3 +301,16 @@ async fn a_stopping_node_finishes_requests_under_way() {
     let records = soon("the node's end", stopping).await.unwrap();
     assert_eq!(records.len(), 2);
 }
+
+#[tokio::test]
+async fn p_t05_the_url_of_an_upstream_has_no_base_path() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let with = |path| service("svc", &format!("{}{path}", upstream.url()), json!({}));
+    for path in ["/v1", "/v1/", "/?a=b"] {
+        let refused = cluster.api.try_apply(&with(path).to_string()).await.unwrap_err();
+        assert!(refused.message().contains("upstream.url"), "{refused:?}");
+    }
+    cluster.api.apply(&[with("/")]).await;
+    cluster.call(&get("svc", "/a").token(&cluster.api.caller("alice").await)).await;
+    assert_eq!(upstream.only().target, "/a");
+}

@@ -121,12 +121,13 @@ fn modes_and_schemes_are_named() {
     for url in ["http://host", "ws://host", "wss://host", "h2c://host", "grpc://host:50051"] {
         assert_eq!(unsupported(&service(Mode::Web, url)), [], "{url}");
     }
+    assert_eq!(unsupported(&service(Mode::Grpc, "grpcs://host")), []);
     let shown = |mode, url| unsupported(&service(mode, url)).iter().map(ToString::to_string).collect::<Vec<_>>();
-    assert_eq!(shown(Mode::Grpc, "http://host"), ["spec.mode: mode GRPC is not supported yet; HTTP and WEB are"]);
+    assert_eq!(shown(Mode::Dns, "http://host"), ["spec.mode: mode DNS is not supported yet; HTTP, WEB and GRPC are"]);
     assert_eq!(
         shown(Mode::Http, "ftp://host"),
         [
-            "spec.config.upstream.url: upstreams of scheme `ftp` are not supported yet; http, https, ws, wss, h2c and grpc are"
+            "spec.config.upstream.url: upstreams of scheme `ftp` are not supported yet; http, https, ws, wss, h2c, grpc and grpcs are"
         ]
     );
 }

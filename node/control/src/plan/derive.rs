@@ -154,7 +154,7 @@ fn url_port(url: &str) -> Option<u32> {
     let url = Url::parse(url).ok()?;
     url.port().map(u32::from).or(match url.scheme() {
         "http" | "ws" | "h2c" => Some(80),
-        "https" | "wss" => Some(443),
+        "https" | "wss" | "grpcs" => Some(443),
         "ssh" => Some(22),
         "dns" => Some(53),
         "postgres" | "postgresql" => Some(5432),

@@ -214,6 +214,7 @@ impl ResponseBody {
             match sent {
                 Ok(()) | Err(StreamError::Closed) => {}
                 Err(StreamError::Timeout) => return Err(BodyError::Timeout),
+                Err(StreamError::Body(error @ BodyError::Plugin(..))) => return Err(error),
                 Err(StreamError::Body(_)) => return Err(BodyError::Request),
             }
         }

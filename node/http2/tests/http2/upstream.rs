@@ -515,6 +515,50 @@ fn a_stream_of_events_or_messages_may_be_silent_for_long() {
 }
 
 #[test]
+fn a_grpc_call_lives_while_either_side_sends() {
+    const PAUSE: Duration = Duration::from_secs(2000);
+    /// Sends a response, and reads the request meanwhile.
+    struct Duplex(Body, Body);
+    impl Source for Duplex {
+        fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
+            while let Poll::Ready(Some(_)) = self.0.poll_next(cx)? {}
+            self.1.poll_next(cx)
+        }
+    }
+    let side = |sends| if sends { ticks(4, PAUSE) } else { ticks(1, 4 * PAUSE) };
+    for (client_sends, server_sends) in [(true, false), (false, true), (false, false)] {
+        run(async {
+            let dial = good(Limits::default(), async move |request: Request<Body>| {
+                let body = Body::from_source(Duplex(request.into_body(), side(server_sends)));
+                Response::builder().header("content-type", "application/grpc").body(body).unwrap()
+            });
+            let mut call = request("POST", "/", side(client_sends));
+            call.headers_mut().insert("content-type", "application/grpc".parse().unwrap());
+            let sent = Pool::new(PoolLimits::default()).send("k", &dial, call).await;
+            assert_eq!(all(sent.unwrap()).await.is_ok(), client_sends || server_sends, "{client_sends} {server_sends}");
+        });
+    }
+}
+
+#[test]
+fn the_head_of_a_grpc_response_may_take_as_long_as_a_message() {
+    for (content_type, seconds, arrives) in
+        [("application/grpc", 3000, true), ("application/grpc", 4000, false), ("text/plain", 70, false)]
+    {
+        run(async {
+            let dial = good(Limits::default(), async move |_: Request<Body>| {
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                Response::new(Body::empty())
+            });
+            let mut call = request("POST", "/", full("abc"));
+            call.headers_mut().insert("content-type", content_type.parse().unwrap());
+            let sent = Pool::new(PoolLimits::default()).send("k", &dial, call).await;
+            assert_eq!(sent.is_ok(), arrives, "{content_type} {seconds}");
+        });
+    }
+}
+
+#[test]
 fn early_hints_are_told_of() {
     run(async {
         let interim = |fields: &[(&str, &str)]| frame(HEADERS, END_HEADERS, 1, &block(fields));
@@ -529,5 +573,20 @@ fn early_hints_are_told_of() {
         expected.append("link", "</a>".parse().unwrap());
         expected.append("link", "</b>".parse().unwrap());
         assert_eq!(hints.into_inner(), [expected]);
+    });
+}
+
+#[test]
+fn p_t01_concurrent_requests_dial_once_for_each_key() {
+    run(async {
+        let dial = good(Limits::default(), async |_: Request<Body>| Response::new(Body::empty()));
+        let pool = Pool::new(PoolLimits::default());
+        for dialed in [2, 4] {
+            let sends =
+                ["a", "b"].repeat(32).into_iter().map(|key| pool.send(key, &dial, request("GET", "/", Body::empty())));
+            futures_util::future::try_join_all(sends).await.unwrap();
+            assert_eq!((dial.dialed.get(), pool.connections()), (dialed, 2));
+            pool.clear();
+        }
     });
 }

@@ -12,6 +12,10 @@ use crate::{
     Now,
     decision::{AccessDecision, Reason},
     exchange::{Exchange, Id, Peer},
+    grpc::{
+        self,
+        status::{CANCELLED, OK},
+    },
     respond::Code,
     response_guard::ResponseSummary,
     trace::Trace,
@@ -51,7 +55,12 @@ pub fn exchange(buffer: &mut Vec<u8>, exchange: &Exchange, response: &ResponseSu
     optional(json, ",\"userRef\":", session.map(|session| &session.user.reference));
     optional(json, ",\"serviceRef\":", route.map(|route| &route.reference));
     optional(json, ",\"namespaceRef\":", route.map(|route| &route.namespace));
-    json.raw("},\"info\":{\"http\":{");
+    json.raw("},\"info\":{");
+    let is_call = exchange.request.grpc.is_some();
+    if is_call {
+        begin_call(json, exchange, response);
+    }
+    json.raw("\"http\":{");
     request(json, exchange);
     if let Some(code) = response.status {
         json.raw(",\"response\":{\"code\":");
@@ -66,11 +75,11 @@ pub fn exchange(buffer: &mut Vec<u8>, exchange: &Exchange, response: &ResponseSu
     }
     json.raw(",\"httpVersion\":\"");
     json.raw(version(exchange.request.version));
-    json.raw("\"}}}");
+    json.raw(if is_call { "\"}}}}" } else { "\"}}}" });
     if let Some(rejection) = &exchange.outcome.rejection {
         error(json, rejection.code, &rejection.cause);
     }
-    if let Some(code) = response.grpc_status {
+    if let Some(code) = response.grpc_status.as_ref().map(|status| status.code).filter(|code| *code != OK) {
         json.raw(",\"grpcStatus\":");
         json.number(code.into());
     }
@@ -133,6 +142,27 @@ fn head(json: &mut Json<'_>, id: Id, created: Timestamp) {
     json.id(id);
     json.raw(",\"createdAt\":");
     json.time(created);
+}
+
+/// Writes the beginning of `info.grpc`, up to its `http`.
+fn begin_call(json: &mut Json<'_>, exchange: &Exchange, response: &ResponseSummary) {
+    let (code, message) =
+        response.grpc_status.as_ref().map_or((CANCELLED, ""), |status| (status.code, &status.message));
+    json.raw("\"grpc\":{\"status\":");
+    json.number(code.into());
+    json.raw(",\"message\":");
+    json.text(message);
+    if let Some(name) = grpc::parse_path(exchange.request.escaped_path()) {
+        json.raw(",\"package\":");
+        json.text(name.package);
+        json.raw(",\"service\":");
+        json.text(name.service);
+        json.raw(",\"serviceFullName\":");
+        json.text(name.service_full_name);
+        json.raw(",\"method\":");
+        json.text(name.method);
+    }
+    json.raw(",");
 }
 
 fn optional(json: &mut Json<'_>, name: &str, reference: Option<&Reference>) {

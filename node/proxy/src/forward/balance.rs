@@ -4,14 +4,13 @@ use std::{
     cell::RefCell,
     pin::pin,
     rc::Rc,
-    sync::Arc,
     task::{Context, Poll},
     time::Instant,
 };
 
 use bytes::Bytes;
 use http::{HeaderMap, header};
-use octelium_actors::router::{EffectiveConfig, Route, Routes, Upstream};
+use octelium_actors::router::{Delivery, EffectiveConfig, Route, Routes};
 use octelium_http::{Body, BodyError, Request, Response, Source};
 use octelium_http1::SendError;
 
@@ -67,12 +66,18 @@ impl Forwarder {
         &self,
         exchange: &mut Exchange,
         attempt: &Attempt<'_>,
-        endpoints: &[Arc<Upstream>],
+        delivery: &Delivery,
         replayable: &ReplayableRequest,
     ) -> Result<Result<Response, SendError>, Rejection> {
+        let endpoints = &delivery.endpoints;
+        // Endpoints that fail their health check are passed over like those that were tried.
+        let mut tried = match self.monitor(delivery, attempt.routes)? {
+            Some(monitor) => in_flight::or_revoked(exchange, pin!(monitor.unhealthy())).await?,
+            None => 0,
+        };
         // Enough time for one upstream that doesn't answer, and for another one.
         let connect_by = Instant::now() + self.connect_timeout * 3 / 2;
-        let (mut now, mut tried) = (Instant::now(), 0);
+        let mut now = Instant::now();
         let mut failure = None;
         while let Some((index, guard)) = self.endpoints.choose(endpoints, tried, now) {
             let upstream = &endpoints[index];

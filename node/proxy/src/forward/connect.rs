@@ -37,7 +37,7 @@ pub type Overrides = Arc<HashMap<String, Vec<SocketAddr>>>;
 pub struct Dialer {
     overrides: Overrides,
     tls: RefCell<HashMap<Tls, TlsConnector>>,
-    client_certificates: ClientCertificates,
+    pub(super) client_certificates: ClientCertificates,
 }
 
 /// Dials one upstream.
@@ -69,7 +69,16 @@ impl Dialer {
 
     /// A connector for an upstream that is shown no certificate.
     pub fn without_certificate<'a>(&'a self, upstream: &'a Upstream) -> Connector<'a> {
-        Connector { dialer: self, upstream, client_certificate: None }
+        self.with_certificate(upstream, None)
+    }
+
+    /// A connector with a certificate that was loaded before.
+    pub(super) fn with_certificate<'a>(
+        &'a self,
+        upstream: &'a Upstream,
+        client_certificate: Option<Rc<ClientCertificate>>,
+    ) -> Connector<'a> {
+        Connector { dialer: self, upstream, client_certificate }
     }
 
     async fn tcp(&self, upstream: &Upstream) -> io::Result<TcpStream> {
@@ -124,7 +133,7 @@ impl Connect for Connector<'_> {
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let stream = connector.connect(name, stream).await.map_err(|error| tls::explain(error, &upstream.host))?;
         if upstream.is_http2 && stream.get_ref().1.alpn_protocol() != Some(b"h2") {
-            return Err(io::Error::other("isUpstreamHTTP2 is set and the upstream doesn't offer HTTP/2"));
+            return Err(io::Error::other("the upstream doesn't offer HTTP/2, which gRPC and isUpstreamHTTP2 need"));
         }
         Ok(UpstreamIo::Tls(Box::new(stream)))
     }

@@ -1,6 +1,6 @@
 //! Chooses among upstreams that serve the same, by what one worker knows of their load and failures.
 //!
-//! There are no health checks: the outcomes of requests tell. An endpoint that can't be reached is ejected, for a
+//! The outcomes of requests tell how an endpoint is doing. An endpoint that can't be reached is ejected, for a
 //! second at first. After that, single requests try it until one is answered.
 
 use std::{
@@ -13,6 +13,7 @@ use std::{
 
 use octelium_actors::router::Upstream;
 
+use super::health::Monitors;
 use crate::random::Random;
 
 /// How long an endpoint is ejected after its first failure. The time doubles with each further failure, until it
@@ -31,6 +32,8 @@ const KNOWN_MAX: usize = 1024;
 pub struct Endpoints {
     /// Chooses endpoints, and spreads retries.
     pub(super) random: Random,
+    /// The health checks that run.
+    pub(super) monitors: Monitors,
     known: RefCell<HashMap<Arc<str>, Rc<Endpoint>>>,
     tidy_at: Cell<usize>,
 }

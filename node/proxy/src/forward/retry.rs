@@ -33,7 +33,7 @@ impl Forwarder {
         let began = Instant::now();
         let (mut attempts, mut pause) = (0, Duration::ZERO);
         loop {
-            let sent = self.balance(exchange, attempt, &delivery.endpoints, &replayable).await?;
+            let sent = self.balance(exchange, attempt, delivery, &replayable).await?;
             let Some(retry) = delivery.retry.as_ref().filter(|retry| should_retry(retry, &replayable, &sent)) else {
                 return Ok(sent);
             };
