@@ -12,6 +12,7 @@ mod config;
 mod cors;
 mod direct;
 mod endpoints;
+mod ext_proc;
 mod headers;
 mod identity;
 mod metadata;

@@ -24,7 +24,7 @@ const ROOMS: [(&str, &[&str]); 16] = [
     ("chaos-tests", &["actors", "api", "consensus"]),
     ("cli", &["api"]),
     ("consensus", &["api"]),
-    ("fuzz", &["actors", "api", "consensus", "control", "http", "http1", "policy", "proxy", "tokens"]),
+    ("fuzz", &["actors", "api", "consensus", "control", "http", "http1", "plugins", "policy", "proxy", "tokens"]),
     ("node", &["actors", "api", "consensus", "control", "http", "http1", "http2", "policy", "proxy", "tokens"]),
     ("node/control", &["actors", "api", "consensus", "policy", "tokens"]),
     ("node/http1", &["http"]),

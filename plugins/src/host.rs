@@ -35,6 +35,14 @@ pub trait Host {
     /// The Service's limit for request bodies that are read whole.
     fn body_bytes_max(&self) -> usize;
 
+    /// Opens a gRPC stream to an external processor, which sends `messages`. Nothing happens before the result is polled.
+    #[cfg(feature = "ext-proc")]
+    fn call_processor(
+        &self,
+        endpoint: &std::sync::Arc<crate::ext_proc::Endpoint>,
+        messages: Body,
+    ) -> crate::ext_proc::Opening;
+
     /// Takes a token of a limit from those that `key` counts; waits for one if need be, within the node's bounds.
     fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent>;
 

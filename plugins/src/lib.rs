@@ -13,6 +13,8 @@ mod compile;
 pub mod compression;
 mod direct;
 mod edits;
+#[cfg(feature = "ext-proc")]
+pub mod ext_proc;
 mod host;
 pub mod json_schema;
 pub mod path;

@@ -113,4 +113,6 @@ types! {
     rate_limit::RateLimit = "rateLimit",
     json_schema::JsonSchema = "jsonSchema",
     direct::Direct = "direct",
+    #[cfg(feature = "ext-proc")]
+    ext_proc::ExtProc = "extProc",
 }

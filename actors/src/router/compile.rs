@@ -438,7 +438,10 @@ fn tls(config: &spec::Config) -> spec::config::Tls {
 }
 
 /// Parses the URL of an upstream. `wants_http2` is about TLS alone: without TLS, HTTP/2 has schemes of its own.
-pub(super) fn upstream(text: &str, tls: &spec::config::Tls, wants_http2: bool) -> Result<Upstream, String> {
+///
+/// # Errors
+/// What is wrong with it, in a sentence.
+pub fn upstream(text: &str, tls: &spec::config::Tls, wants_http2: bool) -> Result<Upstream, String> {
     let url = Url::parse(text).map_err(|error| format!("`{text}` is not a URL: {error}"))?;
     let (scheme, is_http2) = match url.scheme() {
         "http" | "ws" => (Scheme::Http, false),

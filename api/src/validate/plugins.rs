@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::{
     Report, access,
     direct::{self, Body},
-    headers, supported, url, values,
+    ext_proc, headers, supported, url, values,
 };
 use crate::{
     config::DEFAULT,
@@ -50,6 +50,7 @@ pub(super) fn check(path: &str, plugins: &[Plugin], report: &mut Report) {
             }
             Some(Type::Path(rule)) => prefixes(&format!("{path}.path"), &rule.add_prefix, &rule.remove_prefix, report),
             Some(Type::RateLimit(limit)) => rate_limit(&format!("{path}.rateLimit"), limit, report),
+            Some(Type::ExtProc(block)) => ext_proc::check(&format!("{path}.extProc"), block, report),
             Some(Type::JsonSchema(schema)) => json_schema(&format!("{path}.jsonSchema"), schema, report),
             Some(Type::Direct(direct)) => fixed(&format!("{path}.direct"), direct, report),
             // What isn't served is refused by name; rules for all else are those of the plugin itself, where it is compiled.

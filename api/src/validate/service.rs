@@ -11,7 +11,7 @@ use crate::{
         Spec,
         spec::{
             Config, DynamicConfig, Mode,
-            config::{Http, Type as Protocol, client_certificate, http, tls, upstream},
+            config::{Http, Tls, Type as Protocol, client_certificate, http, tls, upstream},
             dynamic_config::rule,
         },
     },
@@ -198,11 +198,7 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
         }
     }
     if let Some(tls) = &config.tls {
-        trusted_cas(&format!("{path}.tls.trustedCAs"), &tls.trusted_c_as, report);
-        if let Some(shown) = &tls.client_certificate {
-            let secret = shown.r#type.as_ref().map(|tls::client_certificate::Type::FromSecret(name)| name.as_str());
-            report.plain_name(&format!("{path}.tls.clientCertificate.fromSecret"), secret.unwrap_or_default());
-        }
+        check_tls(&format!("{path}.tls"), tls, report);
     }
     if let Some(shown) = &config.client_certificate {
         trusted_cas(&format!("{path}.clientCertificate.trustedCAs"), &shown.trusted_c_as, report);
@@ -214,6 +210,14 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
             report.add(&format!("{path}.http"), format!("doesn't fit mode {}", mode.as_str_name()));
         }
         check_http(&format!("{path}.http"), http, spec, report);
+    }
+}
+
+pub(super) fn check_tls(path: &str, tls: &Tls, report: &mut Report) {
+    trusted_cas(&format!("{path}.trustedCAs"), &tls.trusted_c_as, report);
+    if let Some(shown) = &tls.client_certificate {
+        let secret = shown.r#type.as_ref().map(|tls::client_certificate::Type::FromSecret(name)| name.as_str());
+        report.plain_name(&format!("{path}.clientCertificate.fromSecret"), secret.unwrap_or_default());
     }
 }
 

@@ -31,7 +31,7 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.Config.rdp", "RDP is"),
     ("Service.Spec.Config.mcp", "MCP is"),
     ("Service.Spec.Config.llm", "the LLM gateway is"),
-    ("Service.Spec.Config.HTTP.Plugin.extProc", "external processors (extProc) are"),
+    ("Service.Spec.Config.HTTP.Plugin.ExtProc.container", "managed containers are"),
     ("Service.Spec.Config.HTTP.Plugin.lua", "Lua plugins are"),
     ("Service.Spec.Config.HTTP.Plugin.cache", "plugins of type cache are"),
     ("Service.Spec.Config.HTTP.Plugin.path", "plugins of type path (other than `http.path`) are"),

@@ -1,5 +1,7 @@
 //! Runs the plugins of a phase, and gives them what they ask of the gateway.
 
+#[cfg(feature = "ext-proc")]
+mod ext_proc;
 mod snapshot;
 
 use std::{pin::pin, rc::Rc, sync::Arc, time::Duration};
@@ -159,6 +161,11 @@ impl Host for Gateway<'_> {
 
     fn body_bytes_max(&self) -> usize {
         self.route.body.bytes_max
+    }
+
+    #[cfg(feature = "ext-proc")]
+    fn call_processor(&self, endpoint: &Arc<ext_proc::Endpoint>, messages: Body) -> ext_proc::Opening {
+        Box::pin(ext_proc::call(self.proxy.clone(), self.routes.clone(), endpoint.clone(), messages))
     }
 
     async fn spend(&mut self, limit: &RateLimit, key: &str) -> Spent {

@@ -469,6 +469,7 @@ fn the_table_has_every_row_and_names_tests_that_exist() {
     }
     wanted.extend((1..=7).map(|number| format!("P-R{number:02}")));
     wanted.insert("W-20".to_owned());
+    wanted.extend((1..=5).map(|number| format!("P-E{number:02}")));
     // The data plane's.
     wanted.extend((1..=11).map(|number| format!("P-T{number:02}")));
     for (letter, count) in [('A', 16), ('B', 7), ('P', 7), ('C', 9), ('D', 10), ('H', 11), ('V', 11)] {

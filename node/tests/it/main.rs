@@ -20,6 +20,8 @@ mod direct;
 mod documents;
 mod doors;
 mod examples;
+#[cfg(feature = "ext-proc")]
+mod ext_proc;
 mod gossip;
 mod grpc;
 mod headers;

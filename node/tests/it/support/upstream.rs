@@ -82,6 +82,8 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        // BoringSSL takes a certificate for self-signed if it has the name of its issuer.
+        params.distinguished_name.push(rcgen::DnType::CommonName, "authority");
         let pem = params.self_signed(&key).unwrap().pem();
         Self { issuer: Issuer::new(params, key), pem }
     }
