@@ -1,5 +1,6 @@
 //! Owners of changing state. Each follows the replicated state and publishes a view that requests read without waiting.
 
+pub mod cache;
 pub mod membership;
 pub mod plans;
 pub mod policies;
@@ -33,6 +34,8 @@ pub struct Views {
     pub limiter: rate_limiter::Limiter,
     /// What other nodes say of themselves. Hints: nothing is decided by them.
     pub peers: Arc<membership::Peers>,
+    /// The responses that cache plugins have stored on this node.
+    pub cache: Arc<cache::Store>,
 }
 
 impl Views {
@@ -43,6 +46,7 @@ impl Views {
             sessions: Arc::new(sessions::Sessions::default()),
             limiter: rate_limiter::Limiter::default(),
             peers: Arc::default(),
+            cache: Arc::new(cache::Store::new(cache::Store::BYTES_DEFAULT)),
         }
     }
 

@@ -135,6 +135,7 @@ pub(crate) fn route() -> Route {
     Route {
         reference: octelium_api::Reference::default(),
         uid: "uid".into(),
+        cache: None,
         namespace: octelium_api::Reference::default(),
         service: resource(core::Service::default()),
         namespace_subject: None,

@@ -3,6 +3,7 @@
 mod apply;
 mod auth;
 mod backup;
+mod cache;
 mod cluster;
 mod clusters;
 mod completion;
@@ -112,6 +113,8 @@ enum Command {
     /// Who is near or over which strict rate limit, now
     #[command(name = "ratelimit")]
     RateLimit(rate_limit::Arguments),
+    /// Purge stored responses, or show what the caches hold
+    Cache(cache::Arguments),
     /// The Session's own Device and Authenticators
     Auth(auth::Arguments),
     /// The clusters that this program knows
@@ -238,6 +241,7 @@ async fn command(
         Command::Session(arguments) => Box::pin(session::run(cluster, arguments)).await?,
         Command::Cluster(arguments) => Box::pin(cluster::run(cluster, arguments)).await?,
         Command::RateLimit(arguments) => Box::pin(rate_limit::run(cluster, arguments)).await?,
+        Command::Cache(arguments) => Box::pin(cache::run(cluster, arguments)).await?,
         Command::Auth(arguments) => Box::pin(auth::run(cluster, arguments)).await?,
         Command::Logout
         | Command::Token

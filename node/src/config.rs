@@ -114,6 +114,9 @@ pub struct Settings {
     /// that is less]
     #[arg(long, env = "OCTELIUM_NODE_BUFFERED_BYTES_MAX", value_name = "N")]
     pub buffered_bytes_max: Option<usize>,
+    /// Bytes of responses that cache plugins store [default: 134217728, or an eighth of the container's memory if that is less]
+    #[arg(long, env = "OCTELIUM_NODE_CACHE_BYTES_MAX", value_name = "N")]
+    pub cache_bytes_max: Option<usize>,
     /// Load balancers that may send PROXY headers: addresses or prefixes, several by commas
     #[arg(long, env = "OCTELIUM_NODE_PROXY_PROTOCOL_FROM", value_delimiter = ',', value_name = "CIDR")]
     pub proxy_protocol_from: Option<Vec<String>>,
@@ -315,6 +318,8 @@ pub struct Config {
     pub admission: AdmissionLimits,
     /// `None`: what the memory of this machine or container allows.
     pub buffered_bytes_max: Option<usize>,
+    /// `None`: likewise.
+    pub cache_bytes_max: Option<usize>,
     pub proxy_protocol_from: Networks,
     pub trusted_hops: Networks,
     pub handshake_timeout: Duration,
@@ -456,6 +461,7 @@ impl Settings {
         }
         let buffered = self.buffered_bytes_max;
         set_number(&mut 0, "bufferedBytesMax", buffered, 1 << 20..=1 << 40)?;
+        set_number(&mut 0, "cacheBytesMax", self.cache_bytes_max, 1 << 20..=1 << 40)?;
         let proxy_protocol_from = parse_networks("proxyProtocolFrom", self.proxy_protocol_from)?;
         if proxy_protocol_from.is_empty() && listen.iter().any(|listen| listen.is_proxied) {
             bail!("proxyProtocolFrom: name the load balancers of the listeners with proxyProtocol=true");
@@ -504,6 +510,7 @@ impl Settings {
             certificates,
             admission,
             buffered_bytes_max: buffered,
+            cache_bytes_max: self.cache_bytes_max,
             proxy_protocol_from,
             trusted_hops,
             handshake_timeout,

@@ -2,6 +2,8 @@
 
 use std::{fs, path::Path};
 
+use octelium_actors::cache::Store;
+
 /// The default limit for buffered bodies: a quarter of the memory, as the rest of the program needs the others.
 pub fn for_bodies() -> usize {
     const MOST: usize = 256 << 20;
@@ -13,6 +15,11 @@ pub fn for_bodies() -> usize {
         }
         _ => MOST,
     }
+}
+
+/// The default limit for stored responses: at most an eighth of the memory.
+pub fn for_cache() -> usize {
+    limit().and_then(|limit| usize::try_from(limit / 8).ok()).unwrap_or(usize::MAX).min(Store::BYTES_DEFAULT)
 }
 
 /// The lowest limit of its control groups, in bytes. `None`: there is none.

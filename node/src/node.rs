@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use octelium_actors::{Views, supervisor::Supervisor};
+use octelium_actors::{Views, cache, supervisor::Supervisor};
 use octelium_api::{Kind, Object};
 use octelium_consensus::{Freshness, LeaseRequest, Options, Replica, SealingKey, State};
 use octelium_control::Control;
@@ -72,6 +72,7 @@ pub struct Node {
     draining: watch::Sender<bool>,
     writer: Writer,
     sweeper: tokio::task::JoinHandle<()>,
+    cache_sweeper: tokio::task::JoinHandle<()>,
     freshness_keeper: tokio::task::JoinHandle<()>,
     certificates: Arc<ConfiguredCertificates>,
     renewer: tokio::task::JoinHandle<()>,
@@ -242,7 +243,8 @@ impl Node {
             return Err(error);
         }
         startup.set("it is opening its ports");
-        let views = Views::new(&config.domain);
+        let cache = Arc::new(cache::Store::new(config.cache_bytes_max.unwrap_or_else(memory::for_cache)));
+        let views = Views { cache, ..Views::new(&config.domain) };
         let supervisor = Supervisor::start(views.clone(), &replica).await?;
 
         // 3. The control plane; the first start makes the cluster's identity.
@@ -297,7 +299,7 @@ impl Node {
             leaving: left,
         };
         let parts = Parts {
-            views,
+            views: views.clone(),
             local_limits: Arc::default(),
             rate_limit_wait: config.rate_limit_wait,
             upstream_tokens: Arc::default(),
@@ -342,6 +344,8 @@ impl Node {
         #[allow(clippy::disallowed_methods, reason = "ended in `stop`")]
         let sweeper = tokio::spawn(sweep(control.clone(), membership.clone(), replica.clone()));
         #[allow(clippy::disallowed_methods, reason = "ended in `stop`")]
+        let cache_sweeper = tokio::spawn(cache::sweep(views, freshness.clone(), config.view_age_max));
+        #[allow(clippy::disallowed_methods, reason = "ended in `stop`")]
         let freshness_keeper = tokio::spawn(freshness.clone().keep(replica.clone()));
         #[allow(clippy::disallowed_methods, reason = "ended in `stop`")]
         let renewer = tokio::spawn(given.clone().watch());
@@ -363,6 +367,7 @@ impl Node {
             draining,
             writer,
             sweeper,
+            cache_sweeper,
             freshness,
             freshness_keeper,
             certificates: given,
@@ -442,6 +447,7 @@ impl Node {
         self.supervisor.release_leases().await;
         drop(self.metrics);
         self.sweeper.abort();
+        self.cache_sweeper.abort();
         self.freshness_keeper.abort();
         self.renewer.abort();
         drop(self.cluster_tasks);

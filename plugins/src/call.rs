@@ -1,6 +1,6 @@
 //! A request in the hands of a plugin.
 
-use std::rc::Rc;
+use std::{borrow::Cow, rc::Rc};
 
 use bytes::Bytes;
 use http::Method;
@@ -29,6 +29,8 @@ pub struct Effects {
     pub edits: RequestEdits,
     /// Steps that the response passes.
     pub steps: ResponseSteps,
+    /// Whether a cache has seen the request. Rules for the response's headers then come after the steps.
+    pub has_cache: bool,
 }
 
 /// The settings that plugins of all types have.
@@ -58,7 +60,7 @@ pub struct Call<'a, H> {
     pub(crate) effects: &'a mut Effects,
     body: &'a mut Body,
     /// Of the running plugin.
-    settings: Settings,
+    pub(crate) settings: Settings,
     earlier_body: EarlierBody,
     /// The numbers of edits and of steps before the running plugin.
     checkpoint: (usize, usize),
@@ -116,6 +118,11 @@ impl<'a, H: Host> Call<'a, H> {
         headers
     }
 
+    /// The headers as edited so far, claims included; a copy only if there are edits.
+    pub(crate) fn edited_headers(&self) -> Cow<'_, Headers> {
+        self.effects.edits.applied(self.host.received().headers)
+    }
+
     /// The source of `ctx`: the request as it came, or with `pluginOrder: AS_WRITTEN` as edited so far.
     pub fn snapshot(&mut self) -> Rc<dyn Snapshot> {
         let edits = if self.settings.sees_edits { self.effects.edits.len() } else { 0 };
@@ -151,7 +158,7 @@ impl<'a, H: Host> Call<'a, H> {
         if self.body.is_end() {
             return Ok(Bytes::new());
         }
-        let coding = Coding::of_body(&self.effects.edits.applied(self.host.received().headers))?;
+        let coding = Coding::of_body(&self.edited_headers())?;
         let bytes = self.whole_body(bytes_max).await?;
         let Some(coding) = coding else { return Ok(bytes) };
         let bytes = decode(coding, bytes, bytes_max.min(self.host.body_bytes_max()), self.host.reserve()).await?;

@@ -7,7 +7,7 @@ use http::Method;
 use octelium_http::{Body, Headers, Rejection};
 use octelium_policy::{Context, Reads};
 
-use crate::{RequestEdits, Reservation, rate_limit::RateLimit};
+use crate::{RequestEdits, Reservation, cache, rate_limit::RateLimit};
 
 /// The gateway, as the plugins of one request see it.
 pub trait Host {
@@ -25,6 +25,12 @@ pub trait Host {
 
     /// A copy of the request: as it came, or with these edits and this body.
     fn snapshot(&self, edited: Option<(&RequestEdits, &Body)>) -> Rc<dyn Snapshot>;
+
+    /// What a cache needs; `None` in phase PRE_AUTH if something is still to be decided or evaluated.
+    fn cache(&self) -> Option<cache::Environment<'_>>;
+
+    /// Sends a copy of the request in the background.
+    fn revalidate(&self, revalidation: cache::Revalidation);
 
     /// Whether an escaped path is in the form that the gateway gives to the paths of callers.
     fn is_canonical(&self, path: &str) -> bool;

@@ -8,6 +8,7 @@
 //! request may still be ended because its caller may not go on.
 
 pub mod buffer;
+pub mod cache;
 mod call;
 mod compile;
 pub mod compression;

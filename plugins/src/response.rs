@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, StatusCode, header};
 use octelium_http::{Body, Code, FixedResponse, Headers, Rejection, Response};
 
 use crate::{
-    BufferError, EditError, Reservation, buffer,
+    BufferError, EditError, RequestEdits, Reservation, buffer,
     call::Settings,
     edits::{EDITED_BYTES_MAX, check_name},
     run::is_failure,
@@ -50,6 +50,8 @@ pub struct Answer<'r> {
     pub origin: Origin,
     /// Whether the caller asked with HEAD.
     pub is_head: bool,
+    /// What plugins have changed of the request.
+    pub edits: &'r RequestEdits,
     /// What a plugin answers or refuses with, as it is configured: its headers win over those that others would add.
     pub fixed: Option<&'r FixedResponse>,
     /// Makes an empty share of the node's memory for bodies.

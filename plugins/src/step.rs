@@ -113,6 +113,7 @@ types! {
     rate_limit::RateLimit = "rateLimit",
     json_schema::JsonSchema = "jsonSchema",
     direct::Direct = "direct",
+    cache::Cache = "cache",
     #[cfg(feature = "ext-proc")]
     ext_proc::ExtProc = "extProc",
 }

@@ -19,7 +19,7 @@ use octelium_api::{
 };
 use octelium_consensus::{State, Stored};
 use octelium_http::FixedResponse;
-use octelium_plugins::{Phase, Plugin, compression::Compression, json_schema, path::PathRewrite, rate_limit};
+use octelium_plugins::{Phase, Plugin, cache, compression::Compression, json_schema, path::PathRewrite, rate_limit};
 use octelium_policy::{Condition, Expression, PathIndex, Reads};
 use parking_lot::Mutex;
 use url::Url;
@@ -143,6 +143,7 @@ pub fn route(
         body: body(http),
         pre_auth: pre_auth.into(),
         revision: state.index(),
+        cache: cache::Scope::of(service, stored.created_index, state.index()).map(Arc::new),
         config,
         rule_index: PathIndex::new(rules.iter().map(|rule| &rule.condition)),
         rules: rules.into(),
@@ -329,6 +330,7 @@ pub fn generated(service: &Service, value: &serde_json::Value) -> Result<Effecti
     let named = written.dynamic_config.iter().flat_map(|dynamic| &dynamic.configs);
     let blocks = written.config.iter().chain(named).filter_map(http_of).flat_map(|http| &http.plugins);
     rate_limit::separate_counters(&mut config.plugins, blocks)?;
+    cache::separate_entries(&mut config.plugins, value);
     Ok(config)
 }
 

@@ -52,6 +52,8 @@ pub struct Route {
     pub policies: Vec<Arc<Policy>>,
     /// Its uid once more, shared with what outlives the route.
     pub uid: Arc<str>,
+    /// Its part of the node's response cache, if it may have a cache plugin.
+    pub cache: Option<Arc<octelium_plugins::cache::Scope>>,
     /// `ctx.service`.
     pub service: Resource,
     /// `ctx.namespace`.

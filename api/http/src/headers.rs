@@ -289,6 +289,12 @@ impl Headers {
         lines.retain(|line| keep(line.name(bytes), line.value(bytes)));
     }
 
+    /// Gives back the room for edits, for headers that are kept long.
+    pub fn shrink_to_fit(&mut self) {
+        self.bytes.shrink_to_fit();
+        self.lines.shrink_to_fit();
+    }
+
     /// The same lines as a map of the `http` crate.
     pub fn to_map(&self) -> HeaderMap {
         let mut map = HeaderMap::with_capacity(self.len());

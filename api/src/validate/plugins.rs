@@ -27,6 +27,7 @@ use crate::{
 };
 
 const PLUGINS_MAX: usize = 256;
+const CACHE_SIZE_MAX: u64 = 256_000_000;
 const HEADERS_MAX: usize = 100;
 const SCHEMA_BYTES_MAX: usize = 30_000;
 
@@ -50,6 +51,7 @@ pub(super) fn check(path: &str, plugins: &[Plugin], report: &mut Report) {
             }
             Some(Type::Path(rule)) => prefixes(&format!("{path}.path"), &rule.add_prefix, &rule.remove_prefix, report),
             Some(Type::RateLimit(limit)) => rate_limit(&format!("{path}.rateLimit"), limit, report),
+            Some(Type::Cache(block)) => cache(&format!("{path}.cache"), block, report),
             Some(Type::ExtProc(block)) => ext_proc::check(&format!("{path}.extProc"), block, report),
             Some(Type::JsonSchema(schema)) => json_schema(&format!("{path}.jsonSchema"), schema, report),
             Some(Type::Direct(direct)) => fixed(&format!("{path}.direct"), direct, report),
@@ -152,6 +154,20 @@ fn rate_limit(path: &str, limit: &RateLimit, report: &mut Report) {
     });
     let headers = limit.headers.iter().map(|header| (header.key.as_str(), header.value.as_str()));
     answer(path, limit.status_code, body, headers, report);
+}
+
+fn cache(path: &str, cache: &plugin::Cache, report: &mut Report) {
+    values::check_duration(&format!("{path}.ttl"), cache.ttl.as_ref(), report);
+    if cache.max_size > CACHE_SIZE_MAX {
+        report.add(&format!("{path}.maxSize"), format!("found {}: at most {CACHE_SIZE_MAX}", cache.max_size));
+    }
+    match cache.key.as_ref().map(|key| &key.r#type) {
+        Some(Some(plugin::cache::key::Type::Eval(text))) => {
+            access::expression(&format!("{path}.key.eval"), text, access::EXPRESSION_BYTES_MAX, report);
+        }
+        Some(None) => report.add(&format!("{path}.key"), "needs `eval`, or leave `key` out"),
+        None => {}
+    }
 }
 
 /// The schema that all bodies must fit.

@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use octelium_api::control::{
-    self as api, ApplyRequest, ApplyResponse, BackupPart, CreateBackupRequest, GetClusterRequest,
-    ListRateLimitsRequest, ListRateLimitsResponse, RemoveNodeRequest, RemoveNodeResponse, ResetRateLimitsRequest,
-    ResetRateLimitsResponse, RestoreBackupRequest, RestoreBackupResponse, SetLockRequest, SetLockResponse,
-    SetNodeDrainedRequest, SetNodeDrainedResponse, WaitForChangeRequest, WaitForChangeResponse, WaitForIndexRequest,
-    WaitForIndexResponse, control_service_server::ControlService,
+    self as api, ApplyRequest, ApplyResponse, BackupPart, CreateBackupRequest, GetCacheStatsRequest,
+    GetCacheStatsResponse, GetClusterRequest, ListRateLimitsRequest, ListRateLimitsResponse, PurgeCacheRequest,
+    PurgeCacheResponse, RemoveNodeRequest, RemoveNodeResponse, ResetRateLimitsRequest, ResetRateLimitsResponse,
+    RestoreBackupRequest, RestoreBackupResponse, SetLockRequest, SetLockResponse, SetNodeDrainedRequest,
+    SetNodeDrainedResponse, WaitForChangeRequest, WaitForChangeResponse, WaitForIndexRequest, WaitForIndexResponse,
+    control_service_server::ControlService,
 };
 use tokio::{
     runtime::Handle,
@@ -17,7 +18,7 @@ use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
 use zeroize::Zeroizing;
 
-use crate::{Inner, apply, backup, grpc::actor, lock, nodes, rate_limits, rejection::Rejection, wait};
+use crate::{Inner, apply, backup, cache, grpc::actor, lock, nodes, rate_limits, rejection::Rejection, wait};
 
 const SERVICE: &str = "octelium.control.v1.ControlService";
 
@@ -94,6 +95,20 @@ impl ControlService for ControlApi {
     ) -> Result<Response<ResetRateLimitsResponse>, Status> {
         let actor = actor(&request, SERVICE, "ResetRateLimits")?;
         Ok(Response::new(rate_limits::reset(&self.0, &actor, request.get_ref()).await?))
+    }
+
+    async fn purge_cache(&self, request: Request<PurgeCacheRequest>) -> Result<Response<PurgeCacheResponse>, Status> {
+        let actor = actor(&request, SERVICE, "PurgeCache")?;
+        Ok(Response::new(cache::purge(&self.0, &actor, request.get_ref()).await?))
+    }
+
+    async fn get_cache_stats(
+        &self,
+        request: Request<GetCacheStatsRequest>,
+    ) -> Result<Response<GetCacheStatsResponse>, Status> {
+        actor(&request, SERVICE, "GetCacheStats")?;
+        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        Ok(Response::new(cache::stats(&self.0, request.get_ref()).await?))
     }
 
     async fn create_backup(

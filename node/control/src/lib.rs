@@ -7,6 +7,7 @@ mod apply;
 mod auth;
 mod backup;
 mod bootstrap;
+mod cache;
 mod clock;
 mod control_service;
 mod core_service;
@@ -141,7 +142,7 @@ impl Control {
         });
         replica.inspected_by({
             let views = views.clone();
-            move |question| rate_limits::answer(&views, question)
+            move |question| cache::answer(&views, question).unwrap_or_else(|| rate_limits::answer(&views, question))
         });
         let store = Store::new(replica, views, sealing, domain, clock);
         let public_url = public_url.trim_end_matches('/').to_owned();

@@ -113,6 +113,7 @@ pub struct Request {
 }
 
 /// An authenticated caller.
+#[derive(Clone)]
 pub struct Caller {
     /// The Session.
     pub session: Arc<SessionEntry>,

@@ -19,11 +19,23 @@ use super::{
 const VALUE_BYTES_MAX: usize = 8192;
 
 /// What the expressions made for one request, in the order of their rules.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct EvaluatedHeaders {
     request: Vec<HeaderValue>,
     response: Vec<HeaderValue>,
     host: Option<HeaderValue>,
+}
+
+impl EvaluatedHeaders {
+    /// Those that the upstream gets, with their names.
+    pub fn of_request(&self, rules: &HeaderRules) -> Headers {
+        let names = rules.request.add.iter().filter(|rule| rule.eval.is_some()).map(|rule| rule.name());
+        let mut headers = Headers::new();
+        for (value, name) in self.request.iter().zip(names).chain(self.host.iter().zip(["host"])) {
+            headers.append(name, value);
+        }
+        headers
+    }
 }
 
 /// Evaluates all expressions before anything is sent. If one fails the request is refused: no header is left out.

@@ -46,9 +46,16 @@ impl Handler for Connection {
         let exchange = pending.exchange();
         // Drops the rest of the request's body, so that the engine knows that nobody reads it.
         exchange.request.body = Body::empty();
-        header_rules::response(exchange, &mut response.headers);
+        // A cache must not store what header rules make for one caller: with one, they come after the plugins.
+        let has_cache = exchange.outcome.effects.has_cache;
+        if !has_cache {
+            header_rules::response(exchange, &mut response.headers);
+        }
         if !exchange.outcome.effects.steps.is_empty() {
             Box::pin(plugins::on_response(exchange, &mut response, deadline)).await;
+        }
+        if has_cache {
+            plugins::cache::finish(&self.proxy, exchange, &mut response);
         }
         // After the plugins, which read and store plain bodies.
         if let Some(compression) = exchange.outcome.compression() {

@@ -1,5 +1,6 @@
 //! Runs the plugins of a phase, and gives them what they ask of the gateway.
 
+pub mod cache;
 #[cfg(feature = "ext-proc")]
 mod ext_proc;
 mod snapshot;
@@ -10,13 +11,14 @@ use bytes::Bytes;
 use http::{HeaderValue, header};
 use octelium_actors::{
     rate_limiter::{CounterId, CounterName, Rule, SpendError},
-    router::{Route, Routes},
+    router::{EffectiveConfig, Route, Routes},
     sessions::SessionEntry,
 };
 use octelium_http::{Body, ConfiguredResponse, Headers, Response};
 use octelium_plugins::{
     Answer, Call, Caller, Host, Origin, Plugin, RequestEdits, RequestHead, Reservation, Selected, Snapshot, Spent,
     Verdict,
+    cache::{Environment, Revalidation},
     rate_limit::{RateLimit, whole_seconds},
 };
 use octelium_policy::Context;
@@ -61,9 +63,13 @@ pub async fn on_request(
 ) -> Result<Option<Response>, Rejection> {
     // Plugins may read it, while the guard looks at the rest of the request.
     let mut body = std::mem::take(&mut exchange.request.body);
-    let (guard, watched, effects) = exchange.guarded();
-    let session = watched.caller.map(|caller| &caller.session);
-    let mut call = Call::new(Gateway { proxy, route, routes, session, request: watched.request }, &mut body, effects);
+    let Exchange { request, caller, outcome, guard, .. } = exchange;
+    let exchange::Outcome { decision, config, headers: evaluated, effects, .. } = outcome;
+    let (guard, caller, config) = (guard.as_mut(), caller.as_ref(), config.as_ref());
+    let watched = in_flight::Watched { request, caller, is_decided: decision.is_some() };
+    let session = caller.map(|caller| &caller.session);
+    let mut call =
+        Call::new(Gateway { proxy, route, routes, caller, session, request, config, evaluated }, &mut body, effects);
     let result =
         in_flight::until_revoked(guard, watched, pin!(octelium_plugins::run(plugins, selected, &mut call))).await;
     exchange.request.body = body;
@@ -86,7 +92,9 @@ pub async fn on_request(
 pub async fn on_response(exchange: &mut Exchange, response: &mut Response, deadline: Option<Instant>) {
     while let Err(rejection) = pass(exchange, response, deadline).await {
         *response = respond::refuse(exchange, rejection);
-        header_rules::response(exchange, &mut response.headers);
+        if !exchange.outcome.effects.has_cache {
+            header_rules::response(exchange, &mut response.headers);
+        }
     }
 }
 
@@ -96,7 +104,7 @@ async fn pass(exchange: &mut Exchange, response: &mut Response, deadline: Option
     let (guard, watched, effects) = exchange.guarded();
     let is_head = watched.request.method == http::Method::HEAD;
     let reserve = &|| body::reserve(watched.request);
-    let mut answer = Answer { response, origin, is_head, fixed: fixed.as_deref(), reserve };
+    let mut answer = Answer { response, origin, is_head, edits: &effects.edits, fixed: fixed.as_deref(), reserve };
     let steps = pin!(effects.steps.pass(&mut answer));
     let passing = in_flight::until_revoked(guard, watched, steps);
     match deadline {
@@ -126,8 +134,12 @@ struct Gateway<'a> {
     proxy: &'a Rc<Proxy>,
     route: &'a Arc<Route>,
     routes: &'a Arc<Routes>,
+    caller: Option<&'a exchange::Caller>,
     session: Option<&'a Arc<SessionEntry>>,
     request: &'a exchange::Request,
+    /// The chosen configuration, and what its header rules made; neither in phase PRE_AUTH.
+    config: Option<&'a Arc<EffectiveConfig>>,
+    evaluated: &'a header_rules::EvaluatedHeaders,
 }
 
 impl Host for Gateway<'_> {
@@ -149,6 +161,14 @@ impl Host for Gateway<'_> {
 
     fn snapshot(&self, edited: Option<(&RequestEdits, &Body)>) -> Rc<dyn Snapshot> {
         Rc::new(snapshot::RequestCopy::new(self, edited))
+    }
+
+    fn cache(&self) -> Option<Environment<'_>> {
+        cache::environment(self)
+    }
+
+    fn revalidate(&self, revalidation: Revalidation) {
+        cache::revalidate(self, revalidation);
     }
 
     fn is_canonical(&self, path: &str) -> bool {

@@ -460,6 +460,7 @@ fn rows() -> Vec<Row<'static>> {
 fn the_table_has_every_row_and_names_tests_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut wanted = BTreeSet::new();
+    wanted.extend(["P-G07", "P-G08"].map(str::to_owned));
     for (letter, numbers) in
         [('U', 1..=29), ('N', 1..=15), ('K', 1..=15), ('S', 1..=15), ('O', 1..=16), ('A', 1..=16), ('W', 5..=14)]
             .into_iter()

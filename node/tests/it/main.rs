@@ -11,6 +11,7 @@ mod bad_input;
 mod balancing;
 mod bodies;
 mod bootstrap;
+mod cache;
 mod certificates;
 mod clients;
 mod cluster;

@@ -176,6 +176,20 @@ impl control::control_service_server::ControlService for Cluster {
         Ok(Response::new(control::ListRateLimitsResponse { rate_limits: found, total, is_partial: false, unnamed: 0 }))
     }
 
+    async fn purge_cache(
+        &self,
+        _: Request<control::PurgeCacheRequest>,
+    ) -> Result<Response<control::PurgeCacheResponse>, Status> {
+        Err(Status::unimplemented("tested with a real node"))
+    }
+
+    async fn get_cache_stats(
+        &self,
+        _: Request<control::GetCacheStatsRequest>,
+    ) -> Result<Response<control::GetCacheStatsResponse>, Status> {
+        Err(Status::unimplemented("tested with a real node"))
+    }
+
     async fn reset_rate_limits(
         &self,
         request: Request<control::ResetRateLimitsRequest>,

@@ -1,0 +1,108 @@
+//! `cache`: purges stored responses, and shows what the caches hold.
+
+use std::time::Duration;
+
+use clap::{Subcommand, builder::NonEmptyStringValueParser};
+use octelium_api::control::{CacheStats, GetCacheStatsRequest, GetCacheStatsResponse, PurgeCacheRequest};
+use serde_json::{Value, json};
+
+use super::apply::wait;
+use crate::{
+    output::{self, Format},
+    session::Cluster,
+    time,
+};
+
+const COLUMNS: [&str; 7] = ["Service", "Entries", "Bytes", "Hits", "Revalidations", "Misses", "Bypasses"];
+
+/// What to do.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Drop stored responses of a Service on all nodes: all of them, or those that match every given flag
+    Purge {
+        /// The Service's name
+        service: String,
+        /// Those of this path, with any query; `/a/*` for all that begin with `/a/`
+        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+        path: Option<String>,
+        /// Those with this tag in `Cache-Tag` or `Surrogate-Key`
+        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+        tag: Option<String>,
+        /// Those for which the plugin's `key` made this text
+        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+        key: Option<String>,
+        /// Wait until no node that can be reached serves them; exit code 8 if that takes longer
+        #[arg(long, value_name = "TIMEOUT", value_parser = time::parse_span)]
+        #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "60s")]
+        wait: Option<Duration>,
+    },
+    /// Show what the caches of all nodes hold, and how requests were answered since the nodes started
+    Stats {
+        /// Of this Service alone
+        service: Option<String>,
+        /// A form for programs
+        #[arg(short, long, value_enum, value_name = "FORMAT")]
+        out: Option<Format>,
+    },
+}
+
+/// Does it.
+///
+/// # Errors
+/// If there is no such Service, or the server refuses.
+pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    match &arguments.command {
+        Command::Purge { service, path, tag, key, wait } => {
+            let [path, tag, key] = [path, tag, key].map(|text| text.clone().unwrap_or_default());
+            let request = PurgeCacheRequest { service: service.clone(), path, tag, key };
+            let done = cluster.control(async |control| control.purge_cache(request.clone()).await).await?;
+            if let Some(timeout) = wait {
+                wait::until(cluster, done.index, *timeout).await?;
+            }
+            Ok(output::result(&format!("Cache of Service {service} purged\n"))?)
+        }
+        Command::Stats { service, out } => {
+            let request = GetCacheStatsRequest { service: service.clone().unwrap_or_default() };
+            let stats = cluster.control(async |control| control.get_cache_stats(request.clone()).await).await?;
+            if stats.silent_nodes > 0 {
+                let all = stats.nodes + stats.silent_nodes;
+                output::warning(&format!(
+                    "these are the figures of {} of {all} nodes: the rest didn't answer",
+                    stats.nodes
+                ));
+            }
+            Ok(output::result(&match out {
+                Some(format) => output::document(&document(&stats), *format)?,
+                None if stats.services.is_empty() => "No request has used the cache\n".to_owned(),
+                None => output::table(&COLUMNS, stats.services.iter().map(cells).collect()),
+            })?)
+        }
+    }
+}
+
+fn cells(stats: &CacheStats) -> Vec<String> {
+    let figures = [stats.entries, stats.bytes, stats.hits, stats.revalidations, stats.misses, stats.bypasses];
+    std::iter::once(stats.service.clone()).chain(figures.iter().map(u64::to_string)).collect()
+}
+
+fn document(all: &GetCacheStatsResponse) -> Value {
+    let services = all.services.iter().map(|stats| {
+        json!({
+            "service": stats.service,
+            "entries": stats.entries,
+            "bytes": stats.bytes,
+            "hits": stats.hits,
+            "revalidations": stats.revalidations,
+            "misses": stats.misses,
+            "bypasses": stats.bypasses,
+        })
+    });
+    let services: Vec<_> = services.collect();
+    json!({ "services": services, "bytesMax": all.bytes_max, "nodes": all.nodes, "silentNodes": all.silent_nodes })
+}

@@ -1,0 +1,124 @@
+//! The gateway's side of the cache plugin: what it knows of a request, and revalidation in the background.
+
+use std::{rc::Rc, sync::Arc, time::Duration};
+
+use octelium_actors::router::{Access, EffectiveConfig, Route, Routes, header_rules::Forwarded};
+use octelium_http::Response;
+use octelium_plugins::cache::{self, Environment, Revalidation};
+
+use super::Gateway;
+use crate::{
+    Now, Proxy,
+    context::RequestContext,
+    exchange::{Exchange, Outcome},
+    header_rules,
+    respond::{self, Rejection},
+};
+
+/// The time limit of a request in the background, with its body.
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The configuration that the request is forwarded by. In phase PRE_AUTH that is known only if nothing is left to
+/// decide or to evaluate.
+fn config<'a>(gateway: &Gateway<'a>) -> Option<&'a Arc<EffectiveConfig>> {
+    gateway.config.or_else(|| {
+        let Route { config, access, rules, .. } = &**gateway.route;
+        let config = config.as_ref().filter(|_| *access == Access::Anonymous && rules.is_empty())?;
+        config.headers.as_ref().is_none_or(|rules| !rules.has_evals).then_some(config)
+    })
+}
+
+pub(super) fn environment<'a>(gateway: &Gateway<'a>) -> Option<Environment<'a>> {
+    let Gateway { proxy, route, request, evaluated, .. } = *gateway;
+    let config = config(gateway)?;
+    let forwarded = config.headers.as_ref().map(|rules| rules.forwarded);
+    Some(Environment {
+        store: &proxy.views.cache,
+        scope: route.cache.as_ref()?,
+        config: &config.name,
+        plugins: [&route.pre_auth, &config.plugins],
+        evaluated: config.headers.as_ref().map(|rules| evaluated.of_request(rules)).unwrap_or_default(),
+        forwarded_for: (forwarded == Some(Forwarded::Set)).then_some(&request.peer.ip),
+        keeps_forwarded: forwarded == Some(Forwarded::Transparent),
+        // With a Session, authentication has checked that.
+        is_cut_off: gateway.session.is_none() && proxy.view_age.is_too_old(),
+        path: request.path(),
+        started: request.started,
+    })
+}
+
+/// Finishes a response that has passed a cache and all other plugins. Header rules come only now, so that their values
+/// for one caller are never stored.
+pub fn finish(proxy: &Proxy, exchange: &mut Exchange, response: &mut Response) {
+    let Some(route) = &exchange.request.route else { return };
+    // A stale entry has replaced the refusal, and is guarded like any response.
+    let is_replaced = |failure: &mut Rejection| {
+        cache::is_upstream_failure(failure.code) && !response.headers.contains_key(respond::ERROR)
+    };
+    if let Some(Rejection { cause, .. }) = exchange.outcome.rejection.take_if(is_replaced) {
+        tracing::debug!(service = route.reference.name, cause, "the upstream failed, and a stale response is served");
+        exchange.guard = Some(proxy.in_flight.enter(exchange, route));
+    }
+    // A hit in phase PRE_AUTH is to look like the miss before it.
+    if exchange.outcome.config.is_none() {
+        exchange.outcome.config = route.config.clone();
+        let compression = exchange.outcome.compression();
+        exchange.outcome.coding = compression.and_then(|compression| compression.negotiate(&exchange.request.headers));
+    }
+    header_rules::response(exchange, &mut response.headers);
+}
+
+/// Sends a copy of the request in a task of its own. Nobody gets its response but the cache.
+pub(super) fn revalidate(gateway: &Gateway<'_>, Revalidation { effects, rank, body_bytes_max, permit }: Revalidation) {
+    let (proxy, route, routes) = (gateway.proxy.clone(), gateway.route.clone(), gateway.routes.clone());
+    let (config, headers) = (config(gateway).cloned(), gateway.evaluated.clone());
+    let mut exchange = Exchange {
+        request: gateway.request.copy(),
+        caller: gateway.caller.cloned(),
+        outcome: Outcome { config, headers, effects, ..Outcome::default() },
+        epoch: proxy.in_flight.epoch(),
+        guard: None,
+    };
+    exchange.guard = Some(proxy.in_flight.enter(&exchange, &route));
+    tokio::task::spawn_local(async move {
+        let fetching = Box::pin(async {
+            let Some(mut response) = send(&proxy, &mut exchange, &route, &routes, rank).await? else { return Ok(()) };
+            super::pass(&mut exchange, &mut response, None).await?;
+            let mut bytes = 0;
+            while bytes <= body_bytes_max
+                && let Some(Ok(chunk)) = response.body.next().await
+            {
+                bytes += chunk.len();
+            }
+            Ok(())
+        });
+        let result = tokio::time::timeout(BACKGROUND_TIMEOUT, fetching).await.unwrap_or_else(|_| Err(respond::late()));
+        if let Err(Rejection { code, cause, .. }) = result {
+            tracing::debug!(service = route.reference.name, code = code.text(), cause, "a revalidation failed");
+        }
+        drop(permit);
+    });
+}
+
+/// Has the request pass the plugins behind the cache, and forwards it; `None` if one of them answers.
+async fn send(
+    proxy: &Rc<Proxy>,
+    exchange: &mut Exchange,
+    route: &Arc<Route>,
+    routes: &Arc<Routes>,
+    rank: u16,
+) -> Result<Option<Response>, Rejection> {
+    let Some(config) = exchange.outcome.config.clone() else { return Ok(None) };
+    for plugins in [&route.pre_auth, &config.plugins].map(|phase| cache::behind(phase, rank)) {
+        let selected = {
+            let (request, session) =
+                (RequestContext::new(&exchange.request, None), exchange.session().map(AsRef::as_ref));
+            let now = Now::at(exchange.request.started).unix_nanos;
+            super::select(plugins, route, session, &octelium_actors::context_of(route, session, Some(&request), now))?
+        };
+        if Box::pin(super::on_request(proxy, exchange, route, routes, plugins, selected)).await?.is_some() {
+            return Ok(None);
+        }
+    }
+    proxy.forwarder.send(exchange, route, Some(&config), routes, false).await.map(Some)
+}

@@ -1,0 +1,313 @@
+//! The cache plugin: what it stores, and what it answers with.
+
+mod isolation;
+mod purge;
+mod stale;
+mod suite;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use octelium_api::control::{CacheStats, GetCacheStatsRequest};
+use octelium_node::config::Settings;
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
+
+use crate::support::{
+    api::Api,
+    cluster::Cluster,
+    http::{Answer, Call, Connection, get, post},
+    manifest::{merge, service},
+    soon, until,
+    upstream::{Reply, Upstream, answer},
+};
+
+/// A plugin that runs for all requests, unless it has a condition.
+fn plugin(name: &str, mut members: Value) -> Value {
+    members["name"] = json!(name);
+    members.as_object_mut().unwrap().entry("condition").or_insert(json!({ "matchAny": true }));
+    members
+}
+
+/// The Service `svc` with this `http`.
+fn with_http(url: &str, http: Value) -> Value {
+    service("svc", url, json!({ "config": { "http": http } }))
+}
+
+/// The Service `svc` with one cache plugin.
+fn cached(url: &str, block: Value) -> Value {
+    with_http(url, json!({ "plugins": [plugin("cache", json!({ "cache": block }))] }))
+}
+
+fn anonymous(mut service: Value) -> Value {
+    merge(&mut service["spec"], json!({ "isAnonymous": true, "authorization": null }));
+    service
+}
+
+/// A cache block whose entries all callers share.
+fn shared() -> Value {
+    json!({ "key": { "eval": "ctx.request.http.uri" } })
+}
+
+/// An upstream that numbers its responses in their bodies. A request's `Reply-Status` is their status, and each other
+/// `Reply-<name>` becomes a header.
+async fn scripted() -> Upstream {
+    let count = AtomicUsize::new(0);
+    Upstream::start(move |seen| {
+        let headers = seen.headers.iter().filter_map(|(name, value)| Some((name.strip_prefix("reply-")?, &**value)));
+        let number = count.fetch_add(1, Ordering::SeqCst) + 1;
+        let status = seen.header("reply-status").unwrap_or("200");
+        let body = if status == "304" || seen.method == "HEAD" { String::new() } else { format!("response {number}") };
+        match status {
+            "reset" => Reply::Reset,
+            _ => answer(&format!("{status} Scripted"), &headers.collect::<Vec<_>>(), body),
+        }
+    })
+    .await
+}
+
+/// A GET that has [`scripted`] respond with these headers.
+fn asking(target: &str, reply: &[(&str, &str)]) -> Call {
+    reply.iter().fold(get("svc", target), |call, (name, value)| call.header(&format!("reply-{name}"), value))
+}
+
+/// A node with an anonymous Service that caches [`scripted`].
+async fn start(block: Value) -> (Cluster, Upstream) {
+    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    cluster.api.apply(&[anonymous(cached(&upstream.url(), block))]).await;
+    (cluster, upstream)
+}
+
+/// The parameters of `Cache-Status`, without `ttl`.
+fn told(answer: &Answer) -> &str {
+    let status = answer.header("cache-status").unwrap_or_else(|| panic!("{answer:?}"));
+    status.strip_prefix("octelium; ").unwrap().split("; ttl=").next().unwrap()
+}
+
+const STORED: &str = "fwd=uri-miss; stored";
+
+async fn stats(api: &Api) -> CacheStats {
+    let stats = api.control().get_cache_stats(GetCacheStatsRequest { service: "svc".to_owned() }).await;
+    stats.unwrap().into_inner().services.pop().unwrap_or_default()
+}
+
+/// An upstream whose responses the test sends when it wants to.
+struct Manual(TcpListener);
+
+impl Manual {
+    async fn behind(cluster: &Cluster) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        cluster.api.apply(&[anonymous(cached(&url, json!({})))]).await;
+        Self(listener)
+    }
+
+    /// The connection of the next request, whose head was read.
+    async fn next(&self) -> TcpStream {
+        let (mut stream, _) = soon("a request", self.0.accept()).await.unwrap();
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(stream.read_u8().await.unwrap());
+        }
+        stream
+    }
+
+    async fn respond(mut stream: TcpStream, control: &str, body: &str) {
+        let head = format!("HTTP/1.1 200 OK\r\nConnection: close\r\nCache-Control: {control}");
+        stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).await.unwrap();
+    }
+}
+
+/// Sends a request without waiting for its response.
+async fn begin(cluster: &Cluster, call: &Call) -> Connection {
+    let mut connection = cluster.connect().await;
+    connection.send(call.bytes()).await;
+    connection
+}
+
+#[tokio::test]
+async fn p_g07_a_response_is_served_again_until_its_ttl_is_over() {
+    let (cluster, _upstream) = start(json!({ "ttl": { "seconds": 2 }, "useXCacheHeader": true })).await;
+    let call = asking("/", &[("status", "203"), ("x-custom", "kept"), ("cache-control", "max-age=3600")]);
+    let mut fetched = cluster.call(&call).await;
+    assert_eq!(fetched.header("x-cache"), Some("MISS"));
+    for wanted in ["HIT", "MISS", "HIT"] {
+        until(wanted, async || {
+            let answer = cluster.call(&call).await;
+            assert_eq!((answer.status, answer.header("x-custom")), (203, Some("kept")));
+            assert_eq!(answer.body == fetched.body, answer.header("x-cache") == Some("HIT"));
+            fetched = answer;
+            (fetched.header("x-cache") == Some(wanted)).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn p_g08_a_hit_passes_the_whole_pipeline() {
+    let cluster = Cluster::start().await;
+    let text = "compressible ".repeat(500);
+    let chunk = format!("{:x}\r\n{text}\r\n", text.len());
+    let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nVary: Accept-Encoding\r\nTransfer-Encoding: chunked";
+    let upstream =
+        Upstream::start(move |_| Reply::Bytes(format!("{head}\r\n\r\n{chunk}{chunk}0\r\n\r\n").into())).await;
+    let limit = json!({ "rateLimit": { "limit": 4, "window": { "hours": 1 }, "mode": "LOCAL" } });
+    let http = json!({
+        "plugins": [plugin("cache", json!({ "cache": {} })), plugin("limit", limit), plugin("unused", json!({ "cache": shared() }))],
+        "compression": {},
+    });
+    cluster.api.apply(&[with_http(&upstream.url(), http)]).await;
+    let plain = get("svc", "/").token(&cluster.api.caller("alice").await);
+    let mut connection = cluster.connect_tls("svc").await;
+    for (call, coding) in [(plain.clone(), None), (plain.clone().header("Accept-Encoding", "gzip"), Some("gzip"))] {
+        let (miss, hit) = (connection.call(&call).await, connection.call(&call).await);
+        assert_eq!((told(&hit), hit.header("content-encoding")), ("hit", coding));
+        assert_eq!(hit.text() == text.repeat(2), coding.is_none());
+        assert!(hit.header("age").is_some() && hit.header("x-cache").is_none());
+        assert_ne!(hit.header("x-request-id"), miss.header("x-request-id"));
+    }
+    assert_eq!(upstream.seen().len(), 2);
+    assert_eq!(connection.call(&plain).await.status, 429, "hits are counted");
+    assert_eq!(cluster.call(&get("svc", "/")).await.status, 401);
+}
+
+#[tokio::test]
+async fn ranges_conditions_and_head_are_answered_from_the_whole_response() {
+    let (cluster, upstream) = start(json!({})).await;
+    cluster.call(&asking("/", &[("etag", "\"a\"")])).await;
+    for (headers, status, body, range) in [
+        (&[("Range", "bytes=1-3")][..], 206, "esp", Some("bytes 1-3/10")),
+        (&[("Range", "bytes=-1")], 206, "1", Some("bytes 9-9/10")),
+        (&[("Range", "bytes=7-99999999999999999999999")], 206, "e 1", Some("bytes 7-9/10")),
+        (&[("Range", "bytes=10-")], 416, "", Some("bytes */10")),
+        (&[("Range", "bytes=0-,0-,0-")], 200, "response 1", None),
+        (&[("Range", "bytes=3-1")], 200, "response 1", None),
+        (&[("Range", "bytes=0-0"), ("If-Range", "\"a\"")], 206, "r", Some("bytes 0-0/10")),
+        (&[("Range", "bytes=0-0"), ("If-Range", "W/\"a\"")], 200, "response 1", None),
+        (&[("If-None-Match", "\"b\", W/\"a\"")], 304, "", None),
+        (&[("If-None-Match", "\"b\"")], 200, "response 1", None),
+    ] {
+        let got =
+            cluster.call(&headers.iter().fold(get("svc", "/"), |call, (name, value)| call.header(name, value))).await;
+        assert_eq!((got.status, &*got.text(), got.header("content-range")), (status, body, range), "{headers:?}");
+    }
+    let head = cluster.call(&Call::new("HEAD", "svc", "/")).await;
+    assert_eq!((told(&head), head.header("content-length")), ("hit", Some("10")));
+    assert_eq!(cluster.call(&get("svc", "/other").header("Cache-Control", "only-if-cached")).await.status, 504);
+    upstream.only();
+}
+
+#[tokio::test]
+async fn some_requests_bypass_the_cache() {
+    let (cluster, _upstream) = start(json!({ "key": { "eval": "ctx.request.http.headers['x-key']" } })).await;
+    let call = || get("svc", "/").header("X-Key", "a");
+    cluster.call(&call()).await;
+    for (call, detail) in [
+        (get("svc", "/"), "key"),
+        (get("svc", "/").header("X-Key", ""), "key"),
+        (call().header("Cache-Control", "No-Store"), "no-store"),
+        (call().header("If-Match", "\"a\""), "precondition"),
+        (call().header("Accept", "text/html, text/event-stream"), "stream"),
+        (call().header("X-Accel-Buffering", "no"), "stream"),
+    ] {
+        assert_eq!(told(&cluster.call(&call).await), format!("fwd=bypass; detail={detail}"));
+    }
+    assert_eq!(cluster.call(&get("svc", "/any").header("X-Key", "a")).await.text(), "response 1");
+    assert_eq!(told(&cluster.call(&call().header("Pragma", "no-cache")).await), "fwd=request; stored");
+}
+
+#[tokio::test]
+async fn responses_to_unsafe_methods_are_stored_by_their_body_where_that_is_allowed() {
+    let (cluster, upstream) = start(json!({ "allowUnsafeMethods": true })).await;
+    for (body, response) in [("a", "response 1"), ("b", "response 2"), ("a", "response 1"), ("", "response 3")] {
+        assert_eq!(cluster.call(&post("svc", "/", body)).await.text(), response);
+    }
+    assert_eq!(told(&cluster.call(&post("svc", "/", "a").header("Content-Type", "text/csv")).await), STORED);
+    assert_eq!(told(&cluster.call(&get("svc", "/")).await), STORED);
+    let large = vec![b'x'; (128 << 10) + 1];
+    assert_eq!(told(&cluster.call(&post("svc", "/", &large)).await), "fwd=bypass; detail=body");
+    assert_eq!(upstream.seen().pop().unwrap().body, large);
+}
+
+#[tokio::test]
+async fn before_authentication_only_anonymous_services_are_cached() {
+    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    let http = json!({
+        "plugins": [plugin("cache", json!({ "phase": "PRE_AUTH", "cache": shared() }))],
+        "header": { "addResponseHeaders": [{ "key": "X-Rule", "value": "once", "append": true }] },
+    });
+    let service = with_http(&upstream.url(), http);
+    cluster.api.apply(&[anonymous(service.clone())]).await;
+    for wanted in [STORED, "hit"] {
+        let answer = cluster.call(&get("svc", "/")).await;
+        assert_eq!((told(&answer), answer.header("x-rule")), (wanted, Some("once")));
+    }
+    cluster.api.apply(&[service]).await;
+    let call = get("svc", "/").token(&cluster.api.caller("alice").await);
+    assert_eq!(told(&cluster.call(&call).await), "fwd=bypass; detail=phase");
+    assert_eq!(cluster.call(&get("svc", "/")).await.status, 401);
+}
+
+#[tokio::test]
+async fn many_callers_cause_one_request_unless_its_response_is_private() {
+    let cluster = Cluster::with(Settings { workers: Some(2), ..Settings::default() }).await;
+    let upstream = Manual::behind(&cluster).await;
+    for (control, requests) in [("public", 1), ("private", 20)] {
+        let mut callers = Vec::new();
+        for _ in 0..20 {
+            callers.push(begin(&cluster, &get("svc", &format!("/{control}"))).await);
+        }
+        for number in 0..requests {
+            Manual::respond(upstream.next().await, control, &number.to_string()).await;
+        }
+        let mut bodies = std::collections::HashSet::new();
+        for mut caller in callers {
+            bodies.insert(caller.answer().await.text());
+        }
+        assert_eq!(bodies.len(), requests);
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_hangs_holds_others_up_for_a_bounded_time() {
+    let cluster = Cluster::start().await;
+    let upstream = Manual::behind(&cluster).await;
+    let _hanging = (begin(&cluster, &get("svc", "/")).await, upstream.next().await);
+    let mut second = begin(&cluster, &get("svc", "/")).await;
+    Manual::respond(upstream.next().await, "public", "own").await;
+    assert_eq!(second.answer().await.text(), "own");
+}
+
+#[tokio::test]
+async fn bodies_variants_and_the_store_are_bounded() {
+    let cluster = Cluster::with(Settings { cache_bytes_max: Some(1 << 20), ..Settings::default() }).await;
+    let upstream = Upstream::start(|seen| {
+        let body = "x".repeat(seen.header("size").unwrap().parse().unwrap());
+        let head = "HTTP/1.1 200 OK\r\nVary: Size\r\nTransfer-Encoding: chunked";
+        Reply::Bytes(format!("{head}\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n", body.len()).into())
+    })
+    .await;
+    cluster.api.apply(&[anonymous(cached(&upstream.url(), json!({ "maxSize": 100_000 })))]).await;
+    let fetch = async |target: &str, size: usize| {
+        assert_eq!(cluster.call(&get("svc", target).header("Size", &size.to_string())).await.body.len(), size);
+    };
+    fetch("/large", 100_001).await;
+    assert_eq!(stats(&cluster.api).await.entries, 0);
+    for size in 1..40 {
+        fetch("/", size).await;
+    }
+    assert_eq!(stats(&cluster.api).await.entries, 16);
+    for number in 0..30 {
+        fetch(&format!("/{number}"), 100_000).await;
+    }
+    let bytes = stats(&cluster.api).await.bytes;
+    assert!((800_000..=1 << 20).contains(&bytes), "{bytes}");
+}
+
+#[tokio::test]
+async fn the_example_of_the_manual_is_accepted() {
+    let example = include_str!("../../../docs/src/cache.md").split("```").find_map(|block| block.strip_prefix("yaml"));
+    assert_eq!(Cluster::start().await.api.apply_text(example.unwrap()).await.results.len(), 1);
+}
