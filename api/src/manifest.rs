@@ -83,6 +83,15 @@ impl Document {
         let (line, column) = self.source_map.find(path);
         Position { source: self.at.source.clone(), line, column }
     }
+
+    /// The position of a violation. A message that begins with `line N: ` is about that line of the text at `path`.
+    pub fn locate_violation(&self, path: &str, message: &str) -> Position {
+        let line = message.strip_prefix("line ").and_then(|rest| rest.split_once(": ")?.0.parse().ok());
+        match line.and_then(|line| self.source_map.find_line(path, line)) {
+            Some((line, column)) => Position { source: self.at.source.clone(), line, column },
+            None => self.locate(path),
+        }
+    }
 }
 
 /// A note on something that is accepted: an alias that was normalised, or text that may be a mistake.

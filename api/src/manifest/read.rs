@@ -246,6 +246,7 @@ impl Reader<'_> {
                     reader.note(misplaced::in_free_form(descriptor, &entries, &entry.value));
                 }
                 let mut child = SourceMap::new(value_mark(entry));
+                child.block = entry.value.first_line.map(|line| (line, entry.value.at.1));
                 if let Some(value) = reader.field(&field, entry, &mut child)
                     && let Err(error) = message.try_set_field(&field, value)
                 {

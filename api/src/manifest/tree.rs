@@ -33,6 +33,8 @@ impl Error {
 pub(super) struct Node<'t> {
     pub at: Mark,
     pub content: Content<'t>,
+    /// The line on which a literal block (`|`) begins. Only there are the lines of a text those of the file.
+    pub first_line: Option<u32>,
     /// The number of nodes of this subtree, the bytes of its scalars and its depth, with aliases expanded.
     nodes: usize,
     bytes: usize,
@@ -63,7 +65,7 @@ impl<'t> Node<'t> {
             Content::Plain(text) | Content::Text(text) => text.len(),
             _ => 0,
         };
-        Self { at, content, nodes: 1, bytes, levels: 0 }
+        Self { at, content, first_line: None, nodes: 1, bytes, levels: 0 }
     }
 
     pub fn list(at: Mark, items: Vec<Rc<Self>>) -> Self {
@@ -83,7 +85,8 @@ impl<'t> Node<'t> {
     where
         't: 'n,
     {
-        let mut node = Self { at, content: Content::List(Vec::new()), nodes: 1, bytes: keys, levels: 0 };
+        let mut node =
+            Self { at, content: Content::List(Vec::new()), first_line: None, nodes: 1, bytes: keys, levels: 0 };
         for child in children {
             node.nodes = node.nodes.saturating_add(child.nodes);
             node.bytes = node.bytes.saturating_add(child.bytes);
@@ -176,9 +179,12 @@ impl<'t> Trees<'t> {
             let (node, anchor, at) = match event {
                 Event::Scalar(text, style, anchor, tag) => {
                     self.spend(at, 1, text.len())?;
+                    // The parser's position of a block is that of its first line that isn't empty.
+                    let empty_lines = text.bytes().take_while(|byte| *byte == b'\n').count() as u32;
+                    let first_line = (style == ScalarStyle::Literal).then(|| at.0.saturating_sub(empty_lines));
                     let content =
                         content(text, style, tag.as_deref()).map_err(|message| Error::new(tag_mark(&span), message))?;
-                    (Rc::new(Node::scalar(at, content)), anchor, at)
+                    (Rc::new(Node { first_line, ..Node::scalar(at, content) }), anchor, at)
                 }
                 Event::Alias(id) => {
                     let Some(node) = anchors.get(&id) else {

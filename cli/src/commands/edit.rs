@@ -186,7 +186,9 @@ fn text_errors(error: &mut anyhow::Error, document: &Document) -> Option<Vec<tex
         return Some(vec![text::Error::new(0, "", &error.to_string())]);
     }
     let error_of = |violation: FieldViolation| match change_of(&violation.field) {
-        Some((_, path)) => text::Error::new(document.locate(path).line, path, &violation.description),
+        Some((_, path)) => {
+            text::Error::new(document.locate_violation(path, &violation.description).line, path, &violation.description)
+        }
         None => text::Error::new(0, &violation.field, &violation.description),
     };
     Some(violations.into_iter().map(error_of).collect())

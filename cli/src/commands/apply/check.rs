@@ -35,7 +35,7 @@ pub fn errors(documents: &[Document], now: SystemTime) -> Vec<String> {
 pub fn located(document: &Document, path: &str, what: &str) -> String {
     match path {
         "" => format!("{}: {what}", document.at),
-        path => format!("{}: {path}: {what}", document.locate(path)),
+        path => format!("{}: {path}: {what}", document.locate_violation(path, what)),
     }
 }
 
