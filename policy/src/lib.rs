@@ -36,6 +36,7 @@ pub mod zones;
 
 pub use batch::compile_each;
 pub use budget::Budget;
+pub use builtins::regexes::Pattern;
 pub use condition::Condition;
 pub use context::{Context, Grpc, Request, Subject};
 pub use could_allow::could_allow;

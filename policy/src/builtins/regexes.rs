@@ -17,12 +17,32 @@ const NEST_MAX: u32 = 64;
 /// What compiling an expression costs that isn't constant.
 const COMPILE_UNITS: u64 = 50_000;
 
-/// A compiled expression.
+/// A compiled regular expression.
 #[derive(Debug)]
-pub(crate) struct Pattern {
+pub struct Pattern {
     regex: Regex,
     /// The cost of 16 bytes of text, in units: the matcher's slow path visits every state for every byte.
     weight: u64,
+}
+
+impl Pattern {
+    /// Compiles a pattern as `matches()` does.
+    ///
+    /// # Errors
+    /// A short phrase, if it is malformed or too big.
+    pub fn new(pattern: &str) -> Result<Self, String> {
+        compile(pattern)
+    }
+
+    /// The matcher.
+    pub fn regex(&self) -> &Regex {
+        &self.regex
+    }
+
+    /// The approximate number of states, each of which a search may visit for each byte.
+    pub fn states(&self) -> u64 {
+        self.weight
+    }
 }
 
 /// Compiles a pattern. The error is a short phrase.
