@@ -34,16 +34,8 @@ const EXAMPLES: [(&str, &str, &[&str]); 13] = [
         ],
     ),
     ("09-abac", include_str!("examples/09-abac.yaml"), &[]),
-    (
-        "10-lua",
-        include_str!("examples/10-lua.yaml"),
-        &["16:9: spec.config.http.plugins[0].lua: Lua plugins are not supported yet"],
-    ),
-    (
-        "10b-lua-short",
-        include_str!("examples/10b-lua-short.yaml"),
-        &["15:7: spec.config.http.plugins[0].lua: Lua plugins are not supported yet"],
-    ),
+    ("10-lua", include_str!("examples/10-lua.yaml"), &[]),
+    ("10b-lua-short", include_str!("examples/10b-lua-short.yaml"), &[]),
     ("11-plugins", include_str!("examples/11-plugins.yaml"), &[]),
 ];
 
@@ -129,4 +121,14 @@ fn yaml_reads_well() {
     assert!(lua.contains("inline: |\n            function onResponse(ctx)\n              octelium.req"), "{lua}");
     let abac = manifest::to_yaml(&read("09", EXAMPLES[9].1).object);
     assert!(abac.contains("- match: 'ctx.request.http.method in [\"POST\", \"PUT\"]'\n"), "{abac}");
+}
+
+#[test]
+fn a_line_of_a_script_is_found_in_the_file() {
+    let example = include_str!("examples/10b-lua-short.yaml");
+    for (header, expected) in [("|", "f:18:11"), ("|-\n\n", "f:18:11"), (">", "f:16:9")] {
+        let document = read("f", &example.replace('|', header));
+        let at = document.locate_violation("spec.config.http.plugins[0].lua.inline", "line 2: wrong");
+        assert_eq!(at.to_string(), expected, "{header:?}");
+    }
 }

@@ -35,6 +35,10 @@ pub trait Host {
     /// Whether an escaped path is in the form that the gateway gives to the paths of callers.
     fn is_canonical(&self, path: &str) -> bool;
 
+    /// The HTTP client of scripts.
+    #[cfg(feature = "lua")]
+    fn http_client(&self) -> Rc<dyn crate::lua::HttpClient>;
+
     /// An empty share of the node's memory for bodies.
     fn reserve(&self) -> Box<dyn Reservation>;
 

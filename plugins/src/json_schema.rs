@@ -22,7 +22,7 @@ use octelium_api::{
 use octelium_http::{Code, FixedResponse, Rejection};
 use octelium_policy::Condition;
 
-use self::schema::Schema;
+pub(crate) use self::schema::Schema;
 use crate::{
     Call, Host, Plugin, Settings, Source, Verdict,
     compile::{POST_AUTH_RANK, fixed_response, violations},

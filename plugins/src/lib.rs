@@ -18,6 +18,8 @@ mod edits;
 pub mod ext_proc;
 mod host;
 pub mod json_schema;
+#[cfg(feature = "lua")]
+pub mod lua;
 pub mod path;
 pub mod rate_limit;
 mod response;

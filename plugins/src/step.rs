@@ -114,6 +114,8 @@ types! {
     json_schema::JsonSchema = "jsonSchema",
     direct::Direct = "direct",
     cache::Cache = "cache",
+    #[cfg(feature = "lua")]
+    lua::Lua = "lua",
     #[cfg(feature = "ext-proc")]
     ext_proc::ExtProc = "extProc",
 }

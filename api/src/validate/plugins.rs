@@ -30,6 +30,9 @@ const PLUGINS_MAX: usize = 256;
 const CACHE_SIZE_MAX: u64 = 256_000_000;
 const HEADERS_MAX: usize = 100;
 const SCHEMA_BYTES_MAX: usize = 30_000;
+const SCRIPT_BYTES_MAX: usize = 20_000;
+const DESTINATIONS_MAX: usize = 64;
+const DESTINATION_BYTES_MAX: usize = 260;
 
 /// The plugins of one configuration, with those of its parent.
 pub(super) fn check(path: &str, plugins: &[Plugin], report: &mut Report) {
@@ -53,10 +56,9 @@ pub(super) fn check(path: &str, plugins: &[Plugin], report: &mut Report) {
             Some(Type::RateLimit(limit)) => rate_limit(&format!("{path}.rateLimit"), limit, report),
             Some(Type::Cache(block)) => cache(&format!("{path}.cache"), block, report),
             Some(Type::ExtProc(block)) => ext_proc::check(&format!("{path}.extProc"), block, report),
+            Some(Type::Lua(script)) => lua(&format!("{path}.lua"), script, report),
             Some(Type::JsonSchema(schema)) => json_schema(&format!("{path}.jsonSchema"), schema, report),
             Some(Type::Direct(direct)) => fixed(&format!("{path}.direct"), direct, report),
-            // What isn't served is refused by name; rules for all else are those of the plugin itself, where it is compiled.
-            Some(_) => {}
             None => report.add(&path, format!("needs one of {}", supported::alternatives::<Plugin>("type"))),
         }
     }
@@ -187,6 +189,21 @@ fn schema_text(path: &str, text: Option<&str>, report: &mut Report) {
         Some("") => report.add(&format!("{path}.inline"), "missing: the JSON Schema, as text"),
         Some(text) => report.length(&format!("{path}.inline"), text, SCHEMA_BYTES_MAX),
         None => report.add(path, "needs `inline`: the JSON Schema, as text"),
+    }
+}
+
+/// The script and its destinations are parsed where they are used.
+fn lua(path: &str, lua: &plugin::Lua, report: &mut Report) {
+    match lua.r#type.as_ref().map(|plugin::lua::Type::Inline(text)| text.as_str()) {
+        Some("") => report.add(&format!("{path}.inline"), "missing: the script"),
+        Some(text) => report.length(&format!("{path}.inline"), text, SCRIPT_BYTES_MAX),
+        None => report.add(path, "needs `inline`: the script"),
+    }
+    let path = format!("{path}.allowedDestinations");
+    if report.count(&path, lua.allowed_destinations.len(), DESTINATIONS_MAX) {
+        for (index, destination) in lua.allowed_destinations.iter().enumerate() {
+            report.length(&format!("{path}[{index}]"), destination, DESTINATION_BYTES_MAX);
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 pub mod cache;
 #[cfg(feature = "ext-proc")]
 mod ext_proc;
+#[cfg(feature = "lua")]
+mod lua;
 mod snapshot;
 
 use std::{pin::pin, rc::Rc, sync::Arc, time::Duration};
@@ -173,6 +175,11 @@ impl Host for Gateway<'_> {
 
     fn is_canonical(&self, path: &str) -> bool {
         canonicalize::path(path, false).is_ok_and(|canonical| canonical.escaped == path)
+    }
+
+    #[cfg(feature = "lua")]
+    fn http_client(&self) -> Rc<dyn octelium_plugins::lua::HttpClient> {
+        self.proxy.clone()
     }
 
     fn reserve(&self) -> Box<dyn Reservation> {

@@ -469,6 +469,7 @@ fn the_table_has_every_row_and_names_tests_that_exist() {
         wanted.extend(numbers.map(|number| format!("{letter}-{number:02}")));
     }
     wanted.extend((1..=7).map(|number| format!("P-R{number:02}")));
+    wanted.extend((1..=18).map(|number| format!("P-L{number:02}")));
     wanted.insert("W-20".to_owned());
     wanted.extend((1..=5).map(|number| format!("P-E{number:02}")));
     // The data plane's.

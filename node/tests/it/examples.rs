@@ -2,17 +2,20 @@
 //! by name. A process, because the examples' https upstreams are trusted by the system's authorities, which the environment
 //! names.
 
-use std::fs;
+use std::{
+    fs,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::support::{
-    api::{Api, violations},
+    api::{Api, by_name, violations},
     http::{Call, Connection, get, post},
     manifest::{resource, secret, workload},
     process::Process,
-    upstream::{Authority, Upstream, answer},
+    upstream::{Authority, Reply, Upstream, answer},
 };
 
 macro_rules! example {
@@ -30,6 +33,7 @@ struct Stage {
     v1: Upstream,
     v2: Upstream,
     upstream: Upstream,
+    rate_limiting: Upstream,
     _directory: TempDir,
 }
 
@@ -40,12 +44,21 @@ impl Stage {
         let authority = Authority::new();
         let ca = directory.path().join("system-ca.pem");
         fs::write(&ca, &authority.pem).unwrap();
-        let https = async |name: &str| Upstream::tls(&authority, &[name], |_| answer("200 OK", &[], "ok")).await;
+        let https = async |name: &str| {
+            Upstream::tls(&authority, &[name], |_| answer("200 OK", &[("X-Internal", "1")], "ok")).await
+        };
         let google = https("generativelanguage.googleapis.com").await;
         let (v1, v2) = (https("apiv1.example.com").await, https("apiv2.example.com").await);
         let upstream = https("api.example.com").await;
         let my_api = Upstream::ok().await;
+        let checks = AtomicUsize::new(0);
+        let rate_limiting = Upstream::start(move |_| match checks.fetch_add(1, Ordering::Relaxed) {
+            check @ 0..2 => answer("200 OK", &[], json!({ "isRateLimited": check == 0 }).to_string()),
+            _ => Reply::Reset,
+        })
+        .await;
         let resolve = [
+            format!("rate-limiting.default.svc={}", rate_limiting.address),
             format!("my-api.default.svc:8080={}", my_api.address),
             format!("generativelanguage.googleapis.com={}", google.address),
             format!("apiv1.example.com={}", v1.address),
@@ -55,7 +68,7 @@ impl Stage {
         let environment = [("SSL_CERT_FILE", ca.to_str().unwrap())];
         let node = Process::start(directory.path(), &["--resolve", &resolve.join(",")], &environment).await.unwrap();
         let api = node.api().await;
-        Self { node, api, my_api, google, v1, v2, upstream, _directory: directory }
+        Self { node, api, my_api, google, v1, v2, upstream, rate_limiting, _directory: directory }
     }
 
     async fn status(&self, call: Call) -> u16 {
@@ -227,6 +240,44 @@ async fn the_example_of_attributes_wants_all_of_them() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "lua"), ignore = "needs the feature lua")]
+async fn the_lua_examples_behave_as_they_read() {
+    let stage = Stage::new().await;
+    let token = stage.trusted(&[]).await;
+    let call = async |body: Value| {
+        Connection::plain(stage.node.http).await.call(&post("safe-api", "/", body.to_string()).token(&token)).await
+    };
+    let body = |age: u32, name: &str, action: &str| json!({ "age": age, "user": { "name": name }, "action": action, "email": "forged" });
+    let user = stage.api.core().get_user(by_name("trusted")).await.unwrap();
+    let uid = user.into_inner().metadata.unwrap().uid;
+
+    stage.api.apply_text(example!("10b-lua-short")).await;
+    let short = call(json!(1)).await;
+    assert_eq!((short.header("x-user-uid"), short.header("x-internal")), (Some(&*uid), Some("1")));
+    assert_eq!(stage.upstream.only().body, b"1");
+
+    stage.api.apply_text(example!("10-lua")).await;
+    for refused in [body(17, "a", "read"), body(101, "a", "read"), body(30, &"ä".repeat(101), "read")] {
+        assert_eq!(call(refused).await.short(), (400, ""));
+    }
+    assert_eq!(call(json!({})).await.short(), (500, "SCRIPT_FAILED"));
+    let mut sent = body(30, &"ä".repeat(100), "read");
+    let passed = call(sent.clone()).await;
+    assert_eq!((passed.status, passed.header("x-user-uid"), passed.header("x-internal")), (200, Some(&*uid), None));
+    (sent["email"], sent["isBrowser"]) = (json!(""), json!(false));
+    assert_eq!(serde_json::from_slice::<Value>(&stage.upstream.only().body).unwrap(), sent);
+
+    // As the example is written, it answers 429 when `isRateLimited` is false. The third check breaks off.
+    for status in [200, 429, 500] {
+        assert_eq!(call(body(30, "a", "CREATE")).await.short(), (status, ""));
+        let check = stage.rate_limiting.only();
+        assert_eq!((&*check.target, check.header("host")), ("/v1/check", Some("rate-limiting.default.svc")));
+        assert_eq!(check.body, json!({ "userUID": uid }).to_string().as_bytes());
+    }
+    assert_eq!(stage.upstream.seen().len(), 1);
+}
+
+#[tokio::test]
 async fn what_is_not_served_yet_is_refused_by_name() {
     let stage = Stage::new().await;
     // So that nothing but the feature speaks against them.
@@ -241,8 +292,6 @@ async fn what_is_not_served_yet_is_refused_by_name() {
                 ("spec.dynamicConfig.configs[1].upstream.container", "managed containers"),
             ],
         ),
-        (example!("10-lua"), &[("spec.config.http.plugins[0].lua", "Lua")]),
-        (example!("10b-lua-short"), &[("spec.config.http.plugins[0].lua", "Lua")]),
     ] {
         let status = stage.api.try_apply(text).await.unwrap_err();
         let found = violations(&status);

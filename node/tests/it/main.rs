@@ -33,6 +33,8 @@ mod lists;
 mod lockout;
 mod log_in;
 mod loops;
+#[cfg(feature = "lua")]
+mod lua;
 mod metrics;
 mod nodes;
 mod oauth2;

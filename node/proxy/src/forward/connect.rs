@@ -83,8 +83,7 @@ impl Dialer {
 
     async fn tcp(&self, upstream: &Upstream) -> io::Result<TcpStream> {
         let (host, port) = (&*upstream.host, upstream.port);
-        let with_port = self.overrides.get(&format!("{host}:{port}"));
-        if let Some(addresses) = with_port.or_else(|| self.overrides.get(host)) {
+        if let Some(addresses) = self.overridden(upstream) {
             return tcp::connect(addresses.iter().copied()).await;
         }
         if let Ok(address) = host.parse() {
@@ -92,6 +91,11 @@ impl Dialer {
         }
         let addresses = RESOLVER.resolve(host).await?;
         tcp::connect(addresses.iter().map(|address| SocketAddr::new(*address, port))).await
+    }
+
+    /// The addresses that the node's setting `resolve` has for an upstream.
+    pub fn overridden(&self, Upstream { host, port, .. }: &Upstream) -> Option<&[SocketAddr]> {
+        self.overrides.get(&format!("{host}:{port}")).or_else(|| self.overrides.get(&**host)).map(Vec::as_slice)
     }
 
     fn tls(&self, settings: &Arc<Tls>) -> io::Result<TlsConnector> {
@@ -119,13 +123,23 @@ impl Connect for Connector<'_> {
     type Io = UpstreamIo;
 
     async fn connect(&self) -> io::Result<UpstreamIo> {
+        self.connect_by(|| self.dialer.tcp(self.upstream)).await
+    }
+}
+
+impl Connector<'_> {
+    /// Connects over the TCP stream that `dial` opens.
+    ///
+    /// # Errors
+    /// Those of `dial` and of TLS.
+    pub async fn connect_by(&self, dial: impl AsyncFnOnce() -> io::Result<TcpStream>) -> io::Result<UpstreamIo> {
         let upstream = self.upstream;
         let connector = match (upstream.scheme, &self.client_certificate) {
             (Scheme::Http, _) => None,
             (Scheme::Https, Some(certificate)) => Some(certificate.tls.clone()),
             (Scheme::Https, None) => Some(self.dialer.tls(&upstream.tls)?),
         };
-        let stream = self.dialer.tcp(upstream).await?;
+        let stream = dial().await?;
         stream.set_nodelay(true)?;
         tcp::keep_alive(&stream)?;
         let Some(connector) = connector else { return Ok(UpstreamIo::Plain(stream)) };

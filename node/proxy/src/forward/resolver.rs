@@ -36,7 +36,7 @@ pub type Addresses = Arc<[IpAddr]>;
 type Outcome = Option<Result<Addresses, Arc<str>>>;
 
 /// The resolver of this process.
-pub static RESOLVER: LazyLock<Arc<Resolver>> = LazyLock::new(|| Arc::new(Resolver::new(system)));
+pub static RESOLVER: LazyLock<Arc<Resolver>> = LazyLock::new(Resolver::of_system);
 
 /// Looks names up and remembers their addresses.
 pub struct Resolver {
@@ -68,6 +68,11 @@ struct Known {
 }
 
 impl Resolver {
+    /// A resolver that asks the system, with threads and names of its own.
+    pub fn of_system() -> Arc<Self> {
+        Arc::new(Self::new(system))
+    }
+
     fn new(lookup: fn(&str) -> io::Result<Vec<IpAddr>>) -> Self {
         Self { lookup, table: Mutex::default() }
     }

@@ -1,0 +1,239 @@
+//! `ctx` as lazy tables.
+//!
+//! Reading a member converts that member alone. Anything else, such as an assignment or `pairs`, first expands one
+//! level into an ordinary table. The tables belong to one call, so nobody else sees what a script changes.
+
+use std::{ffi::c_void, sync::Arc};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use hashbrown::HashMap;
+use mlua::{Error, IntoLua, Lua, LuaString, Nil, Result, Table, Value};
+use octelium_policy::{self as policy, Context, Reads, Request};
+
+use super::{
+    json::Json,
+    meter,
+    state::{self, State},
+};
+
+/// What a lazy table stands for.
+#[derive(Clone)]
+enum Node {
+    Root,
+    Request,
+    Grpc,
+    Http,
+    /// Apart from other maps, as one header is found without building the map.
+    Headers,
+    Map(Arc<policy::Map>),
+    List(Arc<[policy::Value]>),
+}
+
+/// The lazy tables of one call. Tables and keys are found by their addresses, and held so that those stay theirs.
+#[derive(Default)]
+pub struct Tables {
+    nodes: HashMap<*const c_void, (Node, Table)>,
+    /// Members that are tables, by parent and key: a script gets the same table each time.
+    children: HashMap<[*const c_void; 2], (Table, LuaString)>,
+}
+
+impl Tables {
+    pub fn clear(&mut self) {
+        self.nodes.clear();
+        self.children.clear();
+    }
+}
+
+/// Makes the lazy tables of one VM.
+pub struct Ctx {
+    /// Their metatable.
+    pub lazy: Table,
+    pub json: Json,
+}
+
+impl Ctx {
+    pub fn new(lua: &Lua) -> Result<Self> {
+        Ok(Self { lazy: lua.create_table()?, json: Json::new(lua)? })
+    }
+
+    /// The argument of the hooks.
+    pub fn root(&self, lua: &Lua, tables: &mut Tables) -> Result<Value> {
+        Builder { lua, ctx: self, tables }.table(Node::Root)
+    }
+
+    /// The `__index` of lazy tables.
+    pub fn index(&self, lua: &Lua, table: &Table, key: Value) -> Result<Value> {
+        match key {
+            Value::String(key) => {
+                self.build(lua, table, |builder, node, context| builder.child(table, node, key, context))
+            }
+            key => self.expand(lua, table).and_then(|()| table.raw_get(key)),
+        }
+    }
+
+    /// Turns a lazy table into an ordinary one. Other tables stay as they are.
+    pub fn expand(&self, lua: &Lua, table: &Table) -> Result<()> {
+        if table.metatable().as_ref() != Some(&self.lazy) {
+            return Ok(());
+        }
+        self.build(lua, table, |builder, node, context| {
+            if let Node::List(items) = node {
+                for item in items.iter() {
+                    meter::step(lua)?;
+                    table.raw_push(if matches!(item, policy::Value::Null) {
+                        Value::NULL
+                    } else {
+                        builder.value(item)?
+                    })?;
+                }
+                return table.set_metatable(Some(self.json.array.clone()));
+            }
+            for key in keys(node, context) {
+                meter::step(lua)?;
+                let key = lua.create_string(key)?;
+                table.raw_set(key.clone(), builder.child(table, node, key, context)?)?;
+            }
+            table.set_metatable(None)
+        })
+    }
+
+    fn build<T>(
+        &self,
+        lua: &Lua,
+        table: &Table,
+        work: impl FnOnce(&mut Builder<'_>, &Node, &Context<'_>) -> Result<T>,
+    ) -> Result<T> {
+        state::with(|State { snapshot, tables, .. }| {
+            let node = tables.nodes.get(&table.to_pointer()).map(|(node, _)| node.clone());
+            let node = node.ok_or_else(|| Error::runtime("this table belongs to another request"))?;
+            let builder = &mut Builder { lua, ctx: self, tables };
+            meter::building(lua, || snapshot.with_context(Reads::default(), |context| work(builder, &node, context)))
+        })
+    }
+}
+
+/// The keys that a node may have.
+fn keys<'a>(node: &'a Node, context: &Context<'a>) -> Vec<&'a str> {
+    let of_map = |map: &'a policy::Map| map.iter().map(|(key, _)| &**key).collect();
+    match node {
+        Node::Root => vec!["request", "session", "user", "groups", "device", "service", "namespace"],
+        Node::Request => vec!["ip", "http", "grpc"],
+        Node::Grpc => vec!["http", "service", "serviceFullName", "method", "package"],
+        Node::Http => {
+            let mut keys = vec!["method", "path", "uri", "host", "scheme", "protocol", "size"];
+            keys.extend(["headers", "headersAll", "queryParams", "queryParamsAll"]);
+            if context.request.is_some_and(Request::shows_body) {
+                keys.extend(["body", "bodyMap"]);
+            }
+            keys
+        }
+        Node::Headers => match context.request.map(Request::headers) {
+            Some(policy::Value::Map(map)) => of_map(map),
+            _ => Vec::new(),
+        },
+        Node::Map(map) => of_map(map),
+        Node::List(_) => Vec::new(),
+    }
+}
+
+struct Builder<'a> {
+    lua: &'a Lua,
+    ctx: &'a Ctx,
+    tables: &'a mut Tables,
+}
+
+impl Builder<'_> {
+    fn table(&mut self, node: Node) -> Result<Value> {
+        let table = self.lua.create_table()?;
+        table.set_metatable(Some(self.ctx.lazy.clone()))?;
+        self.tables.nodes.insert(table.to_pointer(), (node, table.clone()));
+        Ok(Value::Table(table))
+    }
+
+    fn child(&mut self, parent: &Table, node: &Node, key: LuaString, context: &Context<'_>) -> Result<Value> {
+        let place = [parent.to_pointer(), key.to_pointer()];
+        if let Some((table, _)) = self.tables.children.get(&place) {
+            return Ok(Value::Table(table.clone()));
+        }
+        let value = key.to_str().map_or(Ok(Nil), |key| self.member(node, &key, context))?;
+        if let Value::Table(table) = &value {
+            self.tables.children.insert(place, (table.clone(), key));
+        }
+        Ok(value)
+    }
+
+    fn member(&mut self, node: &Node, key: &str, context: &Context<'_>) -> Result<Value> {
+        let Some(request) = context.request else { return Ok(Nil) };
+        let lua = self.lua;
+        match (node, key, request.grpc()) {
+            (Node::Root, "request", _) => self.table(Node::Request),
+            (Node::Root, ..) => self.subject(key, context),
+            (Node::Request, "ip", _) => request.ip().into_lua(lua),
+            (Node::Request, "grpc", Some(_)) => self.table(Node::Grpc),
+            (Node::Request, "http", None) | (Node::Grpc, "http", _) => self.table(Node::Http),
+            (Node::Grpc, "service", Some(grpc)) => grpc.service.into_lua(lua),
+            (Node::Grpc, "serviceFullName", Some(grpc)) => grpc.service_full_name.into_lua(lua),
+            (Node::Grpc, "method", Some(grpc)) => grpc.method.into_lua(lua),
+            (Node::Grpc, "package", Some(grpc)) => grpc.package.into_lua(lua),
+            (Node::Http, ..) => self.http(key, request),
+            (Node::Headers, ..) if !key.bytes().any(|byte| byte.is_ascii_uppercase()) => {
+                request.header(key).into_lua(lua)
+            }
+            (Node::Map(map), ..) => map.get(key).map_or(Ok(Nil), |value| self.value(value)),
+            _ => Ok(Nil),
+        }
+    }
+
+    fn subject(&mut self, key: &str, context: &Context<'_>) -> Result<Value> {
+        let subject = match key {
+            "session" => context.session,
+            "user" => context.user,
+            "groups" => context.groups,
+            "device" => context.device,
+            "service" => context.service,
+            "namespace" => context.namespace,
+            _ => None,
+        };
+        subject.map_or(Ok(Nil), |subject| self.value(subject.value()))
+    }
+
+    fn http(&mut self, key: &str, request: &dyn Request) -> Result<Value> {
+        let lua = self.lua;
+        match key {
+            "method" => request.method().into_lua(lua),
+            "path" => request.path().into_lua(lua),
+            "uri" => request.uri().into_lua(lua),
+            "host" => request.host().into_lua(lua),
+            "scheme" => request.scheme().into_lua(lua),
+            "protocol" => request.protocol().into_lua(lua),
+            "size" => request.size().into_lua(lua),
+            "headers" => self.table(Node::Headers),
+            "headersAll" => self.value(request.headers_all()),
+            "queryParams" => self.value(request.query_params()),
+            "queryParamsAll" => self.value(request.query_params_all()),
+            // A body that wasn't read must not pass for none.
+            "body" | "bodyMap" if !request.shows_body() => {
+                Err(Error::runtime("the body isn't in `ctx`; use octelium.req.getRequestBody()"))
+            }
+            "body" => request.body().map(|body| BASE64_STANDARD.encode(body)).into_lua(lua),
+            "bodyMap" => match request.body().filter(|body| body.trim_ascii_start().starts_with(b"{")) {
+                Some(body) => Ok(self.ctx.json.decode(lua, &lua.create_string(body)?)?.unwrap_or(Nil)),
+                None => Ok(Nil),
+            },
+            _ => Ok(Nil),
+        }
+    }
+
+    fn value(&mut self, value: &policy::Value) -> Result<Value> {
+        match value {
+            policy::Value::Bool(value) => Ok(Value::Boolean(*value)),
+            policy::Value::Int(number) => number.into_lua(self.lua),
+            policy::Value::UInt(number) => number.into_lua(self.lua),
+            policy::Value::Double(number) => Ok(Value::Number(*number)),
+            policy::Value::String(text) => (&**text).into_lua(self.lua),
+            policy::Value::List(items) => self.table(Node::List(items.clone())),
+            policy::Value::Map(map) => self.table(Node::Map(map.clone())),
+            other => other.to_json().as_str().into_lua(self.lua),
+        }
+    }
+}

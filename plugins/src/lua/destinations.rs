@@ -1,0 +1,148 @@
+//! Decides which addresses the HTTP client of a script may dial.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::LazyLock,
+};
+
+use ipnet::IpNet;
+use url::Host;
+
+/// Addresses that lead to this machine or to its cloud's metadata service, or that embed an IPv4 address which may.
+static RESTRICTED: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
+    networks(
+        "0.0.0.0/8 127.0.0.0/8 169.254.0.0/16 100.100.100.200/32 168.63.129.16/32 192.0.0.0/24 224.0.0.0/4 \
+         255.255.255.255/32 ::/64 64:ff9b::/96 64:ff9b:1::/48 2001::/32 2002::/16 fd00:ec2::/32 fd20:ce::254/128 \
+         fd00:c1::a9fe:a9fe/128 fe80::/10 ff00::/8",
+    )
+});
+
+/// The other addresses that aren't routed on the internet. Of IPv6 only 2000::/3 is.
+static PRIVATE: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
+    networks(
+        "10.0.0.0/8 100.64.0.0/10 172.16.0.0/12 192.0.2.0/24 192.88.99.0/24 192.168.0.0/16 198.18.0.0/15 \
+         198.51.100.0/24 203.0.113.0/24 240.0.0.0/4 ::/3 4000::/2 8000::/1 2001::/23 2001:db8::/32 3fff::/20",
+    )
+});
+
+/// The names of Kubernetes services end so.
+const SERVICE_SUFFIXES: [&str; 2] = [".svc", ".svc.cluster.local"];
+
+fn networks(list: &str) -> Vec<IpNet> {
+    list.split(' ').map(|network| network.parse().expect("the list has networks")).collect()
+}
+
+/// The `allowedDestinations` of a plugin.
+pub struct Destinations {
+    entries: Vec<(Pattern, Option<u16>)>,
+    key: String,
+}
+
+enum Pattern {
+    Name(String),
+    /// With its first dot.
+    Suffix(String),
+    Address(IpAddr),
+    Network(IpNet),
+}
+
+impl Destinations {
+    /// The error is the index of an entry that can't be read.
+    pub(super) fn parse(list: &[String]) -> Result<Self, usize> {
+        let entries = list.iter().enumerate().map(|(index, text)| parse_entry(text).ok_or(index));
+        Ok(Self { entries: entries.collect::<Result<_, _>>()?, key: list.join(",") })
+    }
+
+    /// Equal for plugins that may share connections.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// Whether `address`, which `host` resolved to, may be dialled. `is_local` tells whether it belongs to this machine.
+    pub fn allows(&self, host: &str, address: SocketAddr, is_local: impl FnOnce() -> bool) -> bool {
+        let (host, ip) = (host.trim_end_matches('.'), address.ip().to_canonical());
+        let is_in = |networks: &[IpNet]| networks.iter().any(|network| network.contains(&ip));
+        let mut is_named = SERVICE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix));
+        for (pattern, _) in self.entries.iter().filter(|(_, port)| port.is_none_or(|port| port == address.port())) {
+            is_named |= match pattern {
+                // Only these two open a restricted address: whoever controls a name could point it there.
+                Pattern::Address(named) if *named == ip => return true,
+                Pattern::Name(name) if name == "localhost" && name == host && ip.is_loopback() => return true,
+                Pattern::Address(_) => false,
+                Pattern::Name(name) => name == host,
+                Pattern::Suffix(suffix) => host.ends_with(suffix),
+                Pattern::Network(network) => network.contains(&ip),
+            };
+        }
+        !is_in(&RESTRICTED) && (is_named || !is_in(&PRIVATE)) && !is_local()
+    }
+}
+
+fn parse_entry(text: &str) -> Option<(Pattern, Option<u16>)> {
+    if let Ok(network) = text.parse::<IpNet>() {
+        let is_single = network.prefix_len() == network.max_prefix_len();
+        return Some((if is_single { Pattern::Address(network.addr()) } else { Pattern::Network(network) }, None));
+    }
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Some((Pattern::Address(address.to_canonical()), None));
+    }
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return Some((Pattern::Address(address.ip().to_canonical()), Some(address.port())));
+    }
+    let (host, port) = match text.split_once(':') {
+        Some((host, port)) => (host, Some(port.parse().ok()?)),
+        None => (text, None),
+    };
+    let Host::Domain(name) = Host::parse(host.strip_prefix("*.").unwrap_or(host)).ok()? else { return None };
+    let is_label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    if !name.split('.').all(is_label) {
+        return None;
+    }
+    Some((if host.starts_with("*.") { Pattern::Suffix(format!(".{name}")) } else { Pattern::Name(name) }, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn allows(list: &str, host: &str, ip: &str, is_local: bool) -> bool {
+        let list: Vec<String> = list.split_whitespace().map(str::to_owned).collect();
+        Destinations::parse(&list).unwrap().allows(host, SocketAddr::new(ip.parse().unwrap(), 80), || is_local)
+    }
+
+    #[test]
+    fn p_l18_private_addresses_need_a_name_and_restricted_ones_their_address() {
+        for ip in ["93.184.216.34", "172.32.0.1", "2606:4700::1", "::ffff:93.184.216.34"] {
+            assert!(allows("", "a.example", ip, false), "{ip}");
+            assert!(!allows("a.example 0.0.0.0/0 ::/0", "a.example", ip, true), "{ip} of this machine");
+            assert!(allows(ip, "a.example", ip, true), "{ip}");
+        }
+        for ip in "10.1.2.3 172.31.0.1 192.168.0.1 100.64.0.1 198.19.0.1 240.0.0.1 fd12::1 fec0::1 100::1 5f00::1 ::ffff:10.0.0.1".split(' ') {
+            for list in ["", "b.example", "a.example:81", "*.a.example", "*.xample", "11.0.0.0/8"] {
+                assert!(!allows(list, "a.example", ip, false), "{ip} by {list}");
+            }
+            for list in ["A.example", "a.example:80", "*.example", "0.0.0.0/0 ::/0", ip] {
+                assert!(allows(list, "a.example", ip, false), "{ip} by {list}");
+            }
+            assert!(allows("", "a.b.svc", ip, false) && allows("", "a.b.svc.cluster.local.", ip, false), "{ip}");
+            assert!(!allows("", "a.svc.example", ip, false) && !allows("", "asvc", ip, false), "{ip}");
+        }
+        let restricted = "127.0.0.1 0.0.0.0 169.254.169.254 100.100.100.200 168.63.129.16 224.0.0.1 :: ::1 fe80::1 \
+                          fd00:ec2::254 ::ffff:169.254.169.254 64:ff9b::a9fe:a9fe 2002:7f00:1::";
+        for ip in restricted.split(' ') {
+            assert!(!allows("a.svc *.svc localhost 0.0.0.0/0 ::/0", "a.svc", ip, false), "{ip}");
+            assert!(allows(ip, "a.svc", ip, false), "{ip}");
+        }
+        assert!(allows("localhost:80", "localhost", "::1", true) && !allows("[::1]:81", "localhost", "::1", true));
+    }
+
+    #[test]
+    fn malformed_entries_are_refused() {
+        for text in ["", "*", "*.", "a.*.b", "http://a", "a/b", "a:", "a:65536", "10.0.0.0/33", "a,b", "0x7f.1", "a..b"]
+        {
+            assert!(parse_entry(text).is_none(), "{text}");
+        }
+    }
+}

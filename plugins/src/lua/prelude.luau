@@ -1,0 +1,272 @@
+-- Builds the globals of scripts, and the loop that runs their hooks. Scripts see nothing that isn't listed here.
+
+local globals, host = ...
+local yield = coroutine.yield
+
+-- Why a thread yields; `Pause` in run.rs has the same numbers.
+local FINISHED, AWAITS_RESPONSE, REQUEST_BODY, RESPONSE_BODY, FETCH = 1, 2, 3, 4, 5
+-- Length of a pattern times length of its subject. Luau may compare that many bytes without an interrupt.
+local PATTERN_COST_MAX = 2 ^ 27
+
+-- Lazy tables --------------------------------------------------------------------------------------------------------
+
+-- A lazy table is empty until it is expanded. Every function that bypasses metamethods expands its argument first.
+local expanders = { [host.jsonMetatable] = host.expandJson, [host.ctxMetatable] = host.expandCtx }
+
+local function expanded(value)
+  local expand = expanders[getmetatable(value)]
+  if expand then
+    expand(value)
+  end
+  return value
+end
+
+local function expanding(f)
+  return function(t, ...)
+    return f(expanded(t), ...)
+  end
+end
+
+local function safeNext(t, key)
+  if key == nil then
+    expanded(t)
+  end
+  return next(t, key)
+end
+
+local function safePairs(t)
+  pairs(expanded(t)) -- Raises the usual error for what isn't a table.
+  return safeNext, t, nil
+end
+
+for metatable in expanders do
+  metatable.__index = function(t, key)
+    return expanded(t)[key]
+  end
+  metatable.__newindex = function(t, key, value)
+    expanded(t)[key] = value
+  end
+  metatable.__len = function(t)
+    return #expanded(t)
+  end
+  metatable.__iter = function(t)
+    return next, expanded(t)
+  end
+end
+host.ctxMetatable.__index = host.indexCtx
+
+-- The standard library -----------------------------------------------------------------------------------------------
+
+globals.assert, globals.error, globals.select = assert, error, select
+globals.tonumber, globals.tostring, globals.type = tonumber, tostring, type
+globals.pairs, globals.next, globals.ipairs, globals.unpack = safePairs, safeNext, expanding(ipairs), expanding(unpack)
+
+function globals.setmetatable(t, metatable)
+  return setmetatable(expanded(t), expanded(metatable))
+end
+
+local function afterPcall(ok, ...)
+  if ok then
+    return true, ...
+  end
+  return false, host.caught((...))
+end
+
+function globals.pcall(...)
+  return afterPcall(pcall(...))
+end
+
+math.randomseed(host.seed)
+globals.math = table.clone(math)
+-- Requests share the generator, so none may choose the numbers of the next.
+function globals.math.randomseed() end
+
+globals.table = { pack = table.pack }
+for _, name in { "concat", "find", "getn", "insert", "maxn", "remove", "unpack" } do
+  globals.table[name] = expanding(table[name])
+end
+
+-- Without a function to call, a sort couldn't be interrupted.
+local function less(a, b)
+  return a < b
+end
+
+function globals.table.sort(t, compare)
+  table.sort(expanded(t), compare or less)
+end
+
+globals.string = {}
+for _, name in { "byte", "char", "format", "len", "lower", "rep", "reverse", "sub", "upper" } do
+  globals.string[name] = string[name]
+end
+for _, name in { "find", "gmatch", "gsub", "match" } do
+  local f = string[name]
+  globals.string[name] = function(subject, pattern, ...)
+    if type(subject) == "string" and type(pattern) == "string" and #subject * #pattern > PATTERN_COST_MAX then
+      error("the pattern is too long for a string of this length", 2)
+    end
+    return f(subject, pattern, ...)
+  end
+end
+
+-- Modules ------------------------------------------------------------------------------------------------------------
+
+globals.strings.join = expanding(globals.strings.join)
+
+function globals.time.rfc3339(seconds)
+  return os.date("!%Y-%m-%dT%H:%M:%SZ", seconds)
+end
+
+globals.log = {}
+for _, level in { "debug", "info", "warn", "error" } do
+  globals.log[level] = function(...)
+    local parts = table.pack(...)
+    for index = 1, parts.n do
+      parts[index] = tostring(parts[index])
+    end
+    host.log(level, table.concat(parts, "\t"))
+  end
+end
+globals.print = globals.log.debug
+
+function globals.octelium.req.getRequestBody()
+  return yield(REQUEST_BODY)
+end
+
+function globals.octelium.req.getResponseBody()
+  return yield(RESPONSE_BODY)
+end
+
+-- Scripts can't get at a metatable, so the methods of an object are the same for the next request.
+local function class()
+  local methods = {}
+  local metatable = { __index = methods }
+  return methods, function(fields)
+    return setmetatable(fields, metatable)
+  end
+end
+
+local function text(value)
+  if type(value) ~= "string" and type(value) ~= "number" then
+    error("expected a string, got " .. type(value), 0)
+  end
+  return tostring(value)
+end
+
+local Regexp, newRegexp = class()
+for _, name in { "match", "findAllStringSubmatch", "replaceAll" } do
+  local f = host.regexp[name]
+  Regexp[name] = function(self, ...)
+    return f(self.pattern, ...)
+  end
+end
+
+globals.regexp = {}
+
+function globals.regexp.compile(pattern)
+  local problem = host.regexp.check(pattern)
+  if problem then
+    return nil, problem
+  end
+  return newRegexp({ pattern = pattern })
+end
+
+function globals.regexp.match(pattern, subject)
+  local problem = host.regexp.check(pattern) or type(subject) ~= "string" and "the subject must be a string"
+  if problem then
+    return nil, problem
+  end
+  return host.regexp.match(pattern, subject)
+end
+
+local Client, newClient = class()
+local Request, newRequest = class()
+local Response, newResponse = class()
+
+globals.http = {}
+
+function globals.http.client()
+  return newClient({ headers = { ["user-agent"] = "octelium" }, baseURL = "" })
+end
+
+function Client:setHeader(name, value)
+  self.headers[string.lower(text(name))] = text(value)
+end
+
+function Client:setBaseURL(url)
+  self.baseURL = text(url)
+end
+
+function Client:request()
+  return newRequest({ client = self, headers = {}, content = "" })
+end
+
+Request.setHeader = Client.setHeader
+
+function Request:setBody(body)
+  self.content = text(body)
+end
+
+for _, method in { "get", "post", "put", "patch", "delete" } do
+  Request[method] = function(self, url)
+    local headers = {}
+    for _, source in { self.client.headers, self.headers } do
+      for name, value in source do
+        headers[name] = value
+      end
+    end
+    local problem = host.prepareFetch(string.upper(method), self.client.baseURL, url, headers, self.content)
+    if problem then
+      return nil, problem
+    end
+    local fields, failure = yield(FETCH)
+    return fields and newResponse(fields), failure
+  end
+end
+
+function Response:code()
+  return self.status
+end
+
+function Response:body()
+  return self.content
+end
+
+function Response:header(name)
+  return self.headers[string.lower(text(name))]
+end
+
+local function freeze(t)
+  for _, member in t do
+    if type(member) == "table" then
+      freeze(member)
+    end
+  end
+  table.freeze(t)
+end
+freeze(globals)
+
+-- Hooks --------------------------------------------------------------------------------------------------------------
+
+local inheritsGlobals = { __index = globals }
+
+-- The top level runs again for each request, so its locals and closures are as fresh as its globals.
+local function serve(main, ctx)
+  local environment = setmetatable({ onRequest = nil, onResponse = nil }, inheritsGlobals)
+  setfenv(main, environment)()
+  setfenv(main, globals)
+  if environment.onRequest then
+    environment.onRequest(ctx)
+  end
+  if environment.onResponse then
+    yield(AWAITS_RESPONSE)
+    environment.onResponse(ctx)
+  end
+end
+
+-- The body of a thread, which serves one request after the other. `main` is its own copy of the script.
+return function(main)
+  while true do
+    serve(main, yield(FINISHED))
+  end
+end
