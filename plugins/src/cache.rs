@@ -143,6 +143,7 @@ impl PluginType for Cache {
         let ttl = ttl.map_err(|error| vec![Violation { path: format!("{path}.ttl"), message: error.to_string() }])?;
         let key = block.key.as_ref().and_then(|key| key.r#type.as_ref()).map(|key| match key {
             plugin::cache::key::Type::Eval(text) => Expression::compile_text(text, &format!("{path}.key.eval")),
+            plugin::cache::key::Type::Opa(text) => Expression::compile_rego(text, &format!("{path}.key.opa")),
         });
         let body_bytes_max = match usize::try_from(block.max_size) {
             Ok(0) => BODY_BYTES_DEFAULT,

@@ -167,7 +167,10 @@ fn cache(path: &str, cache: &plugin::Cache, report: &mut Report) {
         Some(Some(plugin::cache::key::Type::Eval(text))) => {
             access::expression(&format!("{path}.key.eval"), text, access::EXPRESSION_BYTES_MAX, report);
         }
-        Some(None) => report.add(&format!("{path}.key"), "needs `eval`, or leave `key` out"),
+        Some(Some(plugin::cache::key::Type::Opa(text))) => {
+            access::expression(&format!("{path}.key.opa"), text, access::OPA_BYTES_MAX, report);
+        }
+        Some(None) => report.add(&format!("{path}.key"), "needs `eval` or `opa`, or leave `key` out"),
         None => {}
     }
 }

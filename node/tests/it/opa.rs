@@ -7,7 +7,7 @@ use crate::support::{
     cluster::Cluster,
     http::{get, post},
     manifest::{only, resource, service},
-    upstream::Upstream,
+    upstream::{Upstream, answer},
 };
 
 fn condition(body: &str) -> Value {
@@ -116,6 +116,21 @@ async fn modules_choose_a_plugin_and_make_its_key() {
     let token = cluster.api.caller("alice").await;
     for (path, status) in [("/a", 200), ("/a", 429), ("//a", 429), ("/b", 200), ("/free", 200), ("/free", 200)] {
         assert_eq!(cluster.call(&get("svc", path).token(&token)).await.status, status, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn module_makes_the_key_of_a_cache() {
+    let cluster = Cluster::start().await;
+    let upstream = Upstream::start(|seen| answer("200 OK", &[("Cache-Control", "max-age=900")], &seen.target)).await;
+    let cache = json!({ "key": { "opa": value("input.ctx.request.http.queryParams.k") } });
+    let http = json!({ "plugins": [{ "name": "cache", "condition": { "matchAny": true }, "cache": cache }] });
+    cluster.api.apply(&[service("svc", &upstream.url(), json!({ "config": { "http": http } }))]).await;
+    let token = cluster.api.caller("alice").await;
+    for (target, made_for) in
+        [("/?k=1", "/?k=1"), ("/?k=1&x", "/?k=1"), ("/?k=2", "/?k=2"), ("/?a", "/?a"), ("/?b", "/?b")]
+    {
+        assert_eq!(cluster.call(&get("svc", target).token(&token)).await.text(), made_for);
     }
 }
 
