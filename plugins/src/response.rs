@@ -52,6 +52,8 @@ pub struct Answer<'r> {
     pub is_head: bool,
     /// What plugins have changed of the request.
     pub edits: &'r RequestEdits,
+    /// Whether a plugin has failed and was skipped, by `onError: ALLOW`.
+    pub is_degraded: bool,
     /// What a plugin answers or refuses with, as it is configured: its headers win over those that others would add.
     pub fixed: Option<&'r FixedResponse>,
     /// Makes an empty share of the node's memory for bodies.
@@ -134,6 +136,8 @@ pub struct ResponseSteps {
     steps: Vec<(Settings, Box<dyn ResponseStep>)>,
     /// The rank of the plugin that answered.
     pub(crate) answered_by: Option<u16>,
+    /// See [`Answer::is_degraded`].
+    pub(crate) is_degraded: bool,
 }
 
 impl ResponseSteps {
@@ -168,10 +172,12 @@ impl ResponseSteps {
             if let Some(rank) = self.answered_by.filter(|_| !matches!(answer.origin, Origin::Refusal(_))) {
                 answer.origin = if rank == settings.rank { Origin::SameType } else { Origin::Plugin };
             }
+            answer.is_degraded |= self.is_degraded;
             let earlier = settings.allows_errors.then(|| (answer.response.status, answer.response.headers.clone()));
             let Err(rejection) = step.respond(answer).await else { continue };
             let Some(earlier) = earlier.filter(|_| is_failure(rejection.code)) else { return Err(rejection) };
             crate::run::log_excused(&rejection);
+            self.is_degraded = true;
             (answer.response.status, answer.response.headers) = earlier;
         }
         Ok(())

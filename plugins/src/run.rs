@@ -101,6 +101,7 @@ pub async fn run<H: Host>(
                 return Err(rejection);
             }
             log_excused(&rejection);
+            call.effects.steps.is_degraded = true;
         }
     }
     Ok(Verdict::Pass)

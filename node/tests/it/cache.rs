@@ -2,6 +2,8 @@
 
 mod isolation;
 mod purge;
+#[cfg(feature = "lua")]
+mod scripts;
 mod stale;
 mod suite;
 
@@ -304,6 +306,14 @@ async fn bodies_variants_and_the_store_are_bounded() {
     }
     let bytes = stats(&cluster.api).await.bytes;
     assert!((800_000..=1 << 20).contains(&bytes), "{bytes}");
+    purge::purge(&cluster.api, ["", "", ""]).await;
+    until("an empty store", async || (stats(&cluster.api).await.bytes == 0).then_some(())).await;
+    until("the memory to be of use again", async || {
+        let entries = stats(&cluster.api).await.entries;
+        fetch(&format!("/{entries}"), 100_000).await;
+        (entries == 8).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -38,6 +38,19 @@ impl Buffer {
         }
         Some(())
     }
+
+    /// The body keeps its share of the budget until its last reader is done, also after it has left the store.
+    fn freeze(mut self) -> Bytes {
+        self.bytes.shrink_to_fit();
+        drop(self.reserved.split(self.reserved.num_permits() - self.bytes.len()));
+        Bytes::from_owner(self)
+    }
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// Wraps `body`. `done` gets the copy, or `None` if the body is too large or has trailers. It isn't called for a body
@@ -59,7 +72,7 @@ struct Capture<F> {
 impl<F: FnOnce(Option<Bytes>)> Capture<F> {
     fn finish(&mut self, is_whole: bool) {
         if let Some((buffer, done)) = self.copy.take() {
-            done(is_whole.then(|| buffer.bytes.into_boxed_slice().into()));
+            done(is_whole.then(|| buffer.freeze()));
         }
     }
 }

@@ -137,7 +137,7 @@ impl Fetch {
                 counters.misses.add(1);
                 // The others say nothing about what a whole response would be.
                 let is_whole = self.method != Method::HEAD && !matches!(status.as_u16(), 206 | 304 | 416 | 500..);
-                told.is_stored = is_upstreams && is_whole && self.store_response(answer, now);
+                told.is_stored = is_upstreams && is_whole && !answer.is_degraded && self.store_response(answer, now);
             }
         }
         told.write(&mut answer.response.headers, uses_x_cache);
@@ -205,7 +205,7 @@ impl Fetch {
     fn store_response(self, answer: &mut Answer<'_>, now: Instant) -> bool {
         let response = &mut *answer.response;
         let (status, declared) = (response.status, response.headers.get("content-length").and_then(fields::number));
-        let buffer = || Buffer::new(response.body.length(), self.options.body_bytes_max, &self.store.capture_bytes);
+        let buffer = || Buffer::new(response.body.length(), self.options.body_bytes_max, &self.store.body_bytes);
         let judged = self.judge(status, &response.headers, answer.edits, now);
         let Some((judged, buffer)) = judged.and_then(|judged| Some((judged, buffer()?))) else {
             self.give_up();

@@ -37,8 +37,8 @@ pub struct Store {
     services: Mutex<HashMap<Arc<str>, Partition>>,
     pub(super) flights: Flights,
     pub(super) generations: Generations,
-    /// A permit for each byte of the bodies that are still arriving.
-    pub(super) capture_bytes: Arc<Semaphore>,
+    /// A permit for each byte of all bodies: arriving, stored, or evicted and still being sent.
+    pub(super) body_bytes: Arc<Semaphore>,
     pub(super) background: Arc<Semaphore>,
 }
 
@@ -63,7 +63,7 @@ impl Store {
     /// The default of `cacheBytesMax`.
     pub const BYTES_DEFAULT: usize = 128 << 20;
 
-    /// An empty store for `bytes_max`. Bodies that are still arriving take up to half as much again.
+    /// An empty store for `bytes_max`. With the bodies in transit it takes up to half as much again.
     pub fn new(bytes_max: usize) -> Self {
         let slots = Cache::builder()
             .max_capacity(bytes_max as u64)
@@ -79,7 +79,7 @@ impl Store {
             services: Mutex::default(),
             flights: Flights::default(),
             generations: Generations::default(),
-            capture_bytes: Arc::new(Semaphore::new(bytes_max / 2)),
+            body_bytes: Arc::new(Semaphore::new(bytes_max + bytes_max / 2)),
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
         }
     }

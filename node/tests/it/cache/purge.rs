@@ -20,7 +20,7 @@ fn selecting([path, tag, key]: [&str; 3]) -> PurgeCacheRequest {
     PurgeCacheRequest { service: "svc".into(), path: path.into(), tag: tag.into(), key: key.into() }
 }
 
-async fn purge(api: &Api, selectors: [&str; 3]) -> u64 {
+pub(super) async fn purge(api: &Api, selectors: [&str; 3]) -> u64 {
     api.control().purge_cache(selecting(selectors)).await.unwrap().into_inner().index
 }
 

@@ -1,0 +1,54 @@
+//! The cache between plugins that edit requests and responses.
+
+use serde_json::{Value, json};
+
+use super::{STORED, asking, plugin, scripted, shared, told, with_http};
+use crate::support::{cluster::Cluster, http::get};
+
+/// Tells the upstream who calls, signs the response with that name, and fails where the path says so.
+fn script() -> Value {
+    let inline = r#"
+        function onRequest(ctx)
+          assert(ctx.request.http.path ~= "/request-fails")
+          octelium.req.setRequestHeader("X-User", ctx.user.metadata.name)
+        end
+        function onResponse(ctx)
+          assert(ctx.request.http.path ~= "/response-fails")
+          octelium.req.setResponseBody(octelium.req.getResponseBody() .. " for " .. ctx.user.metadata.name)
+        end"#;
+    plugin("script", json!({ "onError": "ALLOW", "lua": { "inline": inline } }))
+}
+
+#[tokio::test]
+async fn a_script_before_the_cache_sees_each_hit_whole_and_selects_variants() {
+    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    let http =
+        json!({ "pluginOrder": "AS_WRITTEN", "plugins": [script(), plugin("cache", json!({ "cache": shared() }))] });
+    cluster.api.apply(&[with_http(&upstream.url(), http)]).await;
+    for (user, own) in [("alice", 2), ("bob", 3)] {
+        let token = cluster.api.caller(user).await;
+        let common = get("svc", "/").header("Range", "bytes=0-0").token(&token);
+        let varying = asking("/varying", &[("vary", "X-User")]).token(&token);
+        for _ in 0..2 {
+            assert_eq!(cluster.call(&common).await.text(), format!("response 1 for {user}"));
+            assert_eq!(cluster.call(&varying).await.text(), format!("response {own} for {user}"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_work_of_a_script_behind_the_cache_is_stored_unless_it_failed_or_chose_the_variant() {
+    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    let http = json!({ "plugins": [script(), plugin("cache", json!({ "cache": {} }))] });
+    cluster.api.apply(&[with_http(&upstream.url(), http)]).await;
+    let token = cluster.api.caller("alice").await;
+    for wanted in [STORED, "hit"] {
+        let answer = cluster.call(&get("svc", "/").token(&token)).await;
+        assert_eq!((told(&answer), &*answer.text()), (wanted, "response 1 for alice"));
+        for call in
+            [asking("/varying", &[("vary", "X-User")]), get("svc", "/request-fails"), get("svc", "/response-fails")]
+        {
+            assert_eq!(told(&cluster.call(&call.token(&token)).await), "fwd=uri-miss");
+        }
+    }
+}
