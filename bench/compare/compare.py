@@ -102,5 +102,7 @@ def h2_window(process, url, *more, **named):
 
 
 perfcore.h2_window = h2_window
+# A Service of mode GRPC takes only the paths of methods. All gateways are sent the same.
+scenarios.ALL["grpc"].path = "/bench.Echo/Call"
 sys.argv[0] = os.path.join(perf, "compare.py")
 runpy.run_path(sys.argv[0], run_name="__main__")

@@ -6,6 +6,7 @@
 
 The resources are applied by octeliumctl to a node on spare ports; the node that is measured starts on the same data directory.
 Prints nothing; octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release of this repository).
+PROCESSOR is the address of the external processor, for the scenario extproc.
 """
 import json
 import os
@@ -52,7 +53,39 @@ def identities(names):
     return out
 
 
+LUA_HEADER = """function onRequest(ctx)
+  octelium.req.setRequestHeader("x-lua", ctx.request.http.path)
+end"""
+LUA_JSON = """function onRequest(ctx)
+  local body = json.decode(octelium.req.getRequestBody())
+  body.user = "edited"
+  body.added = 1
+  octelium.req.setRequestBody(json.encode(body))
+end"""
+
+
+def limit_per_second(limit):
+    return {"rateLimit": {"limit": limit, "window": {"seconds": 1}, "key": {"eval": 'ctx.request.http.headers["x-api-key"]'}}}
+
+
+PLUGINS = {
+    "luahdr": {"lua": {"inline": LUA_HEADER}},
+    "luajson": {"lua": {"inline": LUA_JSON}},
+    "extproc": {"extProc": {"address": os.environ.get("PROCESSOR"), "messageTimeout": {"seconds": 5},
+                            "processingMode": {"responseHeaderMode": "SKIP"}}},
+    "cache": {"cache": {}},
+    "cachebig": {"cache": {}},
+    "rl": limit_per_second(10_000_000),
+    "rldeny": limit_per_second(10),
+}
+
+
 def resources(scenario, upstream):
+    if scenario in PLUGINS:
+        plugin = {"name": scenario, "condition": {"matchAny": True}, **PLUGINS[scenario]}
+        return [service("default", upstream, config={"http": {"plugins": [plugin]}})]
+    if scenario == "grpc":
+        return [service("default", upstream, mode="GRPC")]
     if scenario in ("jwt", "jwtmany", "jwted"):
         return identities([("good", ["dev"]), ("other", [])]) + [
             service("default", upstream, isAnonymous=False, authorization=THREE_RULES)]
