@@ -15,6 +15,7 @@ mod cache;
 mod certificates;
 mod clients;
 mod cluster;
+mod compression;
 mod control_api;
 mod cors;
 mod direct;
@@ -41,6 +42,7 @@ mod oauth2;
 mod octeliumctl;
 #[cfg(feature = "opa")]
 mod opa;
+mod plugin_order;
 mod plugins;
 mod policy;
 mod process;

@@ -26,7 +26,7 @@ fn direct(name: &str, path: &str, more: Value) -> Value {
 }
 
 #[tokio::test]
-async fn g_02_the_first_fixed_answer_that_holds_is_given_and_the_upstream_is_not_asked() {
+async fn p_g02_the_first_fixed_answer_that_holds_is_given_and_the_upstream_is_not_asked() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let headers = json!([
         { "key": "X-Plan", "value": "free" }, { "key": "Content-Type", "value": "text/plain" },
@@ -101,7 +101,7 @@ async fn before_a_caller_is_known_expressions_see_no_more_than_later() {
 }
 
 #[tokio::test]
-async fn g_03_a_body_that_does_not_fit_is_refused_as_the_plugin_says() {
+async fn p_g03_a_body_that_does_not_fit_is_refused_as_the_plugin_says() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let schema = r#"{"$schema": "http://json-schema.org/draft-07/schema#", "type": "object",
         "properties": {"n": {"type": "integer"}}, "required": ["n"]}"#;

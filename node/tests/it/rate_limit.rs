@@ -33,7 +33,7 @@ async fn statuses(cluster: &Cluster, host: &str, path: &str, token: &str, count:
 
 /// In both modes: two, then no more; others aren't concerned; after the window two again.
 #[tokio::test]
-async fn g_04_a_session_has_its_limit_in_each_window() {
+async fn p_g04_a_session_has_its_limit_in_each_window() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let services = ["STRICT", "LOCAL"].map(|mode| {
         service(&mode.to_lowercase(), &upstream.url(), with(json!([plugin("two", json!({ "mode": mode }))])))
@@ -86,9 +86,19 @@ async fn callers_are_told_what_is_left_and_when_to_come_back() {
     assert_eq!((refused.header("retry-after"), refused.header("x-plan")), (Some("77"), Some("free")));
 }
 
+#[tokio::test]
+async fn p_g05_a_constant_key_counts_all_callers_together() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let limit = plugin("all", json!({ "window": { "hours": 1 }, "key": { "eval": "'all'" }, "statusCode": 407 }));
+    cluster.api.apply(&[service("svc", &upstream.url(), with(json!([limit])))]).await;
+    let (alice, bob) = (cluster.api.caller("alice").await, cluster.api.caller("bob").await);
+    assert_eq!(statuses(&cluster, "svc", "/", &alice, 3).await, [200, 200, 407]);
+    assert_eq!(statuses(&cluster, "svc", "/", &bob, 1).await, [407]);
+}
+
 /// What is counted together, and what not at all.
 #[tokio::test]
-async fn keys_conditions_and_phases_say_who_is_counted() {
+async fn p_g06_keys_conditions_and_phases_say_who_is_counted() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let minute = |more: Value| {
         let mut all = json!({ "window": { "seconds": 60 }, "mode": "LOCAL" });

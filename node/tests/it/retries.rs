@@ -35,7 +35,7 @@ fn fails_first() -> impl Fn(&Seen) -> Reply {
 }
 
 #[tokio::test]
-async fn a_request_that_failed_is_sent_again_if_that_does_no_harm_or_is_asked_for() {
+async fn p_g09_a_request_that_failed_is_sent_again_if_that_does_no_harm_or_is_asked_for() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::start(fails_first()).await);
     let url = upstream.url();
     let patient = json!({ "initialInterval": { "minutes": 1 } });
