@@ -460,7 +460,6 @@ fn rows() -> Vec<Row<'static>> {
 fn the_table_has_every_row_and_names_tests_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut wanted = BTreeSet::new();
-    wanted.extend(["P-G07", "P-G08"].map(str::to_owned));
     for (letter, numbers) in
         [('U', 1..=29), ('N', 1..=15), ('K', 1..=15), ('S', 1..=15), ('O', 1..=16), ('A', 1..=16), ('W', 5..=14)]
             .into_iter()
@@ -468,14 +467,14 @@ fn the_table_has_every_row_and_names_tests_that_exist() {
     {
         wanted.extend(numbers.map(|number| format!("{letter}-{number:02}")));
     }
-    wanted.extend((1..=7).map(|number| format!("P-R{number:02}")));
-    wanted.extend((1..=18).map(|number| format!("P-L{number:02}")));
     wanted.insert("W-20".to_owned());
-    wanted.extend((1..=5).map(|number| format!("P-E{number:02}")));
     // The data plane's.
-    wanted.extend((1..=11).map(|number| format!("P-T{number:02}")));
     for (letter, count) in [('A', 16), ('B', 7), ('P', 7), ('C', 9), ('D', 10), ('H', 11), ('V', 11)] {
         wanted.extend((1..=count).map(|number| format!("H-{letter}{number:02}")));
+    }
+    // Those of plugins, Lua, ExtProc, Rego and transports.
+    for (letter, count) in [('G', 10), ('L', 18), ('E', 5), ('R', 7), ('T', 11)] {
+        wanted.extend((1..=count).map(|number| format!("P-{letter}{number:02}")));
     }
     let rows = rows();
     let found: BTreeSet<_> = rows.iter().map(|row| row.id.to_owned()).collect();

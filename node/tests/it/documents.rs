@@ -9,6 +9,7 @@ use crate::support::{
 };
 
 const PAGES: &[(&str, &str)] = &[
+    ("compression.md", include_str!("../../../docs/src/compression.md")),
     ("grpc.md", include_str!("../../../docs/src/grpc.md")),
     ("upstream-tls.md", include_str!("../../../docs/src/upstream-tls.md")),
     ("upstreams.md", include_str!("../../../docs/src/upstreams.md")),

@@ -132,3 +132,47 @@ async fn allowing_errors_skips_a_plugin_that_fails_but_not_its_refusals() {
         }
     }
 }
+
+#[cfg(feature = "lua")]
+mod with_scripts {
+    use super::*;
+
+    fn script(name: &str, condition: &str, on_request: &str) -> Value {
+        let text = format!("local req = octelium.req function onRequest(ctx) {on_request} end");
+        plugin(name, condition, json!({ "lua": { "inline": text } }))
+    }
+
+    #[tokio::test]
+    async fn as_written_schemas_and_conditions_see_the_body_of_a_script() {
+        let (cluster, upstream) = in_both_orders(&[
+            script("fill", "true", r#"req.setRequestBody('{"name": "x"}')"#),
+            plugin("check", "true", json!({ "jsonSchema": { "inline": r#"{"required": ["name"]}"# } })),
+            plugin("move", "ctx.request.http.bodyMap.name == 'x'", json!({ "path": { "addPrefix": "/named" } })),
+        ])
+        .await;
+        assert_eq!(cluster.call(&post("by-type", "/a", "{}")).await.short(), (400, "BODY_MISMATCH"));
+        assert_eq!(cluster.call(&post("as-written", "/a", "{}")).await.status, 200);
+        assert_eq!(upstream.only().target, "/named/a");
+    }
+
+    #[tokio::test]
+    async fn a_caller_cannot_remove_or_forge_the_header_of_a_plugin() {
+        let (cluster, upstream) =
+            in_both_orders(&[script("team", "true", "req.setRequestHeader('X-Team', 'blue')")]).await;
+        cluster.call(&get("by-type", "/").header("Connection", "x-team").header("X_Team", "red")).await;
+        let seen = upstream.only();
+        assert_eq!((seen.header("x-team"), seen.header("x_team")), (Some("blue"), None));
+    }
+
+    #[tokio::test]
+    async fn a_failure_that_is_allowed_undoes_the_edits_of_that_plugin_alone() {
+        let edits = "req.setRequestHeader('X-By', 'second') req.setRequestBody('new') req.setPath('/a/../b')";
+        let mut failing = script("second", "true", edits);
+        failing["onError"] = json!("ALLOW");
+        let first = script("first", "true", "req.setRequestHeader('X-By', 'first')");
+        let (cluster, upstream) = in_both_orders(&[first, failing]).await;
+        assert_eq!(cluster.call(&post("by-type", "/x", "old")).await.status, 200);
+        let seen = upstream.only();
+        assert_eq!((seen.target.as_str(), seen.header("x-by"), &seen.body[..]), ("/x", Some("first"), &b"old"[..]));
+    }
+}
