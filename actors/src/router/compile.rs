@@ -404,6 +404,7 @@ fn endpoints(
             Ok(mut upstream) => {
                 // gRPC needs HTTP/2, also where the scheme is `http`.
                 upstream.is_http2 |= is_grpc;
+                upstream.is_grpc = is_grpc;
                 endpoints.push(upstreams.share(upstream));
             }
             Err(message) => violations.push(Violation { path, message }),
@@ -493,6 +494,7 @@ pub fn upstream(text: &str, tls: &spec::config::Tls, wants_http2: bool) -> Resul
     Ok(Upstream {
         scheme,
         is_http2,
+        is_grpc: false,
         authority: HeaderValue::from_str(&authority).map_err(|_| format!("`{authority}` can't be a Host header"))?,
         host: host.into(),
         port,

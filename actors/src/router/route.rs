@@ -150,6 +150,8 @@ pub struct Upstream {
     pub scheme: Scheme,
     /// Whether it speaks HTTP/2 and nothing else: by prior knowledge, or with TLS as negotiated.
     pub is_http2: bool,
+    /// Whether its Service has mode GRPC.
+    pub is_grpc: bool,
     /// Host name or address, without brackets.
     pub host: Arc<str>,
     /// TCP port.

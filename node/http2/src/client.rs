@@ -61,7 +61,20 @@ impl Pool {
         self.send_and_hint(key, connect, request, &|_| {}).await
     }
 
-    /// The same; `hint` gets the `Link` headers of early hints (RFC 8297). Other interim responses are passed over.
+    /// The same for a gRPC call. Its server sends the head with the first message, which may take as long as any other.
+    ///
+    /// # Errors
+    /// Why there is no response.
+    pub async fn send_call<C: Connect>(
+        &self,
+        key: &str,
+        connect: &C,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, SendError> {
+        self.send_within(key, connect, request, &|_| {}, self.0.limits.event_stream_idle_timeout).await
+    }
+
+    /// As [`Self::send`]; `hint` gets the `Link` headers of early hints (RFC 8297). Other interim responses are passed over.
     ///
     /// # Errors
     /// Why there is no response.
@@ -72,18 +85,29 @@ impl Pool {
         request: Request<Body>,
         hint: &dyn Fn(&Headers),
     ) -> Result<Response<Body>, SendError> {
+        self.send_within(key, connect, request, hint, self.0.limits.response_head_timeout).await
+    }
+
+    async fn send_within<C: Connect>(
+        &self,
+        key: &str,
+        connect: &C,
+        request: Request<Body>,
+        hint: &dyn Fn(&Headers),
+        head_timeout: Duration,
+    ) -> Result<Response<Body>, SendError> {
         let (head, body) = exchange::head(request)?;
         let again = body.replay().map(|body| (head.clone(), body));
         let has_body = !body.is_end();
         let permit = self.acquire(key, connect, has_body).await?;
-        let failed = match exchange::send(permit, head, body, hint, &self.0.limits).await {
+        let failed = match exchange::send(permit, head, body, hint, head_timeout, &self.0.limits).await {
             Ok(response) => return Ok(response),
             Err(failed) => failed,
         };
         match again {
             Some((head, body)) if failed.is_retryable => {
                 let permit = self.acquire(key, connect, has_body).await?;
-                exchange::send(permit, head, body, hint, &self.0.limits)
+                exchange::send(permit, head, body, hint, head_timeout, &self.0.limits)
                     .await
                     .map_err(|FailedAttempt { error, .. }| error)
             }

@@ -202,7 +202,10 @@ impl Forwarder {
         let interims = request.interims.clone();
         let hint = |links: &Headers| interims.push(StatusCode::EARLY_HINTS, links);
         let request = as_http2(request, upstream.scheme)?;
-        let sent = self.http2.send_and_hint(connector.pool_key(), &connector, request, &hint).await;
+        let sent = match upstream.is_grpc {
+            true => self.http2.send_call(connector.pool_key(), &connector, request).await,
+            false => self.http2.send_and_hint(connector.pool_key(), &connector, request, &hint).await,
+        };
         Ok(sent.map(Response::from))
     }
 }

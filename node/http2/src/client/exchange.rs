@@ -79,13 +79,11 @@ pub(super) async fn send(
     head: Request<()>,
     body: Body,
     hint: &dyn Fn(&Headers),
+    head_timeout: Duration,
     limits: &PoolLimits,
 ) -> Result<Response<Body>, FailedAttempt> {
     let has_no_body = body.length() == Some(0);
     let is_idempotent = head.method().is_idempotent();
-    // A gRPC server sends its head with its first message, which may take as long as any other.
-    let head_timeout =
-        if is_grpc(head.headers()) { limits.event_stream_idle_timeout } else { limits.response_head_timeout };
     // Such an error means that the connection had ended before, so that nothing left this node.
     let unprocessed = |error| FailedAttempt { error: send_error(error), is_retryable: true };
     let read = permit.bytes_read();

@@ -542,18 +542,17 @@ fn a_grpc_call_lives_while_either_side_sends() {
 
 #[test]
 fn the_head_of_a_grpc_response_may_take_as_long_as_a_message() {
-    for (content_type, seconds, arrives) in
-        [("application/grpc", 3000, true), ("application/grpc", 4000, false), ("text/plain", 70, false)]
-    {
+    for (is_call, seconds, arrives) in [(true, 3000, true), (true, 4000, false), (false, 70, false)] {
         run(async {
             let dial = good(Limits::default(), async move |_: Request<Body>| {
                 tokio::time::sleep(Duration::from_secs(seconds)).await;
                 Response::new(Body::empty())
             });
             let mut call = request("POST", "/", full("abc"));
-            call.headers_mut().insert("content-type", content_type.parse().unwrap());
-            let sent = Pool::new(PoolLimits::default()).send("k", &dial, call).await;
-            assert_eq!(sent.is_ok(), arrives, "{content_type} {seconds}");
+            call.headers_mut().insert("content-type", "application/grpc".parse().unwrap());
+            let pool = Pool::new(PoolLimits::default());
+            let sent = if is_call { pool.send_call("k", &dial, call).await } else { pool.send("k", &dial, call).await };
+            assert_eq!(sent.is_ok(), arrives, "{is_call} {seconds}");
         });
     }
 }

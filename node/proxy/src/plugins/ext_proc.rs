@@ -40,5 +40,5 @@ pub async fn call(
         (header::CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
         (header::TE, HeaderValue::from_static("trailers")),
     ]);
-    http2.send(connector.pool_key(), &connector, request).await.map_err(|error| error.to_string())
+    http2.send_call(connector.pool_key(), &connector, request).await.map_err(|error| error.to_string())
 }

@@ -111,6 +111,7 @@ fn server(url: &Url, destinations: &Destinations) -> Option<Upstream> {
         tls: Arc::default(),
         client_certificate: None,
         // A connection is checked when it is dialled, so only plugins with the same destinations may reuse it.
+        is_grpc: false,
         pool_key: format!("lua {} {}", &url[..Position::AfterPort], destinations.key()).into(),
     })
 }
