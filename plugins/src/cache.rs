@@ -42,7 +42,7 @@ pub use self::{
 use crate::{
     Call, Effects, Host, Plugin, RequestView, Source, Verdict,
     compile::violations,
-    step::{PluginType, Step},
+    step::{InDoubt, PluginType, Step},
 };
 
 const TTL_DEFAULT: Duration = Duration::from_secs(600);
@@ -137,6 +137,8 @@ pub fn separate_entries(plugins: &mut [Plugin], generated: &serde_json::Value) {
 impl PluginType for Cache {
     type Block = plugin::Cache;
     type Input = Key;
+
+    const IN_DOUBT: InDoubt = InDoubt::Skip;
 
     fn compile(block: &plugin::Cache, Source { name, path, .. }: Source<'_>) -> Result<Self, Vec<Violation>> {
         let ttl = block.ttl.as_ref().map_or(Ok(TTL_DEFAULT), duration::checked);

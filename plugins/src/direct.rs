@@ -9,7 +9,11 @@ use octelium_api::{
 };
 use octelium_http::{FixedResponse, Rejection};
 
-use crate::{Call, Host, Source, Verdict, compile::fixed_response, step::PluginType};
+use crate::{
+    Call, Host, Source, Verdict,
+    compile::fixed_response,
+    step::{InDoubt, PluginType},
+};
 
 /// A fixed answer.
 pub struct Direct(Arc<FixedResponse>);
@@ -17,6 +21,8 @@ pub struct Direct(Arc<FixedResponse>);
 impl PluginType for Direct {
     type Block = plugin::Direct;
     type Input = ();
+
+    const IN_DOUBT: InDoubt = InDoubt::Run;
 
     fn compile(block: &plugin::Direct, Source { path, .. }: Source<'_>) -> Result<Self, Vec<Violation>> {
         Ok(Self(Arc::new(fixed_response!(block, direct, StatusCode::OK, path)?)))

@@ -26,7 +26,7 @@ pub(crate) use self::schema::Schema;
 use crate::{
     Call, Host, Plugin, Settings, Source, Verdict,
     compile::{POST_AUTH_RANK, fixed_response, violations},
-    step::{PluginType, Step},
+    step::{InDoubt, PluginType, Step},
 };
 
 /// The largest body that is checked, before and after it is decoded.
@@ -46,6 +46,8 @@ impl PluginType for JsonSchema {
     type Input = ();
 
     const READS_BODY: bool = true;
+
+    const IN_DOUBT: InDoubt = InDoubt::Run;
 
     fn compile(block: &plugin::JsonSchema, Source { name, path, .. }: Source<'_>) -> Result<Self, Vec<Violation>> {
         let Some(json_schema::Type::Inline(text)) = &block.r#type else {

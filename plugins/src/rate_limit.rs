@@ -17,7 +17,7 @@ use octelium_policy::{EvalError, Expression, Reads, Value};
 use crate::{
     Answer, Call, Host, Plugin, RequestView, Responding, ResponseStep, Source, Spent, Verdict,
     compile::{fixed_response, violations},
-    step::{PluginType, Step},
+    step::{InDoubt, PluginType, Step},
 };
 
 /// IETF draft-ietf-httpapi-ratelimit-headers.
@@ -61,6 +61,8 @@ impl PluginType for RateLimit {
     type Block = plugin::RateLimit;
     /// What the request is counted by.
     type Input = String;
+
+    const IN_DOUBT: InDoubt = InDoubt::Run;
 
     fn compile(block: &plugin::RateLimit, Source { name, path, .. }: Source<'_>) -> Result<Self, Vec<Violation>> {
         let violation = |member: &str, message: String| vec![Violation { path: format!("{path}.{member}"), message }];

@@ -8,7 +8,11 @@ use std::{
 use octelium_http::{Code, Rejection};
 use octelium_policy::{Budget, Context};
 
-use crate::{Call, Caller, EditError, Host, Plugin, RequestView, Verdict, path::split_target, step::Input};
+use crate::{
+    Call, Caller, EditError, Host, Plugin, RequestView, Verdict,
+    path::split_target,
+    step::{InDoubt, Input},
+};
 
 /// The least time between two warnings of one worker about failures that `onError: ALLOW` excuses.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,22 +52,30 @@ pub fn select(
 }
 
 /// What a plugin takes of a request; `None` if it doesn't run.
-///
-/// A condition that can't be evaluated holds, unless errors are allowed: a limit or a check that is skipped by mistake is none. So does one that
-/// holds only for the path as some upstreams read it.
 fn prepare(plugin: &Plugin, service: &str, view: &mut RequestView<'_>) -> Result<Option<Input>, Rejection> {
     let allows_errors = plugin.settings.allows_errors;
-    let holds = plugin.condition.holds_for_some_reading(view.context, &mut view.budget).unwrap_or_else(|error| {
-        tracing::debug!(service, plugin = %plugin.name, %error, "a plugin's condition failed");
-        !allows_errors
-    });
-    match holds.then(|| plugin.step.prepare(view)).transpose() {
+    match holds(plugin, service, view).and_then(|holds| holds.then(|| plugin.step.prepare(view)).transpose()) {
         Err(rejection) if allows_errors && is_failure(rejection.code) => {
             log_excused(&rejection);
             Ok(None)
         }
         prepared => prepared,
     }
+}
+
+fn holds(plugin: &Plugin, service: &str, view: &mut RequestView<'_>) -> Result<bool, Rejection> {
+    let (Plugin { name, condition, settings, .. }, in_doubt) = (plugin, plugin.step.in_doubt());
+    let holds = match in_doubt {
+        InDoubt::Skip => condition.holds_for_every_reading(view.context, &mut view.budget),
+        InDoubt::Run | InDoubt::Refuse => condition.holds_for_some_reading(view.context, &mut view.budget),
+    };
+    holds.or_else(|error| {
+        if in_doubt == InDoubt::Refuse || settings.allows_errors {
+            return Err(Rejection::new(Code::ConditionFailed, format!("plugin `{name}`: {error}")));
+        }
+        tracing::debug!(service, plugin = %name, %error, "a plugin's condition failed");
+        Ok(in_doubt == InDoubt::Run)
+    })
 }
 
 /// Runs those of `plugins` that were selected, one after the other; the first that answers or refuses is the last.
@@ -117,7 +129,14 @@ fn check_target<H: Host>(plugin: &Plugin, call: &Call<'_, H>) -> Result<(), Reje
 
 /// Whether a refusal says that a plugin couldn't do its work, and not that the request is at fault.
 pub(crate) fn is_failure(code: Code) -> bool {
-    matches!(code, Code::ScriptFailed | Code::ProcessorFailed | Code::EditRefused | Code::RateLimitUnavailable)
+    matches!(
+        code,
+        Code::ConditionFailed
+            | Code::ScriptFailed
+            | Code::ProcessorFailed
+            | Code::EditRefused
+            | Code::RateLimitUnavailable
+    )
 }
 
 /// Tells the operator of a failure that the caller doesn't notice.

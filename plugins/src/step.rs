@@ -6,6 +6,17 @@ use octelium_policy::Reads;
 
 use crate::{Call, Host, RequestView, Source, Verdict};
 
+/// What is safe for a type where its condition fails, or holds only for the path as some upstreams read it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum InDoubt {
+    /// It runs: a limit or a check that is skipped by mistake is none.
+    Run,
+    /// It doesn't: a cache that runs by mistake shares what it shouldn't.
+    Skip,
+    /// It runs for any reading, and a failure refuses the request: the plugin may guard something as well as grant it.
+    Refuse,
+}
+
 /// A type of plugin.
 pub trait PluginType: Sized {
     /// Its block in a configuration.
@@ -27,6 +38,9 @@ pub trait PluginType: Sized {
 
     /// Whether it looks into the bodies of the requests for which it runs. They aren't read for callers who aren't known yet.
     const READS_BODY: bool = false;
+
+    /// See [`InDoubt`].
+    const IN_DOUBT: InDoubt = InDoubt::Refuse;
 
     /// Takes what it needs of a request.
     ///
@@ -81,6 +95,10 @@ macro_rules! types {
 
             pub(crate) fn reads_body(&self) -> bool {
                 match self { $($(#[cfg(feature = $feature)])? Self::$name(_) => $name::READS_BODY),* }
+            }
+
+            pub(crate) fn in_doubt(&self) -> InDoubt {
+                match self { $($(#[cfg(feature = $feature)])? Self::$name(_) => $name::IN_DOUBT),* }
             }
 
             /// Plugins of a lower rank come first in a phase.

@@ -56,11 +56,20 @@ impl Condition {
     /// # Errors
     /// As [`Self::evaluate`].
     pub fn holds_for_some_reading(&self, ctx: &Context<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
-        if self.evaluate(ctx, None, budget)? {
-            return Ok(true);
-        }
-        for other in ctx.other_readings() {
-            if self.evaluate(&other, None, budget)? {
+        self.some_reading_is(true, ctx, budget)
+    }
+
+    /// Whether it holds for the request and for each other reading of it.
+    ///
+    /// # Errors
+    /// If it fails for one before it is false for another.
+    pub fn holds_for_every_reading(&self, ctx: &Context<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+        self.some_reading_is(false, ctx, budget).map(|is_false| !is_false)
+    }
+
+    fn some_reading_is(&self, wanted: bool, ctx: &Context<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+        for reading in std::iter::once(*ctx).chain(ctx.other_readings()) {
+            if self.evaluate(&reading, None, budget)? == wanted {
                 return Ok(true);
             }
         }

@@ -87,6 +87,8 @@ codes! {
     ConfigInvalid = "CONFIG_INVALID", BAD_GATEWAY,
     /// An expression of the configuration's `header` makes no value.
     HeaderInvalid = "HEADER_INVALID", BAD_GATEWAY,
+    /// The condition of a plugin can't be evaluated for this request.
+    ConditionFailed = "CONDITION_FAILED", INTERNAL_SERVER_ERROR,
     /// A Lua script of the Service failed.
     ScriptFailed = "SCRIPT_FAILED", INTERNAL_SERVER_ERROR,
     /// The external processor failed.

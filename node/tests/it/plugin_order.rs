@@ -133,6 +133,21 @@ async fn allowing_errors_skips_a_plugin_that_fails_but_not_its_refusals() {
     }
 }
 
+#[tokio::test]
+async fn a_condition_that_fails_neither_edits_nor_caches() {
+    let number = "int(ctx.request.http.queryParams.n) > 0";
+    let (cluster, _upstream) = in_both_orders(&[
+        plugin("move", &format!("{} && {number}", below("/move")), json!({ "path": { "addPrefix": "/admin" } })),
+        plugin("keep", number, json!({ "cache": {} })),
+    ])
+    .await;
+    assert_eq!(cluster.call(&get("by-type", "/move?n=x")).await.short(), (500, "CONDITION_FAILED"));
+    for (target, is_cached) in [("/?n=1", true), ("/?n=x", false)] {
+        let got = cluster.call(&get("by-type", target)).await;
+        assert_eq!((got.status, got.header("cache-status").is_some()), (200, is_cached));
+    }
+}
+
 #[cfg(feature = "lua")]
 mod with_scripts {
     use super::*;
