@@ -176,7 +176,11 @@ impl PluginType for Cache {
         if call.effects.has_cache {
             return Ok(Verdict::Pass);
         }
-        if self.allows_unsafe_methods && !call.body().is_end() && self.bypass_reason(&key, call).is_none() {
+        if self.allows_unsafe_methods
+            && !call.body().is_end()
+            && self.bypass_reason(&key, call).is_none()
+            && call.host.cache().is_some()
+        {
             // A body that isn't whole afterwards goes on as a stream, past the cache.
             Box::pin(call.whole_body(REQUEST_BYTES_MAX)).await.ok();
         }
@@ -218,7 +222,7 @@ impl Cache {
         let mut hasher = Hasher::new();
         hasher.add(self.digest).add(body);
         key::add_request(&mut hasher, custom_key.as_deref(), call, &headers, &environment);
-        let has_plugins_behind = key::add_plugins_behind(&mut hasher, call, &environment);
+        let has_plugins_behind = key::add_plugins_behind(&mut hasher, call, &environment).ok_or("order")?;
         Ok(Lookup { key: hasher.finish(), custom_key, control, options: self.options, has_plugins_behind, waits: 0 })
     }
 

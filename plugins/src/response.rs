@@ -1,6 +1,10 @@
 //! The way back: what plugins do with the response to a request that they have seen.
 
-use std::pin::Pin;
+use std::{
+    cell::{Cell, OnceCell},
+    pin::Pin,
+    rc::Rc,
+};
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
@@ -52,8 +56,6 @@ pub struct Answer<'r> {
     pub is_head: bool,
     /// What plugins have changed of the request.
     pub edits: &'r RequestEdits,
-    /// Whether a plugin has failed and was skipped, by `onError: ALLOW`.
-    pub is_degraded: bool,
     /// What a plugin answers or refuses with, as it is configured: its headers win over those that others would add.
     pub fixed: Option<&'r FixedResponse>,
     /// Makes an empty share of the node's memory for bodies.
@@ -129,6 +131,10 @@ impl CheckedHeaders<'_> {
     }
 }
 
+/// Set once a response isn't what the plugins make of a whole one, so that it mustn't be stored: one of them has failed and was skipped, or
+/// has given another status to a part. That may happen within the body.
+pub(crate) type Degraded = Rc<Cell<bool>>;
+
 /// The steps that a response passes: ranks in reverse, those of one rank in the order in which their plugins ran.
 #[derive(Default)]
 pub struct ResponseSteps {
@@ -136,13 +142,17 @@ pub struct ResponseSteps {
     steps: Vec<(Settings, Box<dyn ResponseStep>)>,
     /// The rank of the plugin that answered.
     pub(crate) answered_by: Option<u16>,
-    /// See [`Answer::is_degraded`].
-    pub(crate) is_degraded: bool,
+    /// Made when it is first asked for.
+    degraded: OnceCell<Degraded>,
 }
 
 impl ResponseSteps {
     pub(crate) fn add(&mut self, settings: Settings, step: Box<dyn ResponseStep>) {
         self.steps.push((settings, step));
+    }
+
+    pub(crate) fn degraded(&self) -> &Degraded {
+        self.degraded.get_or_init(Degraded::default)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -168,16 +178,19 @@ impl ResponseSteps {
     /// # Errors
     /// The refusal of a plugin. What is sent in its place is to pass the rest.
     pub async fn pass(&mut self, answer: &mut Answer<'_>) -> Result<(), Rejection> {
+        let partial = Some(answer.response.status).filter(|status| matches!(status.as_u16(), 206 | 304 | 416));
         while let Some((settings, step)) = self.next() {
             if let Some(rank) = self.answered_by.filter(|_| !matches!(answer.origin, Origin::Refusal(_))) {
                 answer.origin = if rank == settings.rank { Origin::SameType } else { Origin::Plugin };
             }
-            answer.is_degraded |= self.is_degraded;
+            if partial.is_some_and(|status| status != answer.response.status) {
+                self.degraded().set(true);
+            }
             let earlier = settings.allows_errors.then(|| (answer.response.status, answer.response.headers.clone()));
             let Err(rejection) = step.respond(answer).await else { continue };
             let Some(earlier) = earlier.filter(|_| is_failure(rejection.code)) else { return Err(rejection) };
             crate::run::log_excused(&rejection);
-            self.is_degraded = true;
+            self.degraded().set(true);
             (answer.response.status, answer.response.headers) = earlier;
         }
         Ok(())

@@ -113,7 +113,7 @@ pub async fn run<H: Host>(
                 return Err(rejection);
             }
             log_excused(&rejection);
-            call.effects.steps.is_degraded = true;
+            call.effects.steps.degraded().set(true);
         }
     }
     Ok(Verdict::Pass)

@@ -106,15 +106,7 @@ async fn pass(exchange: &mut Exchange, response: &mut Response, deadline: Option
     let (guard, watched, effects) = exchange.guarded();
     let is_head = watched.request.method == http::Method::HEAD;
     let reserve = &|| body::reserve(watched.request);
-    let mut answer = Answer {
-        response,
-        origin,
-        is_head,
-        edits: &effects.edits,
-        is_degraded: false,
-        fixed: fixed.as_deref(),
-        reserve,
-    };
+    let mut answer = Answer { response, origin, is_head, edits: &effects.edits, fixed: fixed.as_deref(), reserve };
     let steps = pin!(effects.steps.pass(&mut answer));
     let passing = in_flight::until_revoked(guard, watched, steps);
     match deadline {

@@ -22,7 +22,7 @@ use super::{
     lookup::{Lookup, request_headers},
     status::CacheStatus,
 };
-use crate::{Answer, Call, EditError, Host, Origin, RequestEdits, Responding, ResponseStep};
+use crate::{Answer, Call, EditError, Host, Origin, RequestEdits, Responding, ResponseStep, response::Degraded};
 
 /// A request on its way to the upstream.
 pub(super) struct Fetch {
@@ -44,6 +44,7 @@ pub(super) struct Fetch {
     forwarded_for: Option<Box<str>>,
     /// The number of edits that were made before the cache.
     earlier_edits: usize,
+    pub degraded: Degraded,
     terms: Terms,
     provenance: Provenance,
     invalidation: Option<Invalidation>,
@@ -86,6 +87,7 @@ impl Fetch {
             evaluated,
             forwarded_for: forwarded_for.map(Box::from),
             earlier_edits: call.effects.edits.len(),
+            degraded: call.effects.steps.degraded().clone(),
             terms: Terms { ttl: lookup.options.ttl, has_authorization, sent, sent_date: started },
             provenance: Provenance {
                 path: path.into(),
@@ -137,7 +139,7 @@ impl Fetch {
                 counters.misses.add(1);
                 // The others say nothing about what a whole response would be.
                 let is_whole = self.method != Method::HEAD && !matches!(status.as_u16(), 206 | 304 | 416 | 500..);
-                told.is_stored = is_upstreams && is_whole && !answer.is_degraded && self.store_response(answer, now);
+                told.is_stored = is_upstreams && is_whole && !self.degraded.get() && self.store_response(answer, now);
             }
         }
         told.write(&mut answer.response.headers, uses_x_cache);
@@ -213,6 +215,7 @@ impl Fetch {
         };
         let headers = entry::stored_headers(&response.headers, self.terms.date_at(now));
         response.body = capture(std::mem::take(&mut response.body), buffer, move |body: Option<Bytes>| {
+            let body = body.filter(|_| !self.degraded.get());
             let Some(body) = body.filter(|body| declared.is_none_or(|length| length == body.len() as u64)) else {
                 return self.give_up();
             };

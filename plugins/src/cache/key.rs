@@ -6,7 +6,7 @@ use octelium_http::{Headers, buffer_pool, normalized_name};
 use octelium_policy::{Budget, Reads};
 
 use super::{Environment, Scope, behind, fields};
-use crate::{Call, Host};
+use crate::{Call, Host, step::Step};
 
 /// The most names in the `Vary` of a stored response.
 const VARY_NAMES_MAX: usize = 32;
@@ -108,26 +108,32 @@ pub(super) fn add_request<H: Host>(
     hasher.add("");
 }
 
-/// Adds which plugins behind the cache would run, as they shape what is stored. Returns whether any would.
+/// Adds which plugins behind the cache would run, as they shape what is stored. Returns whether any would; `None` if that
+/// depends on what one of them changes.
 pub(super) fn add_plugins_behind<H: Host>(
     hasher: &mut Hasher,
     call: &Call<'_, H>,
     environment: &Environment<'_>,
-) -> bool {
+) -> Option<bool> {
     let plugins = || environment.plugins.into_iter().flat_map(|phase| behind(phase, call.settings.rank));
     if plugins().next().is_none() {
-        return false;
+        return Some(false);
     }
     let reads = plugins().fold(Reads::default(), |reads, plugin| reads | plugin.condition.reads());
     let snapshot = call.host.snapshot(call.settings.sees_edits.then(|| (&call.effects.edits, call.body())));
     snapshot.with_context(reads, |context| {
-        let (mut budget, mut any_runs) = (Budget::default(), false);
+        let (mut budget, mut any_runs, mut is_edited) = (Budget::default(), false, false);
         for plugin in plugins() {
+            if is_edited && plugin.settings.sees_edits && plugin.condition.reads().request {
+                return None;
+            }
             let holds = plugin.condition.holds_for_some_reading(context, &mut budget).ok();
             hasher.add([holds.map_or(2, u8::from)]);
             any_runs |= holds != Some(false);
+            is_edited |=
+                holds != Some(false) && !matches!(plugin.step, Step::RateLimit(_) | Step::Direct(_) | Step::Cache(_));
         }
-        any_runs
+        Some(any_runs)
     })
 }
 

@@ -167,7 +167,9 @@ impl Lookup {
         for name in [header::RANGE, header::IF_RANGE, header::IF_NONE_MATCH, header::IF_MODIFIED_SINCE] {
             effects.edits.remove(name).ok()?;
         }
-        let fetch = Fetch::new(self, "stale", found.entry, Some(leader), call, environment);
+        let mut fetch = Fetch::new(self, "stale", found.entry, Some(leader), call, environment);
+        effects.steps.degraded().set(fetch.degraded.get());
+        fetch.degraded = effects.steps.degraded().clone();
         fetch.add_validators(&mut effects.edits).ok()?;
         effects.steps.add(call.settings, Box::new(fetch));
         Some(Revalidation { effects, rank: call.settings.rank, body_bytes_max: self.options.body_bytes_max, permit })

@@ -23,14 +23,14 @@ use super::{
     proto::BodyMode,
     stream::{End, Reply, Stream},
 };
-use crate::{Call, Host};
+use crate::{Call, Host, response::Degraded};
 
 /// What both directions share. Dropping it ends the stream.
 pub struct Conversation {
     pub config: Arc<Config>,
     pub modes: Cell<Modes>,
-    /// `onError: ALLOW`.
-    pub allows_errors: bool,
+    /// With `onError: ALLOW`: where a failure within a body is noted.
+    pub excused: Option<Degraded>,
     /// Whether the caller's own request is a gRPC call.
     pub is_grpc: bool,
     pub stream: Rc<RefCell<Stream>>,
@@ -45,7 +45,7 @@ impl Conversation {
         Self {
             config: config.clone(),
             modes: Cell::new(config.modes),
-            allows_errors: call.allows_errors(),
+            excused: call.allows_errors().then(|| call.effects.steps.degraded().clone()),
             is_grpc: call.host.received().headers.get(header::CONTENT_TYPE).is_some_and(is_grpc),
             driver: Cell::new(Some(Driver::new(Rc::clone(&stream), config, &call.host))),
             stream,

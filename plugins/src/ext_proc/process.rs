@@ -54,7 +54,7 @@ impl ResponseStep for ProcessResponse {
             if let Err(end) = processed
                 && let Some(response) = conclude(&conversation, end, answer)?
             {
-                *answer.response = response;
+                (*answer.response, answer.origin) = (response, Origin::Plugin);
             }
             Ok(())
         })

@@ -188,7 +188,12 @@ impl StreamedBody {
         conversation.stream.borrow_mut().finish(end.clone());
         self.state = match &end {
             End::Closed => State::Passing,
-            End::Failed(failure) if conversation.allows_errors && is_failure(failure.code) && !self.is_handed_over => {
+            End::Failed(failure)
+                if let Some(excused) = &conversation.excused
+                    && is_failure(failure.code)
+                    && !self.is_handed_over =>
+            {
+                excused.set(true);
                 log_excused(&failure.rejection(&conversation.config));
                 State::Passing
             }

@@ -120,5 +120,8 @@ async fn send(
             return Ok(None);
         }
     }
+    if let Some(fixed) = &config.direct {
+        return Ok(Some(fixed.response()));
+    }
     proxy.forwarder.send(exchange, route, Some(&config), routes, false).await.map(Some)
 }

@@ -52,3 +52,28 @@ async fn the_work_of_a_script_behind_the_cache_is_stored_unless_it_failed_or_cho
         }
     }
 }
+
+#[tokio::test]
+async fn a_304_that_a_script_calls_200_is_not_stored() {
+    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    let script =
+        plugin("script", json!({ "lua": { "inline": "function onResponse() octelium.req.setStatusCode(200) end" } }));
+    let http = json!({ "plugins": [script, plugin("cache", json!({ "cache": {} }))] });
+    cluster.api.apply(&[super::anonymous(with_http(&upstream.url(), http))]).await;
+    assert_eq!(told(&cluster.call(&asking("/", &[("status", "304")])).await), "fwd=uri-miss");
+    assert_eq!(cluster.call(&get("svc", "/")).await.text(), "response 2");
+}
+
+#[tokio::test]
+async fn the_cache_is_bypassed_if_later_edits_decide_whether_a_script_runs() {
+    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    let mut script = script();
+    script["condition"] = json!({ "match": "ctx.request.http.path == '/users' && ctx.user.metadata.name == 'bob'" });
+    let path = plugin("path", json!({ "path": { "removePrefix": "/api" } }));
+    let plugins = [plugin("cache", json!({ "cache": shared() })), path, script];
+    cluster.api.apply(&[with_http(&upstream.url(), json!({ "pluginOrder": "AS_WRITTEN", "plugins": plugins }))]).await;
+    for (user, text) in [("alice", "response 1"), ("bob", "response 2 for bob")] {
+        let answer = cluster.call(&get("svc", "/api/users").token(&cluster.api.caller(user).await)).await;
+        assert_eq!((told(&answer), &*answer.text()), ("fwd=bypass; detail=order", text));
+    }
+}

@@ -25,7 +25,7 @@ fn channel(body: BodyMode) -> (Channel, Rc<Conversation>) {
     let conversation = Rc::new(Conversation {
         config,
         modes: Cell::new(Modes { request: Mode { body, ..Mode::NOTHING }, response: Mode::NOTHING }),
-        allows_errors: false,
+        excused: None,
         is_grpc: false,
         stream: Rc::default(),
         metadata: Vec::new(),
