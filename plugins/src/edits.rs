@@ -128,6 +128,11 @@ impl RequestEdits {
         self.0.push(Edit::RemoveEncoding);
     }
 
+    /// Has the upstream send the whole body. A caller could otherwise fetch in pieces what a plugin takes out of the whole.
+    pub fn remove_range(&mut self) -> Result<(), EditError> {
+        self.remove(header::RANGE).and_then(|()| self.remove(header::IF_RANGE))
+    }
+
     /// Replaces the method.
     pub fn set_method(&mut self, method: Method) -> Result<(), EditError> {
         if matches!(method, Method::CONNECT | Method::HEAD) {

@@ -334,3 +334,12 @@ async fn apply_names_what_is_wrong_with_a_block() {
     let (_, example) = include_str!("../../../docs/src/ext-proc.md").split_once("```yaml\n").unwrap();
     cluster.api.apply_text(example.split_once("```").unwrap().0).await;
 }
+
+#[tokio::test]
+async fn a_processor_that_reads_responses_gets_them_whole() {
+    let (upstream, processor) = (Upstream::ok().await, Server::answering(Message::edit).await);
+    for (mode, range) in [("NONE", Some("bytes=0-1")), ("BUFFERED", None)] {
+        start(&upstream, &processor, bodies(mode)).await.call(&get("svc", "/").header("Range", "bytes=0-1")).await;
+        assert_eq!(upstream.only().header("range"), range);
+    }
+}

@@ -27,6 +27,9 @@ pub async fn request<H: Host>(
     if let Err(end) = process(Channel::new(&conversation, Direction::Request, of_request), call).await {
         return Ok(conclude(&conversation, end, call)?.map_or(Verdict::Pass, Verdict::Respond));
     }
+    if conversation.modes.get().response.body != BodyMode::None {
+        call.edits().remove_range()?;
+    }
     // A body that is still under way holds the conversation too, and may yet get an immediate response.
     if conversation.modes.get().response != Mode::NOTHING || Rc::strong_count(&conversation) > 1 {
         call.on_response(ProcessResponse { conversation, attributes: of_response });

@@ -48,6 +48,9 @@ pub async fn on_request<H: Host>(plugin: &Arc<Shared>, call: &mut Call<'_, H>) -
         }
     }
     if !run.is_finished() {
+        if plugin.script.reads_response {
+            call.edits().remove_range()?;
+        }
         state.edits = call.edits().clone();
     }
     drop(state);
@@ -154,7 +157,7 @@ impl Message for Received<'_, '_> {
     async fn read_body(&mut self) -> Result<Bytes, Rejection> {
         // Otherwise a caller could fetch in pieces what the script removes from the whole.
         if self.answer.response.status == StatusCode::PARTIAL_CONTENT {
-            let cause = "the response has only a range of the body; delete the header `Range` in onRequest";
+            let cause = "the response has only a range of the body";
             return Err(Rejection::new(Code::ScriptFailed, cause));
         }
         let bytes = self.answer.whole_body(BODY_BYTES_MAX, Code::ScriptFailed).await?;

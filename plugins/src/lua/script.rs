@@ -30,6 +30,8 @@ pub struct Script {
     pub names_body: bool,
     /// The same for `bodyMap`.
     pub names_body_map: bool,
+    /// Whether it names `getResponseBody`.
+    pub reads_response: bool,
 }
 
 impl Script {
@@ -39,8 +41,12 @@ impl Script {
             return Ok(script);
         }
         let bytecode = compile(text)?;
-        let script =
-            Arc::new(Self { bytecode, names_body: BODY.is_match(text), names_body_map: BODY_MAP.is_match(text) });
+        let script = Arc::new(Self {
+            bytecode,
+            names_body: BODY.is_match(text),
+            names_body_map: BODY_MAP.is_match(text),
+            reads_response: text.contains("getResponseBody"),
+        });
         let mut in_use = IN_USE.lock();
         if in_use.len() == in_use.capacity() {
             in_use.retain(|_, script| script.strong_count() > 0);

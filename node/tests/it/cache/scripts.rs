@@ -34,6 +34,7 @@ async fn a_script_before_the_cache_sees_each_hit_whole_and_selects_variants() {
             assert_eq!(cluster.call(&varying).await.text(), format!("response {own} for {user}"));
         }
     }
+    assert!(upstream.seen().iter().all(|seen| seen.header("range").is_none()));
 }
 
 #[tokio::test]
