@@ -269,3 +269,19 @@ async fn calls_go_to_the_endpoints_that_are_serving() {
     assert!(refused.message().contains("needs mode GRPC"), "{refused:?}");
     cluster.stop().await;
 }
+
+#[cfg(feature = "lua")]
+#[tokio::test]
+async fn a_script_that_stops_a_response_withholds_its_messages() {
+    for (text, messages, status) in [
+        ("octelium.req.setResponseHeader('x-seen', '1')", HI, 0),
+        ("octelium.req.setResponseHeader('grpc-status', '9')", b"", 9),
+        ("octelium.req.exit(403) error('afterwards')", b"", 7),
+    ] {
+        let lua = json!({ "inline": format!("function onResponse() {text} end") });
+        let plugin = json!({ "name": "script", "condition": { "matchAny": true }, "onError": "ALLOW", "lua": lua });
+        let (cluster, _server) = start(json!({ "http": { "plugins": [plugin] } })).await;
+        let ended = unary(&cluster, "svc", "/a.B/Say", &[]).await;
+        assert_eq!((&ended.messages[..], ended.status().0), (messages, status), "{text}");
+    }
+}

@@ -25,13 +25,9 @@ const STREAM_TYPES: [&str; 3] = ["text/event-stream", "application/grpc", "multi
 /// Runs the top level and `onRequest`.
 pub async fn on_request<H: Host>(plugin: &Arc<Shared>, call: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
     let mut run = Run::new(plugin, call.snapshot(), call.host.http_client())?;
-    let outcome = run.hook(call).await;
+    let allows_errors = call.allows_errors();
+    run_hook(&mut run, call, allows_errors).await?;
     let mut state = run.state();
-    match outcome {
-        // `exit` doesn't leave the hook. An error after it must not let a request pass that the script has stopped.
-        Err(failure) if state.has_exited && call.allows_errors() => log_excused(&failure),
-        outcome => outcome?,
-    }
     let (headers, body) = (mem::take(&mut state.response_headers), state.new_response_body.take());
     if state.has_exited {
         let body = body.map(|body| counted(&body, call.reserve())).transpose()?.unwrap_or_default();
@@ -56,9 +52,18 @@ pub async fn on_request<H: Host>(plugin: &Arc<Shared>, call: &mut Call<'_, H>) -
     drop(state);
     let run = (!run.is_finished()).then_some(run);
     if run.is_some() || !headers.is_empty() {
-        call.on_response(OnResponse { headers, run });
+        call.on_response(OnResponse { headers, run, allows_errors });
     }
     Ok(Verdict::Pass)
+}
+
+/// `exit` doesn't leave the hook. An error after it must not let a message pass that the script has stopped.
+async fn run_hook(run: &mut Run, message: &mut impl Message, allows_errors: bool) -> Result<(), Rejection> {
+    match run.hook(message).await {
+        Err(failure) if allows_errors && run.state().has_exited => log_excused(&failure),
+        outcome => outcome?,
+    }
+    Ok(())
 }
 
 fn counted(body: &LuaString, reservation: Box<dyn Reservation>) -> Result<Body, Rejection> {
@@ -90,12 +95,13 @@ struct OnResponse {
     headers: Headers,
     /// The call, if the script has `onResponse`.
     run: Option<Run>,
+    allows_errors: bool,
 }
 
 impl ResponseStep for OnResponse {
     fn respond<'a>(self: Box<Self>, answer: &'a mut Answer<'_>) -> Responding<'a> {
         Box::pin(async move {
-            let Self { mut headers, run } = *self;
+            let Self { mut headers, run, allows_errors } = *self;
             if matches!(answer.origin, Origin::Refusal(code) if is_failure(code)) {
                 return Ok(());
             }
@@ -106,21 +112,21 @@ impl ResponseStep for OnResponse {
             }
             answer.response.headers.extend(&headers);
             match run {
-                Some(run) if !has_exited => on_response(run, answer).await,
+                Some(run) if !has_exited => on_response(run, answer, allows_errors).await,
                 _ => Ok(()),
             }
         })
     }
 }
 
-async fn on_response(mut run: Run, answer: &mut Answer<'_>) -> Result<(), Rejection> {
+async fn on_response(mut run: Run, answer: &mut Answer<'_>, allows_errors: bool) -> Result<(), Rejection> {
     let is_streamed = is_stream(answer.response);
     {
         let mut state = run.state();
         (state.is_responding, state.is_streamed, state.status) = (true, is_streamed, answer.response.status);
     }
     let mut message = Received { headers: answer.response.headers.clone(), answer };
-    run.hook(&mut message).await?;
+    run_hook(&mut run, &mut message, allows_errors).await?;
     let (Received { answer, headers: before }, state) = (message, run.state());
     if state.status != answer.response.status {
         answer.set_status(state.status.as_u16())?;

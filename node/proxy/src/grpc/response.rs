@@ -30,7 +30,9 @@ pub fn respond(call: Call, mut guard: ResponseGuard, mut response: Response, dea
     if call.protocol != Protocol::Native && response.headers.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {
         response.headers.append(&header::ACCESS_CONTROL_EXPOSE_HEADERS, &EXPOSED);
     }
-    if !is_grpc || (early_status.is_some() && response.body.is_end()) {
+    if !is_grpc
+        || early_status.as_ref().is_some_and(|status| status.code != super::status::OK || response.body.is_end())
+    {
         let status = early_status.unwrap_or_else(|| {
             let status = status_of(call, guard.exchange(), &response);
             remove_status(&mut response.headers);
