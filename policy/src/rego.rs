@@ -9,6 +9,7 @@ mod builtins;
 #[cfg(test)]
 mod compliance;
 mod dependencies;
+mod engines;
 mod evaluation;
 mod input;
 mod intrinsics;
@@ -59,7 +60,7 @@ impl Module {
         let inputs: Box<[Selection]> = lowered.inputs.iter().map(Selection::new).collect::<Result<_, _>>()?;
         let now = lowered.builtins.keys().any(|name| builtins::is_volatile(name));
         let reads = inputs.iter().fold(Reads { now, ..Reads::default() }, |reads, input| reads | input.reads());
-        Ok(Self { program: Program::new(&lowered, regorus::Engine::new())?, inputs, reads })
+        Ok(Self { program: Program::new(lowered, regorus::Engine::new())?, inputs, reads })
     }
 
     /// The parts of `ctx` that may be read.

@@ -72,10 +72,8 @@ impl Case {
             engine.add_data(converted(data)).unwrap();
         }
         let input = input.as_ref().map(Value::from_json).ok_or(EvalError::Missing);
-        let inputs = lowered.inputs.iter().map(|read| descend(&input.clone()?, &read.path, read.is_presence));
-        Program::new(&lowered, engine)?
-            .run(inputs.collect(), NOW_UNIX_NANOS, &mut Budget::new())
-            .map_err(Failure::Failed)
+        let inputs = lowered.inputs.iter().map(|read| descend(&input.clone()?, &read.path, read.is_presence)).collect();
+        Program::new(lowered, engine)?.run(inputs, NOW_UNIX_NANOS, &mut Budget::new()).map_err(Failure::Failed)
     }
 
     /// How the outcome differs from OPA's, if it does: `refused`, `fails` or `differs`, and details.

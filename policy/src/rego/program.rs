@@ -10,11 +10,12 @@ use std::{
 use regorus::{Engine, LimitError, PolicyLengthConfig, Value as Rego, utils::limits::ExecutionTimerConfig};
 
 use super::{
+    engines::Engines,
     evaluation::{self, Evaluation},
     lower::Lowered,
     syntax::{Position, Refusal},
 };
-use crate::{Budget, EvalError, Value};
+use crate::{Budget, EvalError, Value, parse};
 
 /// The cost of starting an evaluation.
 const START_UNITS: u64 = 200;
@@ -24,14 +25,17 @@ const TIMER: ExecutionTimerConfig =
 
 pub(super) struct Program {
     /// Ready to evaluate. Each evaluation has a copy, which shares the compiled rules, so that nothing of a request outlives it.
-    engine: Engine,
-    rule: String,
-    cost: u64,
-    has_with: bool,
+    engines: Engines,
+    lowered: Lowered,
 }
 
 impl Program {
-    pub(super) fn new(lowered: &Lowered, mut engine: Engine) -> Result<Self, Refusal> {
+    pub(super) fn new(lowered: Lowered, engine: Engine) -> Result<Self, Refusal> {
+        Ok(Self { engines: Engines::new(Self::prepare(&lowered, engine)?), lowered })
+    }
+
+    /// Loads the modules into an engine. Needs a deep stack.
+    fn prepare(lowered: &Lowered, mut engine: Engine) -> Result<Engine, Refusal> {
         // The library's errors are about the new text, which has a rule on each line.
         let refusal = |error: anyhow::Error| {
             let refusal = Refusal::from(error);
@@ -50,9 +54,8 @@ impl Program {
             let call = move |arguments: Vec<Rego>| evaluation::call(builtin, &arguments);
             engine.add_extension(builtin.name.to_owned(), builtin.arity, Box::new(call))?;
         }
-        let rule = lowered.entry.clone();
-        engine.compile_with_entrypoint(&rule.as_str().into()).map_err(refusal)?;
-        Ok(Self { engine, rule, cost: START_UNITS + lowered.cost, has_with: lowered.has_with })
+        engine.compile_with_entrypoint(&lowered.entry.as_str().into()).map_err(refusal)?;
+        Ok(engine)
     }
 
     /// Evaluates the rule. `inputs` has a value for each of [`Lowered::inputs`].
@@ -62,7 +65,7 @@ impl Program {
         now_unix_nanos: i64,
         budget: &mut Budget,
     ) -> Result<Rego, EvalError> {
-        budget.spend(self.cost)?;
+        budget.spend(START_UNITS + self.lowered.cost)?;
         let mut evaluation = Evaluation::new(inputs, now_unix_nanos, budget.clone());
         let result = self.evaluate(&mut evaluation);
         *budget = if matches!(result, Err(EvalError::Budget)) { Budget::of(0) } else { evaluation.budget };
@@ -70,11 +73,13 @@ impl Program {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation) -> Result<Rego, EvalError> {
-        let mut engine = self.engine.clone();
-        if self.has_with {
+        let prepare = || parse::on_deep_stack("", || Ok(Self::prepare(&self.lowered, Engine::new()).ok())).ok()?;
+        let mut engine = self.engines.get(prepare).clone();
+        if self.lowered.has_with {
             engine.set_input(evaluation.input(0)?);
         }
-        let result = evaluation.enter(|| catch_unwind(AssertUnwindSafe(|| engine.eval_rule(self.rule.clone()))));
+        let result =
+            evaluation.enter(|| catch_unwind(AssertUnwindSafe(|| engine.eval_rule(self.lowered.entry.clone()))));
         match (evaluation.error, result) {
             (Some(error), _) => Err(error),
             (None, Ok(result)) => result.map_err(|error| classify(&error)),
@@ -104,21 +109,32 @@ fn classify(error: &anyhow::Error) -> EvalError {
 
 impl fmt::Debug for Program {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Program").field("rule", &self.rule).finish_non_exhaustive()
+        f.debug_struct("Program").field("rule", &self.lowered.entry).finish_non_exhaustive()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rego::{builtins::Builtin, lower::lower, syntax::parse};
+    use crate::rego::{builtins::Builtin, engines::SHARED_USES_MAX, lower::lower, syntax::parse};
+
+    #[test]
+    fn a_busy_thread_gets_an_engine_of_its_own_with_the_same_results() {
+        let lowered = lower(&[parse("package p\nr := abs(input)").unwrap()], &["p", "r"]).unwrap();
+        let program = Program::new(lowered, Engine::new()).unwrap();
+        let shared = program.engines.get(|| None);
+        for number in 0..=i64::from(SHARED_USES_MAX) {
+            assert_eq!(program.run(vec![Ok(Value::Int(-number))], 0, &mut Budget::new()), Ok(number.into()));
+        }
+        assert!(!std::ptr::eq(shared, program.engines.get(|| None)));
+    }
 
     #[test]
     fn panic_costs_one_evaluation() {
         let mut lowered = lower(&[parse("package p\nr := abs(input)").unwrap()], &["p", "r"]).unwrap();
         let fragile = Builtin::own("abs", 1, |arguments, _| Ok(arguments[0].as_i64().unwrap().into()));
         lowered.builtins.insert("abs", fragile);
-        let program = Program::new(&lowered, Engine::new()).unwrap();
+        let program = Program::new(lowered, Engine::new()).unwrap();
         let run = |input| program.run(vec![Ok(input)], 0, &mut Budget::new());
         assert_eq!(run(Value::Null), Err(EvalError::Invalid("the Rego interpreter failed")));
         assert_eq!(run(Value::Int(7)), Ok(7.into()));
