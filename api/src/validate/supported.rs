@@ -32,7 +32,6 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.Config.mcp", "MCP is"),
     ("Service.Spec.Config.llm", "the LLM gateway is"),
     ("Service.Spec.Config.HTTP.Plugin.ExtProc.container", "managed containers are"),
-    ("Service.Spec.Config.HTTP.Plugin.path", "plugins of type path (other than `http.path`) are"),
     ("Service.Spec.Config.HTTP.visibility", "bodies and headers in access logs are"),
     ("IdentityProvider.Spec.github", "log-ins with GitHub are"),
     ("IdentityProvider.Spec.oidc", "log-ins with OpenID Connect are"),
