@@ -110,7 +110,7 @@ fn words_of_sources() -> Vec<BTreeSet<String>> {
         }
     }
     let mut files = Vec::new();
-    for room in ["actors", "consensus", "node", "node/control", "node/proxy", "plugins"] {
+    for room in ["actors", "consensus", "node", "node/control", "node/proxy", "plugins", "policy"] {
         collect(&root().join(room).join("src"), &mut files);
     }
     files
