@@ -80,6 +80,7 @@ impl PluginType for Lua {
     }
 
     async fn request<H: Host>(&self, (): (), call: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
+        share::after_ready_tasks().await;
         Box::pin(hooks::on_request(&self.0, call)).await
     }
 }

@@ -1,6 +1,6 @@
 //! Divides a worker's memory and time between the calls of scripts.
 
-use std::{cell::Cell, rc::Rc};
+use std::{cell::Cell, future::poll_fn, rc::Rc, task::Poll};
 
 use super::{meter::SLICE, vm::Vm};
 
@@ -60,6 +60,20 @@ impl Drop for Share {
         BYTES.set(BYTES.get() - self.bytes);
         self.vm.collect_after(self.bytes);
     }
+}
+
+/// Lets the tasks that are ready read their requests first. Their scripts then run in a row, without system calls
+/// between them, which takes less of the processor. `yield_now` would wait for the next round of the runtime.
+pub async fn after_ready_tasks() {
+    let mut has_waited = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_waited, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Waits for a call's next time slice. The more calls wait, the longer each does: other requests then find about one
