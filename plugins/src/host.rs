@@ -70,6 +70,9 @@ pub trait Snapshot {
     /// The request's head, without credentials of the gateway and without claims.
     fn head(&self) -> RequestHead<'_>;
 
+    /// Whether `ctx.request` has `grpc` in place of `http`.
+    fn is_grpc(&self) -> bool;
+
     /// Shows `ctx` to `look`. The body is there if the Service buffers it, and `bodyMap` only if `reads` asks for it too.
     fn show(&self, reads: Reads, look: &mut dyn FnMut(&Context<'_>));
 }

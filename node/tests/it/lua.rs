@@ -353,3 +353,32 @@ async fn the_example_of_the_manual_works() {
     }
     assert_eq!(stage.upstream.only().body, br#"{"items":[],"owner":"bob"}"#);
 }
+
+#[tokio::test]
+async fn the_next_request_sees_nothing_that_a_script_wrote_into_ctx() {
+    let stage = Stage::new().await;
+    for write in [
+        "t.mark = 1",
+        "table.insert(t, 1)",
+        "setmetatable(t, { __index = { mark = 1 } })",
+        "setmetatable({}, { __newindex = t }).mark = 1",
+    ] {
+        let script = format!(
+            "local http = ctx.request.http
+             local t = ({{ ctx, ctx.request, http, http.headers }})[tonumber(req.getQueryParam('level'))]
+             assert(t.mark == nil and http.uri == req.getRequestHeader('x-uri'))
+             if http.path == '/write' then {write} assert(t.mark or t[1]) assert(ctx.request.http == http) end
+             if http.path == '/index' then assert(t[1] == nil) end"
+        );
+        stage.script(&on_request(&script)).await;
+        // One connection stays with one worker.
+        let mut connection = stage.cluster.connect().await;
+        for level in 1..=4 {
+            for path in ["/read", "/read/again", "/write", "/index"] {
+                let uri = format!("{path}?level={level}");
+                let call = get("svc", &uri).header("X-Uri", &uri).token(&stage.token);
+                assert_eq!(connection.call(&call).await.status, 200, "{write} {uri}");
+            }
+        }
+    }
+}

@@ -35,12 +35,34 @@ pub struct Tables {
     nodes: HashMap<*const c_void, (Node, Table)>,
     /// Members that are tables, by parent and key: a script gets the same table each time.
     children: HashMap<[*const c_void; 2], (Table, LuaString)>,
+    outer: Option<Outer>,
+}
+
+/// The tables on the way to `http`, which nearly every script takes. They hold nothing of a request until one of them is
+/// expanded, so they serve the thread's next request too. `prelude.luau` goes from one to the next without a call of Rust.
+struct Outer {
+    is_grpc: bool,
+    is_expanded: bool,
+    /// From `ctx` downwards, each with its key in the one before.
+    tables: Vec<(&'static str, Node, Table, *const c_void)>,
 }
 
 impl Tables {
     pub fn clear(&mut self) {
         self.nodes.clear();
         self.children.clear();
+        self.outer.take_if(|outer| outer.is_expanded);
+    }
+
+    fn node(&self, table: &Table) -> Option<Node> {
+        let address = table.to_pointer();
+        let outer = self.outer.iter().flat_map(|outer| &outer.tables).find(|(.., known)| *known == address);
+        outer.map(|(_, node, ..)| node).or_else(|| self.nodes.get(&address).map(|(node, _)| node)).cloned()
+    }
+
+    fn outer(&self, key: &str) -> Value {
+        let found = self.outer.iter().flat_map(|outer| &outer.tables).find(|(known, ..)| *known == key);
+        found.map_or(Nil, |(_, _, table, _)| Value::Table(table.clone()))
     }
 }
 
@@ -48,17 +70,36 @@ impl Tables {
 pub struct Ctx {
     /// Their metatable.
     pub lazy: Table,
+    /// For each of the [`Outer`] tables, the next one under its key. Its keys are weak.
+    pub links: Table,
     pub json: Json,
 }
 
 impl Ctx {
     pub fn new(lua: &Lua) -> Result<Self> {
-        Ok(Self { lazy: lua.create_table()?, json: Json::new(lua)? })
+        Ok(Self { lazy: lua.create_table()?, links: lua.create_table()?, json: Json::new(lua)? })
     }
 
     /// The argument of the hooks.
-    pub fn root(&self, lua: &Lua, tables: &mut Tables) -> Result<Value> {
-        Builder { lua, ctx: self, tables }.table(Node::Root)
+    pub fn root(&self, lua: &Lua, tables: &mut Tables, is_grpc: bool) -> Result<Value> {
+        if tables.outer.as_ref().is_none_or(|outer| outer.is_grpc != is_grpc) {
+            let mut outer = Outer { is_grpc, is_expanded: false, tables: Vec::new() };
+            let way = [("ctx", Node::Root), ("request", Node::Request), ("grpc", Node::Grpc), ("http", Node::Http)];
+            for (key, node) in way.into_iter().filter(|(key, _)| is_grpc || *key != "grpc") {
+                let table = self.lazy_table(lua)?;
+                if let Some((_, _, parent, _)) = outer.tables.last() {
+                    self.links.raw_set(parent, lua.create_table_from([(key, &table)])?)?;
+                }
+                outer.tables.push((key, node, table.clone(), table.to_pointer()));
+            }
+            tables.outer = Some(outer);
+        }
+        Ok(tables.outer("ctx"))
+    }
+
+    fn lazy_table(&self, lua: &Lua) -> Result<Table> {
+        let table = lua.create_table()?;
+        table.set_metatable(Some(self.lazy.clone())).map(|()| table)
     }
 
     /// The `__index` of lazy tables.
@@ -77,6 +118,13 @@ impl Ctx {
             return Ok(());
         }
         self.build(lua, table, |builder, node, context| {
+            if let (Node::Root | Node::Request | Node::Grpc | Node::Http, Some(outer)) =
+                (node, &mut builder.tables.outer)
+            {
+                outer.is_expanded = true;
+                // Luau holds the values of a weak table even if only they lead to their keys, as they may from now on.
+                outer.tables.iter().try_for_each(|(_, _, table, _)| self.links.raw_set(table, Nil))?;
+            }
             if let Node::List(items) = node {
                 for item in items.iter() {
                     meter::step(lua)?;
@@ -104,8 +152,7 @@ impl Ctx {
         work: impl FnOnce(&mut Builder<'_>, &Node, &Context<'_>) -> Result<T>,
     ) -> Result<T> {
         state::with(|State { snapshot, tables, .. }| {
-            let node = tables.nodes.get(&table.to_pointer()).map(|(node, _)| node.clone());
-            let node = node.ok_or_else(|| Error::runtime("this table belongs to another request"))?;
+            let node = tables.node(table).ok_or_else(|| Error::runtime("this table belongs to another request"))?;
             let builder = &mut Builder { lua, ctx: self, tables };
             meter::building(lua, || snapshot.with_context(Reads::default(), |context| work(builder, &node, context)))
         })
@@ -144,8 +191,7 @@ struct Builder<'a> {
 
 impl Builder<'_> {
     fn table(&mut self, node: Node) -> Result<Value> {
-        let table = self.lua.create_table()?;
-        table.set_metatable(Some(self.ctx.lazy.clone()))?;
+        let table = self.ctx.lazy_table(self.lua)?;
         self.tables.nodes.insert(table.to_pointer(), (node, table.clone()));
         Ok(Value::Table(table))
     }
@@ -166,11 +212,11 @@ impl Builder<'_> {
         let Some(request) = context.request else { return Ok(Nil) };
         let lua = self.lua;
         match (node, key, request.grpc()) {
-            (Node::Root, "request", _) => self.table(Node::Request),
+            (Node::Root, "request", _) => Ok(self.tables.outer(key)),
             (Node::Root, ..) => self.subject(key, context),
             (Node::Request, "ip", _) => request.ip().into_lua(lua),
-            (Node::Request, "grpc", Some(_)) => self.table(Node::Grpc),
-            (Node::Request, "http", None) | (Node::Grpc, "http", _) => self.table(Node::Http),
+            (Node::Request, "grpc", Some(_)) => Ok(self.tables.outer(key)),
+            (Node::Request, "http", None) | (Node::Grpc, "http", _) => Ok(self.tables.outer(key)),
             (Node::Grpc, "service", Some(grpc)) => grpc.service.into_lua(lua),
             (Node::Grpc, "serviceFullName", Some(grpc)) => grpc.service_full_name.into_lua(lua),
             (Node::Grpc, "method", Some(grpc)) => grpc.method.into_lua(lua),

@@ -64,6 +64,7 @@ pub fn host(lua: &Lua, ctx: &Rc<Ctx>) -> Result<Table> {
     let host = module.table;
     host.raw_set("jsonMetatable", &ctx.json.lazy)?;
     host.raw_set("ctxMetatable", &ctx.lazy)?;
+    host.raw_set("ctxLinks", &ctx.links)?;
     host.raw_set("regexp", regexp::module(lua)?)?;
     host.raw_set("seed", uuid::Uuid::new_v4().as_fields().0.cast_signed())?;
     Ok(host)

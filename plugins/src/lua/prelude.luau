@@ -53,7 +53,13 @@ for metatable in expanders do
     return next, expanded(t)
   end
 end
-host.ctxMetatable.__index = host.indexCtx
+
+local ctxLinks, indexCtx = setmetatable(host.ctxLinks, { __mode = "k" }), host.indexCtx
+
+function host.ctxMetatable.__index(t, key)
+  local links = ctxLinks[t]
+  return links and links[key] or indexCtx(t, key)
+end
 
 -- The standard library -----------------------------------------------------------------------------------------------
 

@@ -87,7 +87,7 @@ impl Run {
             plugin.rejection(Code::Overloaded, format!("the worker has {CALLS_MAX} calls of scripts"))
         })?;
         let (thread, mut tables) = share.vm.take_thread().map_err(overloaded)?;
-        let ctx = Some(share.vm.ctx.root(&share.vm.lua, &mut tables).map_err(overloaded)?);
+        let ctx = Some(share.vm.ctx.root(&share.vm.lua, &mut tables, snapshot.is_grpc()).map_err(overloaded)?);
         let state = Rc::new(RefCell::new(State::new(plugin.clone(), snapshot, tables)));
         Ok(Self { thread, state, ctx, request_body: None, client, is_finished: false, share })
     }

@@ -5,7 +5,7 @@ use std::{cell::OnceCell, sync::Arc};
 use octelium_actors::{router::Route, sessions::SessionEntry};
 use octelium_http::Body;
 use octelium_plugins::{Host, RequestEdits, RequestHead, Snapshot};
-use octelium_policy::{Context, Reads, Value};
+use octelium_policy::{Context, Reads, Request, Value};
 
 use super::Gateway;
 use crate::{Now, body, context::RequestContext, exchange};
@@ -43,6 +43,10 @@ impl RequestCopy {
 impl Snapshot for RequestCopy {
     fn head(&self) -> RequestHead<'_> {
         self.request.head()
+    }
+
+    fn is_grpc(&self) -> bool {
+        RequestContext::new(&self.request, None).grpc().is_some()
     }
 
     fn show(&self, reads: Reads, look: &mut dyn FnMut(&Context<'_>)) {
