@@ -1,6 +1,6 @@
 //! Converts headers to the form that `h2` sends.
 
-use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use http::header::{CONTENT_TYPE, FORWARDED, HeaderMap, HeaderName, HeaderValue};
 use octelium_http::Headers;
 
 /// The engine adds `Content-Length` and `Date`.
@@ -17,6 +17,7 @@ pub fn header_map(headers: &Headers) -> HeaderMap {
             b"x-request-id" => (Ok(const { HeaderName::from_static("x-request-id") }), true),
             b"traceparent" => (Ok(const { HeaderName::from_static("traceparent") }), true),
             b"grpc-timeout" => (Ok(const { HeaderName::from_static("grpc-timeout") }), true),
+            b"forwarded" => (Ok(FORWARDED), true),
             b"cdn-loop" => (Ok(const { HeaderName::from_static("cdn-loop") }), false),
             b"content-type" => (Ok(CONTENT_TYPE), false),
             other => (HeaderName::from_bytes(other), false),
