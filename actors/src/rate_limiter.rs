@@ -14,6 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 use aws_lc_rs::digest;
 use octelium_consensus::{boot_time_ns, state::grants::CounterDigest};
+use smallvec::SmallVec;
 
 use counter::LocalCounter;
 use counters::{Bounds, LocalCounters, WaitOutcome};
@@ -30,14 +31,14 @@ pub struct CounterId(CounterDigest);
 impl CounterId {
     /// The counter of one key of one plugin of one Service. Another window is another counter.
     pub fn new(service_uid: &str, plugin: &str, key: &str, window: Duration) -> Self {
-        let mut context = digest::Context::new(&digest::SHA256);
+        let mut text = SmallVec::<[u8; 256]>::new();
         // Each part with its length, so that different parts never make the same text.
         for part in [service_uid.as_bytes(), plugin.as_bytes(), key.as_bytes(), &window.as_nanos().to_be_bytes()] {
-            context.update(&(part.len() as u64).to_be_bytes());
-            context.update(part);
+            text.extend_from_slice(&(part.len() as u64).to_be_bytes());
+            text.extend_from_slice(part);
         }
         let mut id = [0; 16];
-        id.copy_from_slice(&context.finish().as_ref()[..16]);
+        id.copy_from_slice(&digest::digest(&digest::SHA256, &text).as_ref()[..16]);
         Self(id)
     }
 

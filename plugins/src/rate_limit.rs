@@ -43,6 +43,8 @@ pub struct RateLimit {
     allows_unavailable: bool,
     /// Its item of `RateLimit-Policy`.
     policy: HeaderValue,
+    /// Why a request is refused, for its record.
+    cause: String,
     /// The response to those who are refused.
     refusal: Arc<FixedResponse>,
 }
@@ -95,6 +97,7 @@ impl PluginType for RateLimit {
             allows_unavailable: block.on_unavailable() == rate_limit::OnUnavailable::Allow,
             policy: HeaderValue::from_str(&policy)
                 .map_err(|_| violation("limit", "can't stand in a header".to_owned()))?,
+            cause: format!("plugin `{name}`: {limit} in {window:?} are reached"),
             refusal: Arc::new(fixed_response!(block, rate_limit, StatusCode::TOO_MANY_REQUESTS, path)?),
         })
     }
@@ -108,7 +111,7 @@ impl PluginType for RateLimit {
 
     /// Keys of different kinds never meet.
     fn prepare(&self, view: &mut RequestView<'_>) -> Result<String, Rejection> {
-        let mut key = String::new();
+        let mut key = String::with_capacity(64);
         if let Key::Eval(expression) = &self.key {
             let failed = |cause: &dyn std::fmt::Display| {
                 let cause = format!("plugin `{}`: its key can't be made: {cause}", self.name);
@@ -151,8 +154,7 @@ impl PluginType for RateLimit {
             }
             Spent::Exceeded { retry_after } => {
                 call.on_response(self.headers(0, retry_after));
-                let cause = format!("plugin `{}`: {} in {:?} are reached", self.name, self.limit, self.window);
-                let rejection = Rejection::new(Code::RateLimited, cause);
+                let rejection = Rejection::new(Code::RateLimited, &self.cause);
                 return Err(rejection.with_response(self.refusal.clone(), Some(retry_after)));
             }
         }
@@ -163,26 +165,33 @@ impl PluginType for RateLimit {
 impl RateLimit {
     /// Tells the caller of the limit.
     fn headers(&self, remaining: u64, reset: Duration) -> RateLimitHeaders {
-        let item = format!("\"{}\";r={remaining};t={}", self.name, whole_seconds(reset));
-        // Names of plugins are checked when they are applied; one that can't stand in a header isn't told.
-        let limit = HeaderValue::try_from(item).unwrap_or_else(|_| HeaderValue::from_static(""));
-        RateLimitHeaders { policy: self.policy.clone(), limit }
+        RateLimitHeaders { policy: self.policy.clone(), remaining, reset }
     }
 }
 
 /// The headers that tell a caller of a limit.
 struct RateLimitHeaders {
     policy: HeaderValue,
-    limit: HeaderValue,
+    remaining: u64,
+    reset: Duration,
 }
 
 impl ResponseStep for RateLimitHeaders {
     fn respond<'a>(self: Box<Self>, answer: &'a mut Answer<'_>) -> Responding<'a> {
-        for (name, value) in [(&POLICY, &self.policy), (&LIMIT, &self.limit)] {
-            let is_configured = answer.fixed.is_some_and(|fixed| fixed.headers.iter().any(|(other, _)| other == name));
-            if !is_configured {
-                answer.response.headers.append(name, value);
-            }
+        let is_configured =
+            |name| answer.fixed.is_some_and(|fixed| fixed.headers.iter().any(|(other, _)| *other == name));
+        if !is_configured(POLICY) {
+            answer.response.headers.append(&POLICY, &self.policy);
+        }
+        if !is_configured(LIMIT) {
+            answer.response.headers.append_with(&LIMIT, |value| {
+                // Both items begin with the plugin's name.
+                value.extend(self.policy.as_bytes().iter().take_while(|byte| **byte != b';'));
+                for (key, number) in [(b";r=", self.remaining), (b";t=", whole_seconds(self.reset))] {
+                    value.extend_from_slice(key);
+                    value.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+                }
+            });
         }
         Box::pin(async { Ok(()) })
     }

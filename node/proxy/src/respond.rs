@@ -5,7 +5,7 @@ use octelium_http::{Body, Headers, Response};
 
 pub use octelium_http::{Code, Rejection};
 
-use super::{exchange::Exchange, plugins};
+use super::{exchange::Exchange, hex, plugins};
 
 /// Identifies the decision; also in the access log.
 pub const DECISION: HeaderName = HeaderName::from_static("x-octelium-decision");
@@ -52,7 +52,7 @@ fn explain(response: &mut Response, code: Code, id: &str, format: ErrorFormat) {
     let (status, code, sentence) = (code.status(), code.text(), code.sentence());
     let ask = "Whoever runs this gateway finds the reason in its access log, by the decision's id";
     let (media_type, text) = match format {
-        ErrorFormat::Text => ("text/plain; charset=utf-8", format!("{code}: {sentence} {ask}: {id}\n")),
+        ErrorFormat::Text => ("text/plain; charset=utf-8", [code, ": ", sentence, " ", ask, ": ", id, "\n"].concat()),
         ErrorFormat::Json => (
             "application/json",
             format!("{{\"error\":\"{code}\",\"message\":\"{sentence} {ask}.\",\"decision\":\"{id}\"}}\n"),
@@ -73,8 +73,8 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     let mut response = Response::new(rejection.code.status());
     let headers = &mut response.headers;
     headers.append(&ERROR, &HeaderValue::from_static(rejection.code.text()));
-    let id = exchange.request.id.to_string();
-    headers.append(&DECISION, &HeaderValue::try_from(&id).expect("hexadecimal digits are a header value"));
+    let id = [exchange.request.id.0, exchange.request.id.1].map(hex::digits);
+    headers.try_append(&DECISION, id.as_flattened());
     if matches!(rejection.code.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
         && rejection.code != Code::OriginDenied
     {
@@ -86,7 +86,12 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     headers.append(&header::CACHE_CONTROL, &HeaderValue::from_static("no-store"));
     let is_told = rejection.response.as_ref().is_some_and(|configured| plugins::refusal(configured, &mut response));
     if !is_told {
-        explain(&mut response, rejection.code, &id, exchange.request.error_format);
+        explain(
+            &mut response,
+            rejection.code,
+            &String::from_utf8_lossy(id.as_flattened()),
+            exchange.request.error_format,
+        );
     }
     response
 }
