@@ -285,6 +285,13 @@ async fn a_full_disk_refuses_changes_until_there_is_room() {
     replica.confirm().await.unwrap();
     assert_eq!(names(&replica.state()), ["name-0"]);
     *disk.faults.bytes_left.lock() = None;
+    // A write of the log that met the full disk finds the room only at its next attempt.
+    let has_noticed = async {
+        while disk.space.is_exhausted() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(20), has_noticed).await.unwrap();
     put(&replica, 5).await.unwrap();
     replica.close().await.unwrap();
 }
