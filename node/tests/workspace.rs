@@ -15,16 +15,19 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 18] = [
+const ROOMS: [(&str, &[&str]); 19] = [
     ("actors", &["api", "consensus", "http", "plugins", "policy"]),
     ("api", &[]),
     ("api/http", &[]),
     // Runs whole processes and links none of them.
     ("bench", &[]),
     ("chaos-tests", &["actors", "api", "consensus"]),
-    ("cli", &["api"]),
+    ("cli", &["api", "tunnel"]),
     ("consensus", &["api"]),
-    ("fuzz", &["actors", "api", "consensus", "control", "http", "http1", "plugins", "policy", "proxy", "tokens"]),
+    (
+        "fuzz",
+        &["actors", "api", "consensus", "control", "http", "http1", "plugins", "policy", "proxy", "tokens", "tunnel"],
+    ),
     ("k8s", &["api", "consensus", "control"]),
     (
         "node",
@@ -41,9 +44,10 @@ const ROOMS: [(&str, &[&str]); 18] = [
             "proxy",
             "telemetry",
             "tokens",
+            "tunnel",
         ],
     ),
-    ("node/control", &["actors", "api", "consensus", "policy", "tokens"]),
+    ("node/control", &["actors", "api", "consensus", "policy", "tokens", "tunnel"]),
     ("node/http1", &["http"]),
     ("node/http2", &["http", "http1"]),
     (
@@ -54,6 +58,7 @@ const ROOMS: [(&str, &[&str]); 18] = [
     ("node/tokens", &["api", "consensus"]),
     ("plugins", &["api", "http", "policy"]),
     ("policy", &["api"]),
+    ("tunnel", &[]),
 ];
 
 fn root() -> PathBuf {

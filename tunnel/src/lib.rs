@@ -1,0 +1,28 @@
+//! TCP connections inside a tunnel, in user space and without privileges. Node and client use the same code.
+//!
+//! A [`Tunnel`] joins two hosts. Its IP packets travel in WireGuard datagrams of an [`Endpoint`], or, where UDP is
+//! blocked, on a byte stream that its owner has authenticated. Each tunnel has an IP stack of its own, so a connection
+//! belongs to the tunnel that it came through, whatever its packets claim.
+//!
+//! `gotatun` speaks WireGuard and `smoltcp` speaks TCP. Whichever thread has something to do, a datagram or a write,
+//! takes the tunnel's lock and does all of it.
+
+mod budget;
+pub mod dns;
+mod endpoint;
+mod key;
+mod packet;
+mod stack;
+mod stream;
+mod tunnel;
+mod wireguard;
+
+#[cfg(test)]
+mod tests;
+
+pub use budget::Budget;
+pub use endpoint::Endpoint;
+pub use key::{PrivateKey, PublicKey};
+pub use packet::{Datagram, MTU};
+pub use stream::{Stream, splice};
+pub use tunnel::{End, Host, Path, Settings, Tunnel, WireGuard};
