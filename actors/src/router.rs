@@ -4,6 +4,7 @@
 pub mod compile;
 pub mod cors;
 pub mod direct;
+pub mod directory;
 pub mod header_rules;
 pub mod health_check;
 pub mod hosts;
@@ -13,12 +14,13 @@ pub mod table;
 pub mod upstream_auth;
 pub mod visibility;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use octelium_consensus::{State, Stored};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
 pub use cors::Cors;
+pub use directory::Directory;
 pub use header_rules::HeaderRules;
 pub use health_check::HealthCheck;
 pub use hosts::Hosts;
@@ -44,6 +46,8 @@ pub struct Routes {
     pub keys: Arc<[(String, Arc<[u8]>)]>,
     /// The Service that stands for the control API, whose policies decide who may call it.
     pub api: Option<Arc<Route>>,
+    /// Made of `hosts` when it is first asked for: a cluster without tunnels never needs it.
+    directory: Arc<OnceLock<Directory>>,
 }
 
 impl Routes {
@@ -56,12 +60,18 @@ impl Routes {
             secrets: imbl::HashMap::new(),
             keys: Arc::new([]),
             api: None,
+            directory: Arc::default(),
         }
     }
 
     /// The Service at `host`, which is lower case and has no port.
     pub fn route(&self, host: &str) -> Option<&Arc<Route>> {
         self.hosts.get(host)
+    }
+
+    /// The Services as tunnels need them.
+    pub fn directory(&self) -> &Directory {
+        self.directory.get_or_init(|| Directory::of(&self.hosts))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Owns the view of Sessions: who they belong to, which access tokens count and which policies they bring.
 //! Told by: the feed of the replicated state. Publishes: [`Sessions`].
 
+pub mod connections;
 pub mod entry;
 pub mod gate;
 pub mod scope;
@@ -11,11 +12,12 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use octelium_consensus::State;
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 use tokio::sync::watch;
 
+pub use connections::{Connection, ConnectionId, Connections, Listener, Serving};
 pub use entry::{SessionEntry, UserEntry};
 pub use gate::Gate;
 use table::Table;
@@ -32,12 +34,17 @@ type Changed = (u128, Option<Arc<SessionEntry>>);
 /// The published view: Session uid → entry.
 pub struct Sessions {
     shards: Box<[OnceLock<ArcSwap<Shard>>]>,
+    connections: ArcSwap<Connections>,
     index: Published,
 }
 
 impl Default for Sessions {
     fn default() -> Self {
-        Self { shards: (0..SHARDS).map(|_| OnceLock::new()).collect(), index: Published::default() }
+        Self {
+            shards: (0..SHARDS).map(|_| OnceLock::new()).collect(),
+            connections: ArcSwap::default(),
+            index: Published::default(),
+        }
     }
 }
 
@@ -45,6 +52,11 @@ impl Sessions {
     /// The Session with this uid, if there is one.
     pub fn get(&self, uid: u128) -> Option<Arc<SessionEntry>> {
         self.shard(uid).get()?.load().get(&uid).cloned()
+    }
+
+    /// The Sessions that are connected, at any node.
+    pub fn connections(&self) -> Guard<Arc<Connections>> {
+        self.connections.load()
     }
 
     /// Waits until the view reflects the log up to `index`.
@@ -70,6 +82,12 @@ impl Sessions {
 
     /// Replaces what changed; `None` removes. Only the owning actor calls this.
     fn publish(&self, changed: Vec<Changed>, index: u64) {
+        let connected = |entry: &Arc<SessionEntry>| entry.connection.is_some();
+        let before: Vec<_> = changed.iter().filter_map(|(uid, _)| self.get(*uid)).filter(connected).collect();
+        let after: Vec<_> = changed.iter().filter_map(|(_, entry)| entry.clone()).filter(connected).collect();
+        if !before.is_empty() || !after.is_empty() {
+            self.connections.store(Arc::new(self.connections.load().replace(&before, &after)));
+        }
         let mut by_shard: HashMap<*const OnceLock<ArcSwap<Shard>>, Vec<Changed>> = HashMap::new();
         for (uid, entry) in changed {
             by_shard.entry(std::ptr::from_ref(self.shard(uid))).or_default().push((uid, entry));

@@ -23,6 +23,7 @@ pub fn context_of<'a>(
         device: None,
         service: Some(&route.service),
         namespace: route.namespace_subject.as_ref().map(|namespace| subject(namespace)),
+        upstream: None,
         now_unix_nanos,
     }
 }
@@ -69,4 +70,11 @@ impl Subject for ResourceList {
         self.value
             .get_or_init(|| Value::list(self.stored.iter().map(|stored| Value::from_object(&stored.object)).collect()))
     }
+}
+
+/// A connected Session as `ctx.upstream`.
+pub fn upstream_of(session: &SessionEntry) -> Value {
+    let user = &session.user;
+    let members = [("session", session.session.value()), ("user", user.user.value()), ("groups", user.groups.value())];
+    Value::map(members.map(|(name, value)| (name, value.clone())))
 }

@@ -133,6 +133,8 @@ fn number(object: &Object) -> u128 {
 /// A Route that allows everything.
 pub(crate) fn route() -> Route {
     Route {
+        port: 80,
+        served_upstreams: Box::default(),
         reference: octelium_api::Reference::default(),
         uid: "uid".into(),
         cache: None,

@@ -20,12 +20,16 @@ pub fn says_how_to_read(body: &Body) -> bool {
 
 /// Merges `child` into `parent` as Protocol Buffers do: scalars that are set win, messages are merged, lists are joined with the
 /// parent's items first. The list of upstreams is replaced, so that no request for the child reaches an upstream of the parent.
+/// `upstream.user` belongs to `upstream.url`, and isn't inherited by another kind of upstream.
 pub fn merge(parent: &Config, child: &Config) -> Config {
     let mut merged = parent.clone();
     if let (Some(inherited), Some(own)) = (&mut merged.upstream, &child.upstream)
-        && matches!(own.r#type, Some(upstream::Type::Loadbalance(_)))
+        && let Some(kind @ (upstream::Type::Loadbalance(_) | upstream::Type::Container(_))) = &own.r#type
     {
-        inherited.r#type = None;
+        inherited.user.clear();
+        if matches!(kind, upstream::Type::Loadbalance(_)) {
+            inherited.r#type = None;
+        }
     }
     merged
         .merge(child.encode_to_vec().as_slice())
@@ -46,14 +50,28 @@ pub fn effective(spec: &Spec, name: &str) -> Option<Config> {
     }
 }
 
-/// The URLs of a configuration's upstreams, each with the path of its member. `path` is that of the configuration.
-pub fn upstream_urls<'c>(config: &'c Config, path: &str) -> Vec<(String, &'c str)> {
-    match config.upstream.as_ref().and_then(|upstream| upstream.r#type.as_ref()) {
-        Some(upstream::Type::Url(url)) => vec![(format!("{path}.upstream.url"), url)],
+/// One upstream of a configuration.
+#[derive(Debug)]
+pub struct UpstreamUrl<'c> {
+    /// The path of the member that holds the URL.
+    pub path: String,
+    /// The URL.
+    pub url: &'c str,
+    /// The User whose connected Sessions reach it; empty if the gateway does.
+    pub user: &'c str,
+}
+
+/// The upstreams of a configuration. `path` is that of the configuration.
+pub fn upstream_urls<'c>(config: &'c Config, path: &str) -> Vec<UpstreamUrl<'c>> {
+    let Some(upstream) = &config.upstream else { return Vec::new() };
+    match &upstream.r#type {
+        Some(upstream::Type::Url(url)) => {
+            vec![UpstreamUrl { path: format!("{path}.upstream.url"), url, user: &upstream.user }]
+        }
         Some(upstream::Type::Loadbalance(balance)) => {
             let endpoints = balance.endpoints.iter().enumerate();
             let path = |index| format!("{path}.upstream.loadbalance.endpoints[{index}].url");
-            endpoints.map(|(index, endpoint)| (path(index), endpoint.url.as_str())).collect()
+            endpoints.map(|(index, one)| UpstreamUrl { path: path(index), url: &one.url, user: &one.user }).collect()
         }
         Some(upstream::Type::Container(_)) | None => Vec::new(),
     }

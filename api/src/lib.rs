@@ -10,6 +10,7 @@ pub mod kind;
 pub mod kubernetes;
 pub mod manifest;
 pub mod name;
+pub mod network;
 pub mod origin;
 #[allow(clippy::allow_attributes_without_reason, reason = "generated code")]
 pub mod pb;

@@ -10,11 +10,7 @@ use octelium_api::{
 
 const EXAMPLES: [(&str, &str, &[&str]); 13] = [
     ("01-simple", include_str!("examples/01-simple.yaml"), &[]),
-    (
-        "02-connected-session",
-        include_str!("examples/02-connected-session.yaml"),
-        &["12:13: spec.config.upstream.user: upstreams behind NAT (tunnels) are not supported yet"],
-    ),
+    ("02-connected-session", include_str!("examples/02-connected-session.yaml"), &[]),
     ("03-secretless-saas", include_str!("examples/03-secretless-saas.yaml"), &[]),
     ("03b-secretless-saas-short", include_str!("examples/03b-secretless-saas-short.yaml"), &[]),
     ("04-managed-container", include_str!("examples/04-managed-container.yaml"), &[]),

@@ -131,6 +131,8 @@ pub struct Served {
     pub join_token_issuer: OnceLock<JoinTokenIssuer>,
     /// Absent on a node that is no pod.
     pub pod: OnceLock<Arc<Pod>>,
+    /// Takes the connections that other nodes relay to clients.
+    pub tunnels: OnceLock<Arc<crate::tunnel::Inlet>>,
 }
 
 /// The open socket, and this process's claim to the data directory; both end when it is dropped.

@@ -12,6 +12,7 @@ pub mod incarnation;
 pub mod join;
 pub mod link;
 pub mod quorum;
+pub mod relay;
 pub mod server;
 mod shared_connection;
 pub mod tls;
@@ -244,6 +245,11 @@ impl Membership {
     pub async fn duplicate_node(&self) {
         self.link.duplicate_node().await;
         self.incarnation.mark_refused(&self.data_dir);
+    }
+
+    /// The way to tunnels that end at other nodes.
+    pub fn relay(&self, replica: Replica) -> relay::Relay {
+        relay::Relay { link: self.link.clone(), replica }
     }
 
     /// What the node's gossip needs.

@@ -6,6 +6,7 @@ mod kubernetes;
 mod mistakes;
 mod pod;
 mod telemetry;
+mod tunnel;
 mod values;
 
 use std::{
@@ -35,6 +36,7 @@ pub use self::{
     kubernetes::Kubernetes,
     pod::{JoinProof, PodSettings},
     telemetry::TelemetrySettings,
+    tunnel::{TunnelListen, TunnelSettings},
     values::parse_duration,
 };
 use crate::{cluster::token::Invitation, telemetry::access_log::Output};
@@ -229,6 +231,21 @@ pub struct Settings {
     /// Between two parts of an event stream (`text/event-stream`), and of gRPC over HTTP/2 [default: 1h]
     #[arg(long, env = "OCTELIUM_NODE_EVENT_STREAM_IDLE_TIMEOUT", value_name = "DURATION")]
     pub event_stream_idle_timeout: Option<String>,
+    /// Where clients of `octelium connect` send WireGuard, by UDP: `ADDRESS:PORT` or `off` [default: as the first https listener]
+    #[arg(long, env = "OCTELIUM_NODE_TUNNEL_LISTEN", value_name = "ADDRESS")]
+    pub tunnel_listen: Option<String>,
+    /// Where clients reach that port of this very node, if it is behind NAT or a load balancer: `IP` or `IP:PORT` [default: the
+    /// address at which each has reached the API]
+    #[arg(long, env = "OCTELIUM_NODE_TUNNEL_ADDRESS", value_name = "ADDRESS")]
+    pub tunnel_address: Option<String>,
+    /// Name servers for the names that clients ask for and that aren't the cluster's: `IP` or `IP:PORT`, several by commas
+    /// [default: those of /etc/resolv.conf]
+    #[arg(long, env = "OCTELIUM_NODE_TUNNEL_RESOLVERS", value_delimiter = ',', value_name = "ADDRESS")]
+    pub tunnel_resolvers: Option<Vec<String>>,
+    /// Bytes that the connections inside all tunnels may buffer [default: 1073741824, or a quarter of the container's memory if
+    /// that is less]
+    #[arg(long, env = "OCTELIUM_NODE_TUNNEL_BUFFER_BYTES_MAX", value_name = "N")]
+    pub tunnel_buffer_bytes_max: Option<usize>,
     /// Where other nodes of the cluster connect: `ADDRESS:PORT`; without it this node stays alone
     #[arg(long, env = "OCTELIUM_NODE_CLUSTER_LISTEN", value_name = "ADDRESS")]
     pub cluster_listen: Option<String>,
@@ -407,6 +424,7 @@ pub struct Config {
     pub limits: Limits,
     pub http2: octelium_http2::Limits,
     pub pool: PoolLimits,
+    pub tunnel: TunnelSettings,
     pub new_cluster: bool,
     pub cluster: Option<Clustered>,
     pub kubernetes: Option<Kubernetes>,
@@ -440,6 +458,7 @@ impl Settings {
     pub fn check(self) -> Result<Config> {
         let kubernetes = kubernetes::check(&self)?;
         let pod = pod::check(&self)?;
+        let tunnel = tunnel::check(&self)?;
         let telemetry = telemetry::check(&self, &|name| std::env::var(name).ok())?;
         let domain = self
             .domain
@@ -619,6 +638,7 @@ impl Settings {
             limits,
             http2,
             pool,
+            tunnel,
             new_cluster: self.new_cluster.unwrap_or(true),
             cluster,
             kubernetes,

@@ -20,3 +20,4 @@ pub mod restart;
 pub mod status;
 pub mod telemetry;
 mod time_zones;
+pub mod tunnel;

@@ -22,6 +22,11 @@ pub fn for_cache() -> usize {
     limit().and_then(|limit| usize::try_from(limit / 8).ok()).unwrap_or(usize::MAX).min(Store::BYTES_DEFAULT)
 }
 
+/// The default limit for the buffers of connections inside tunnels: at most a quarter of the memory.
+pub fn for_tunnels() -> usize {
+    limit().and_then(|limit| usize::try_from(limit / 4).ok()).unwrap_or(usize::MAX).min(1 << 30)
+}
+
 /// The lowest limit of its control groups, in bytes. `None`: there is none.
 fn limit() -> Option<u64> {
     limit_of(&fs::read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))

@@ -47,6 +47,7 @@ use crate::{
         recent::Recent,
     },
     time_zones,
+    tunnel::{self, Tunnels},
 };
 
 /// In the data directory: the root User's first authentication token.
@@ -75,6 +76,7 @@ pub struct Node {
     supervisor: Supervisor,
     workers: Vec<JoinHandle<std::io::Result<()>>>,
     worker_ended: Arc<Notify>,
+    tunnels: Arc<Tunnels>,
     leaving: watch::Sender<bool>,
     drain_delay: Duration,
     draining: watch::Sender<bool>,
@@ -222,6 +224,7 @@ impl Node {
             false => SealingKey::load_or_create(&key_file)?,
         });
         let (addresses, mut sockets) = bind_addresses(config)?;
+        let udp_sockets = tunnel::bind(config, &addresses)?;
         let reserve =
             DiskReserve { directory: config.data_dir.clone(), free_bytes_min: config.access_log_free_bytes_min };
         let writer = Writer::start(&config.access_log, reserve)
@@ -320,7 +323,18 @@ impl Node {
         let (admission, pool) = descriptors::fit(config, open_max);
         let connections = Connections::new(admission);
         let view_age = ViewAge { freshness: freshness.clone(), max: config.view_age_max };
+        let parts = tunnel::Parts {
+            control: &control,
+            views: &views,
+            view_age: view_age.clone(),
+            relay: membership.as_ref().map(|membership| membership.relay(replica.clone())),
+            node: replica.node_id(),
+            sockets: udp_sockets,
+        };
+        let (tunnels, of_workers) = Tunnels::start(config, parts, &mut cluster_tasks)?;
+        served.tunnels.set(tunnels.inlet.clone()).ok();
         let sources = metrics::Sources {
+            tunnels: tunnels.clone(),
             replica: replica.clone(),
             views: views.clone(),
             view_age: view_age.clone(),
@@ -367,6 +381,7 @@ impl Node {
             handshake_timeout: config.handshake_timeout,
             balancers: Arc::new(config.proxy_protocol_from.clone()),
             trusted_proxies: Arc::new(config.trusted_hops.clone()),
+            tunnels: tunnels.clone(),
             drain_timeout: config.drain_timeout,
             request_timeout: config.request_timeout,
         };
@@ -376,10 +391,10 @@ impl Node {
         }
         let worker_ended = Arc::new(Notify::new());
         let mut workers = Vec::new();
-        for index in 0..config.workers {
+        for (index, tunnels) in of_workers.into_iter().enumerate() {
             let sockets = sockets.remove(0).into_iter().map(BoundSocket::open);
             let sockets = sockets.collect::<std::io::Result<Vec<_>>>().context("listening")?;
-            workers.push(worker::start(index, parts.clone(), sockets, drained.clone(), worker_ended.clone())?);
+            workers.push(worker::start(index, parts.clone(), sockets, tunnels, drained.clone(), worker_ended.clone())?);
         }
         if let Some(membership) = membership.clone() {
             cluster_tasks.spawn(start_gossip(membership, control.clone(), sources.clone(), supervisor.clone()));
@@ -415,6 +430,7 @@ impl Node {
             supervisor,
             workers,
             worker_ended,
+            tunnels,
             leaving,
             drain_delay: config.drain_delay,
             draining,
@@ -496,6 +512,7 @@ impl Node {
     }
 
     async fn close(self) -> Result<()> {
+        self.tunnels.gateway.release().await;
         self.draining.send_replace(true);
         let workers = self.workers;
         let ended = tokio::task::spawn_blocking(move || workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>());
@@ -512,6 +529,7 @@ impl Node {
         drop(self.admin_socket);
         self.supervisor.stop().await;
         drop(self.control);
+        drop(self.tunnels);
         drop(self.membership);
         self.replica.close().await?;
         tracing::info!("stopped");

@@ -46,6 +46,7 @@ pub(crate) enum SubjectKind {
     Device,
     Service,
     Namespace,
+    Upstream,
 }
 
 macro_rules! fields {
@@ -130,6 +131,7 @@ impl Access {
                     SubjectKind::Device => Reads { device: true, ..none },
                     SubjectKind::Service => Reads { service: true, ..none },
                     SubjectKind::Namespace => Reads { namespace: true, ..none },
+                    SubjectKind::Upstream => Reads { upstream: true, ..none },
                 }
             }
             Self::Whole(CtxNode::Ctx) => Reads { now: false, ..Reads::ALL },
@@ -158,6 +160,7 @@ impl<'a> Input<'a> {
             SubjectKind::Device => self.ctx.device,
             SubjectKind::Service => self.ctx.service,
             SubjectKind::Namespace => self.ctx.namespace,
+            SubjectKind::Upstream => self.ctx.upstream,
         }
     }
 
@@ -291,6 +294,7 @@ impl<'a> Input<'a> {
                     ("device", SubjectKind::Device),
                     ("service", SubjectKind::Service),
                     ("namespace", SubjectKind::Namespace),
+                    ("upstream", SubjectKind::Upstream),
                 ] {
                     if let Some(subject) = self.subject(which) {
                         entries.push((name, subject.value().clone()));

@@ -93,6 +93,8 @@ pub struct Context<'a> {
     pub service: Option<&'a dyn Subject>,
     /// `ctx.namespace`
     pub namespace: Option<&'a dyn Subject>,
+    /// `ctx.upstream`: `session`, `user` and `groups` of the connected Session that would serve the request.
+    pub upstream: Option<&'a dyn Subject>,
     /// What `now()` answers: nanoseconds since 1970.
     pub now_unix_nanos: i64,
 }

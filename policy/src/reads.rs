@@ -46,6 +46,8 @@ reads! {
     service,
     /// `ctx.namespace`.
     namespace,
+    /// `ctx.upstream`.
+    upstream,
     /// The time.
     now,
 }

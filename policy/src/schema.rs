@@ -154,6 +154,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
             "device" => Child::Subject(SubjectKind::Device, message::<core::Device>()),
             "service" => Child::Subject(SubjectKind::Service, message::<core::Service>()),
             "namespace" => Child::Subject(SubjectKind::Namespace, message::<core::Namespace>()),
+            "upstream" => Child::Subject(SubjectKind::Upstream, message::<core::request_context::Upstream>()),
             _ => return None,
         }),
         CtxNode::Request => match name {
@@ -173,7 +174,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
 /// The names of all children of `node`.
 pub(crate) fn children(node: CtxNode) -> Vec<String> {
     let names: &[&str] = match node {
-        CtxNode::Ctx => &["request", "session", "user", "groups", "device", "service", "namespace"],
+        CtxNode::Ctx => &["request", "session", "user", "groups", "device", "service", "namespace", "upstream"],
         CtxNode::Request => return request_message().fields().map(|field| field.name().to_owned()).collect(),
         CtxNode::Http(_) => return HttpField::ALL.iter().map(|(name, _)| (*name).to_owned()).collect(),
         CtxNode::Grpc => &["http", "method", "service", "serviceFullName", "package"],

@@ -9,7 +9,7 @@ use std::{
 use http::HeaderValue;
 use octelium_api::{
     Kind, Object,
-    config::DEFAULT,
+    config::{DEFAULT, UpstreamUrl},
     container,
     core::{
         Service,
@@ -136,6 +136,8 @@ pub fn route(
         service: Resource::new(stored.clone()),
         namespace_subject: namespace.map(|namespace| Resource::new(namespace.clone())),
         mode: spec.mode(),
+        port: service.status.as_ref().and_then(|status| status.port.try_into().ok()).unwrap_or_default(),
+        served_upstreams: served_upstreams(&spec, upstreams).into(),
         fqdn: octelium_api::name::hosts(name, domain).public_fqdn.into(),
         is_public: spec.is_public,
         is_disabled: spec.is_disabled,
@@ -153,6 +155,23 @@ pub fn route(
         rules: rules.into(),
         broken: violations.first().map(|problem| format!("{}: {}", problem.path, problem.message).into()),
     })
+}
+
+/// The upstreams that connected Sessions are to serve. Configurations that no rule names count too: an expression may
+/// choose one as its parent.
+fn served_upstreams(spec: &Spec, upstreams: &Upstreams) -> Vec<Arc<Upstream>> {
+    let named = spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.configs);
+    let has_user = |config: &spec::Config| {
+        config.upstream.as_ref().is_some_and(|upstream| !upstream.user.is_empty())
+            || octelium_api::config::upstream_urls(config, "").iter().any(|upstream| !upstream.user.is_empty())
+    };
+    if !spec.config.iter().chain(named.clone()).any(has_user) {
+        return Vec::new();
+    }
+    let merged = named.filter_map(|config| octelium_api::config::effective(spec, &config.name));
+    let configs = spec.config.clone().into_iter().chain(merged);
+    let all = configs.flat_map(|config| endpoints(&config, spec.mode(), "", upstreams, &mut Vec::new()));
+    all.filter(|upstream| upstream.user.is_some()).collect()
 }
 
 fn http_of(config: &spec::Config) -> Option<&spec::config::Http> {
@@ -369,13 +388,15 @@ fn effective(
         name: if config.name.is_empty() { "default".into() } else { config.name.as_str().into() },
         upstream: endpoints.first().cloned(),
         awaits_container: container::of_upstream(config).is_some(),
-        delivery: (endpoints.len() > 1 || retry.is_some()).then(|| {
-            Box::new(Delivery {
-                endpoints: endpoints.into(),
-                retry,
-                health_check: HealthCheck::of(config).map(Arc::new),
-            })
-        }),
+        delivery: (endpoints.len() > 1 || retry.is_some() || endpoints.iter().any(|one| one.user.is_some())).then(
+            || {
+                Box::new(Delivery {
+                    endpoints: endpoints.into(),
+                    retry,
+                    health_check: HealthCheck::of(config).map(Arc::new),
+                })
+            },
+        ),
         auth: match http.and_then(|http| http.auth.as_ref()).map(UpstreamAuth::compile).transpose() {
             Ok(auth) => auth.flatten().map(Box::new),
             Err(message) => {
@@ -418,12 +439,13 @@ fn endpoints(
 ) -> Vec<Arc<Upstream>> {
     let (tls, mut endpoints) = (tls(config), Vec::new());
     let is_grpc = mode == spec::Mode::Grpc;
-    for (path, url) in octelium_api::config::upstream_urls(config, path) {
+    for UpstreamUrl { path, url, user } in octelium_api::config::upstream_urls(config, path) {
         match upstream(url, &tls, is_grpc || is_upstream_http2(config)) {
             Ok(mut upstream) => {
                 // gRPC needs HTTP/2, also where the scheme is `http`.
                 upstream.is_http2 |= is_grpc;
                 upstream.is_grpc = is_grpc;
+                upstream.user = (!user.is_empty()).then(|| user.into());
                 endpoints.push(upstreams.share(upstream));
             }
             Err(message) => violations.push(Violation { path, message }),
@@ -519,6 +541,7 @@ pub fn upstream(text: &str, tls: &spec::config::Tls, wants_http2: bool) -> Resul
         port,
         tls: Arc::new(tls),
         client_certificate,
+        user: None,
         pool_key: pool_key.into(),
     })
 }

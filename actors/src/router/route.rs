@@ -63,6 +63,10 @@ pub struct Route {
     pub reference: Reference,
     /// The reference of its Namespace.
     pub namespace: Reference,
+    /// Its port inside tunnels.
+    pub port: u16,
+    /// The upstreams with a `user` of all its written configurations.
+    pub served_upstreams: Box<[Arc<Upstream>]>,
 }
 
 /// What a caller must bring.
@@ -138,7 +142,7 @@ impl EffectiveConfig {
     }
 }
 
-/// Several upstreams for a request, or several attempts.
+/// Several upstreams for a request, several attempts, or an upstream that several Sessions may serve.
 pub struct Delivery {
     /// All upstreams that serve the same.
     pub endpoints: Box<[Arc<Upstream>]>,
@@ -167,6 +171,8 @@ pub struct Upstream {
     pub tls: Arc<Tls>,
     /// Name of the Secret with the certificate that it is shown; only with https.
     pub client_certificate: Option<Arc<str>>,
+    /// The User whose connected Sessions reach it. The gateway never dials such an upstream itself.
+    pub user: Option<Arc<str>>,
     /// Equal for upstreams that may share connections, as long as they are shown the same certificate.
     pub pool_key: Arc<str>,
 }

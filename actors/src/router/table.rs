@@ -79,12 +79,16 @@ impl Table {
             });
             services.extend(touched.map(|(uid, _)| uid.clone()).collect::<Vec<_>>());
         }
+        let is_touched = !services.is_empty();
         // All old routes are removed before a new one is added: it may have the hosts of one that was deleted.
         for uid in &services {
             self.remove(uid);
         }
         let services: Vec<_> = services.iter().filter_map(|uid| new.get(Kind::Service, uid)).collect();
         self.add_all(new, &services);
+        if is_touched {
+            self.view.directory = Arc::default();
+        }
         self.view.index = new.index();
     }
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use octelium_api::{
-    Reference,
+    Object, Reference,
     core::{Scope, session, user},
 };
 use octelium_policy::{Policy, Reads};
 
-use super::table::EARLIER_MAX;
+use super::{Connection, table::EARLIER_MAX};
 use crate::subject::{Resource, ResourceList};
 
 /// A User with its Groups and their policies.
@@ -73,6 +73,8 @@ pub struct SessionEntry {
     pub tokens: Vec<LiveToken>,
     /// Of the Credential that made it, if that still exists.
     pub credential: CredentialState,
+    /// Its tunnel, if it is connected.
+    pub connection: Option<Arc<Connection>>,
     /// `ctx.session`.
     pub session: Resource,
     /// The Session's own policies.
@@ -87,6 +89,14 @@ impl SessionEntry {
     /// Whether the access token with this id is valid at `now_unix`.
     pub fn accepts(&self, token: u128, now_unix: i64) -> bool {
         self.live(token, now_unix).is_some()
+    }
+
+    /// Its status, as it is stored.
+    pub fn status(&self) -> Option<&session::Status> {
+        match &self.session.stored().object {
+            Object::Session(session) => session.status.as_ref(),
+            _ => None,
+        }
     }
 
     /// Whether this token was revoked. An expired token may also be unknown because it is old, or because a refresh

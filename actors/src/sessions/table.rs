@@ -13,7 +13,10 @@ use octelium_consensus::{Change, State, Stored};
 use octelium_policy::Reads;
 use uuid::Uuid;
 
-use super::entry::{CredentialState, LiveToken, SessionEntry, UserEntry};
+use super::{
+    Connection,
+    entry::{CredentialState, LiveToken, SessionEntry, UserEntry},
+};
 use crate::{
     policies::PolicyCache,
     subject::{Resource, ResourceList},
@@ -204,6 +207,7 @@ impl Table {
             scopes: status.scopes.clone(),
             tokens: live_tokens(status),
             credential: credential_state(state, status),
+            connection: Connection::of(uid, status).map(Arc::new),
             session: Resource::new(stored.clone()),
             policies: collected.policies,
             names_policies: collected.names_policies,

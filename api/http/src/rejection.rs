@@ -101,6 +101,8 @@ codes! {
     UpstreamMissing = "UPSTREAM_MISSING", BAD_GATEWAY,
     /// No replica of its managed container is ready.
     UpstreamNotReady = "UPSTREAM_NOT_READY", SERVICE_UNAVAILABLE,
+    /// No connected Session serves the upstream. On its host, run `octelium connect --serve SERVICE`.
+    UpstreamDisconnected = "UPSTREAM_DISCONNECTED", BAD_GATEWAY,
     /// Refused, unknown name, failed TLS.
     UpstreamUnreachable = "UPSTREAM_UNREACHABLE", BAD_GATEWAY,
     /// Closed before it answered.

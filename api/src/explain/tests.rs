@@ -67,7 +67,7 @@ fn rivals_are_named() {
 fn what_is_not_served_is_said() {
     for (path, expected) in [
         ("Service.spec.config.http", None),
-        ("Service.spec.config.upstream.user", Some("upstreams behind NAT (tunnels) are not supported yet")),
+        ("Service.spec.region", Some("regions are not supported yet")),
         // Below what isn't served nothing is, also what would be elsewhere.
         ("Service.spec.config.mcp.auth.bearer", Some("MCP is not supported yet")),
         ("IdentityProvider.spec.displayName", Some("`displayName` is not supported yet")),

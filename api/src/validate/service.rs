@@ -188,6 +188,12 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
                         mode,
                         report,
                     );
+                    if balance.endpoints.iter().any(|endpoint| !endpoint.user.is_empty()) {
+                        report.add(
+                            &format!("{path}.upstream.loadbalance.grpcHealthCheck"),
+                            "endpoints with a `user` can't be checked; leave out one or the other",
+                        );
+                    }
                 }
             }
             Some(upstream::Type::Container(block)) => {
@@ -197,6 +203,11 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
         }
         if !upstream.user.is_empty() && !name::is_plain(&upstream.user) {
             report.plain_name(&format!("{path}.upstream.user"), &upstream.user);
+        } else if !upstream.user.is_empty() && !matches!(upstream.r#type, None | Some(upstream::Type::Url(_))) {
+            report.add(
+                &format!("{path}.upstream.user"),
+                "needs `url`; with `loadbalance`, each endpoint has its own `user`",
+            );
         }
     }
     for (member, is_set) in [("tls", config.tls.is_some()), ("clientCertificate", config.client_certificate.is_some())]

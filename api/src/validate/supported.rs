@@ -20,8 +20,6 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.isTLS", "TLS on a Service's own listener is"),
     ("Service.Spec.region", "regions are"),
     ("Service.Spec.deployment", "replicas of a Service are"),
-    ("Service.Spec.Config.Upstream.user", "upstreams behind NAT (tunnels) are"),
-    ("Service.Spec.Config.Upstream.Loadbalance.Endpoint.user", "upstreams behind NAT (tunnels) are"),
     ("Service.Spec.Config.ssh", "SSH upstreams are"),
     ("Service.Spec.Config.postgres", "PostgreSQL upstreams are"),
     ("Service.Spec.Config.mysql", "MySQL upstreams are"),
@@ -37,8 +35,8 @@ const FEATURES: &[(&str, &str)] = &[
     ("User.Spec.authentication", "identities at identity providers are"),
     ("ClusterConfig.Spec.ingress", "settings of the ingress are"),
     ("ClusterConfig.Spec.device", "Devices are"),
-    ("ClusterConfig.Spec.gateway", "tunnels are"),
-    ("ClusterConfig.Spec.dns", "DNS is"),
+    ("ClusterConfig.Spec.gateway", "cluster-wide settings of tunnels (each node has `tunnelListen`) are"),
+    ("ClusterConfig.Spec.dns", "cluster-wide settings of DNS (each node has `tunnelResolvers`) are"),
     ("ClusterConfig.Spec.authenticator", "Authenticators (MFA) are"),
     ("ClusterConfig.Spec.authentication", "geolocation is"),
 ];
@@ -61,7 +59,7 @@ pub fn unsupported(object: &Object) -> Vec<Violation> {
         let named = spec.dynamic_config.iter().flat_map(|dynamic| dynamic.configs.iter().enumerate());
         let named = named.map(|(index, config)| (format!("spec.dynamicConfig.configs[{index}]"), config));
         for (path, config) in default.chain(named) {
-            for (path, text) in config::upstream_urls(config, &path) {
+            for config::UpstreamUrl { path, url: text, .. } in config::upstream_urls(config, &path) {
                 if let Ok(url) = url::upstream(text)
                     && !matches!(url.scheme(), "http" | "https" | "ws" | "wss" | "h2c" | "grpc" | "grpcs")
                 {

@@ -114,12 +114,6 @@ impl Service<Request<Body>> for Grpc {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.split_once('/'));
         let is_read = descriptor::is_read(request.uri().path());
         let is_apply = path.is_some_and(|(_, method)| method == "Apply");
-        if path == Some(("octelium.api.main.user.v1.MainService", "Connect")) {
-            // After this code clients stop and show the sentence; after UNIMPLEMENTED they ask again for ever.
-            let text =
-                "this cluster has no tunnels yet: reach its public Services by https, without `octelium connect`";
-            return Box::pin(async move { Ok(Status::permission_denied(text).into_http()) });
-        }
         match path.map(|(service, _)| service) {
             Some("octelium.api.main.user.v1.MainService") if is_read => {
                 self.after_catch_up(self.user.clone().call(request))

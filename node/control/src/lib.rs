@@ -10,6 +10,7 @@ mod backup;
 mod bootstrap;
 mod cache;
 mod clock;
+pub mod connect;
 pub mod containers;
 mod control_service;
 mod core_service;
@@ -109,6 +110,8 @@ pub(crate) struct Inner {
     pages: Arc<pages::Pages>,
     recent: Arc<OnceLock<Box<dyn access_log::Source>>>,
     silent_nodes: tokio::sync::Mutex<access_log::SilentNodes>,
+    /// Set once this node takes tunnels.
+    gateway: OnceLock<Arc<connect::Gateway>>,
 }
 
 type Sealed = Vec<(String, Arc<[u8]>)>;
@@ -167,6 +170,7 @@ impl Control {
                 pages: Arc::default(),
                 recent,
                 silent_nodes: tokio::sync::Mutex::default(),
+                gateway: OnceLock::new(),
             }),
         }
     }

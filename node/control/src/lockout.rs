@@ -9,8 +9,8 @@ use octelium_actors::{
     context_of,
     plans::policies_of,
     policies::PolicyCache,
-    router::{Access, table},
-    sessions::{self, gate},
+    router::{Access, Route, table},
+    sessions::{self, SessionEntry, gate},
 };
 use octelium_api::{
     Kind, Object,
@@ -66,6 +66,14 @@ impl Call {
             headers: request.headers().clone(),
             headers_all: request.headers_all().clone(),
         }
+    }
+
+    /// Whether gates and policies would allow the client to call `method` now. `api` is the API's Service.
+    pub(crate) fn is_allowed(&self, method: Grpc<'_>, api: &Route, session: &SessionEntry, now: Now) -> bool {
+        let call = NextCall::new(self, method);
+        let context = context_of(api, Some(session), Some(&call), now.unix_nanos());
+        gate::closed_for_request(session, api.is_public, &api.reference.name, Some(method)).is_none()
+            && decide(policies_of(api, Some(session)).into_iter().map(AsRef::as_ref), &context).effect == Effect::Allow
     }
 }
 
@@ -267,8 +275,8 @@ fn attached(state: &State, user: &str, session: &str) -> HashSet<(Kind, String)>
 
 /// What decides about the API calls of one Session, in one state.
 struct ApiAccess {
-    route: Option<octelium_actors::router::Route>,
-    session: Option<Arc<sessions::SessionEntry>>,
+    route: Option<Route>,
+    session: Option<Arc<SessionEntry>>,
 }
 
 /// Why a call is denied.

@@ -16,20 +16,20 @@ use octelium_api::{
     meta::{GetOptions, Metadata, ObjectReference},
     name,
     user::{
-        DisconnectRequest, DisconnectResponse, GetStatusRequest, GetStatusResponse, ListNamespaceOptions,
-        ListServiceOptions, Namespace, NamespaceList, Service, ServiceList, SetServiceConfigsRequest,
-        SetServiceConfigsResponse, get_status_response as of_status, main_service_server::MainService, namespace,
-        service,
+        ConnectRequest, ConnectResponse, DisconnectRequest, DisconnectResponse, GetStatusRequest, GetStatusResponse,
+        ListNamespaceOptions, ListServiceOptions, Namespace, NamespaceList, Service, ServiceList,
+        SetServiceConfigsRequest, SetServiceConfigsResponse, get_status_response as of_status,
+        main_service_server::MainService, namespace, service, set_service_configs_response,
     },
 };
 use octelium_consensus::{State, Stored};
 use octelium_policy::could_allow;
 use prost::Message;
 use prost_types::Timestamp;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
 use uuid::Uuid;
 
-use crate::{Caller, Inner, list, pages::Query, rejection::Rejection};
+use crate::{Caller, Inner, connect, list, pages::Query, rejection::Rejection};
 
 const API_VERSION: &str = "user/v1";
 
@@ -64,7 +64,7 @@ impl CallerView {
     fn may_use(&self, stored: &Stored) -> bool {
         let metadata = stored.object.metadata();
         let is_hidden = metadata.is_some_and(|metadata| metadata.is_user_hidden || metadata.is_system_hidden);
-        let Some(route) = self.route(stored.object.name()).filter(|_| !is_hidden) else { return false };
+        let Some(route) = route(&self.routes, stored.object.name()).filter(|_| !is_hidden) else { return false };
         if route.is_disabled || route.broken.is_some() {
             return false;
         }
@@ -84,17 +84,26 @@ impl CallerView {
         could_allow(policies_of(route, session).into_iter().map(AsRef::as_ref), &context)
     }
 
-    fn route(&self, service: &str) -> Option<&Route> {
-        let hosts = name::hosts(service, &self.routes.domain);
-        let mut all = hosts.public.iter().chain([&hosts.private_fqdn]);
-        let found = all.find_map(|host| self.routes.route(host))?;
-        // The host may belong to another Service by now.
-        (found.reference.name == service).then_some(&**found)
+    /// A Service that the caller may use. Any other is as if it weren't there, so that nobody learns by asking.
+    fn find(&self, uid: &str, name: &str) -> Result<&Arc<Stored>, Rejection> {
+        let stored = list::find(&self.state, Kind::Service, uid, name, "")?;
+        match self.may_use(stored) {
+            true => Ok(stored),
+            false => Err(Rejection::not_found(Kind::Service, if name.is_empty() { uid } else { name })),
+        }
     }
 
     fn services(&self) -> impl Iterator<Item = &Arc<Stored>> {
         self.state.list(Kind::Service).filter(|stored| self.may_use(stored))
     }
+}
+
+fn route<'a>(routes: &'a Routes, service: &str) -> Option<&'a Route> {
+    let hosts = name::hosts(service, &routes.domain);
+    let mut all = hosts.public.iter().chain([&hosts.private_fqdn]);
+    let found = all.find_map(|host| routes.route(host))?;
+    // The host may belong to another Service by now.
+    (found.reference.name == service).then_some(&**found)
 }
 
 impl Inner {
@@ -143,13 +152,13 @@ fn mode_of(stored: &Stored) -> service::spec::Type {
     service::spec::Type::from_str_name(mode.as_str_name()).unwrap_or_default()
 }
 
-fn service(stored: &Stored) -> Service {
+fn service(stored: &Stored, routes: &Routes) -> Service {
     let (spec, status) = match &stored.object {
         Object::Service(service) => (service.spec.clone().unwrap_or_default(), service.status.clone()),
         _ => Default::default(),
     };
     let status = status.unwrap_or_default();
-    let addresses = status.addresses.into_iter().filter_map(|address| address.dual_stack_ip);
+    let address = route(routes, stored.object.name()).and_then(|route| routes.directory().address(route));
     Service {
         api_version: API_VERSION.to_owned(),
         kind: "Service".to_owned(),
@@ -162,7 +171,7 @@ fn service(stored: &Stored) -> Service {
         }),
         status: Some(service::Status {
             namespace: status.namespace_ref.map(|namespace| namespace.name).unwrap_or_default(),
-            addresses: addresses.flat_map(|ip| [ip.ipv4, ip.ipv6]).filter(|ip| !ip.is_empty()).collect(),
+            addresses: address.iter().map(ToString::to_string).collect(),
             primary_hostname: status.primary_hostname,
         }),
     }
@@ -190,7 +199,7 @@ impl MainService for UserApi {
                 spec: Some(of_status::session::Spec {}),
                 status: Some(of_status::session::Status {
                     r#type: view.session.kind.into(),
-                    is_connected: false,
+                    is_connected: view.session.connection.is_some(),
                     credential_ref: ends.and_then(|_| credential_of(session)),
                     credential_expires_at: ends.map(|seconds| Timestamp { seconds, nanos: 0 }),
                 }),
@@ -210,7 +219,7 @@ impl MainService for UserApi {
         let query = Query { caller, what: ("user/list_service", options.encode_to_vec()) };
         let pages = self.0.pages.clone();
         let list = self.0.one_listing(move || {
-            let newest = view.state.clone();
+            let (newest, routes) = (view.state.clone(), view.routes.clone());
             let page = pages.read(query, common, &newest, Kind::ALL, |state| {
                 let view = CallerView { state: state.clone(), ..view };
                 let shown = view.services().filter(|stored| {
@@ -223,7 +232,7 @@ impl MainService for UserApi {
             Ok::<_, Rejection>(ServiceList {
                 api_version: API_VERSION.to_owned(),
                 kind: "ServiceList".to_owned(),
-                items: page.items().iter().map(|stored| service(stored)).collect(),
+                items: page.items().iter().map(|stored| service(stored, &routes)).collect(),
                 list_response_meta: Some(page.meta),
             })
         });
@@ -233,13 +242,7 @@ impl MainService for UserApi {
     async fn get_service(&self, request: Request<GetOptions>) -> Result<Response<Service>, Status> {
         let view = self.view(&request)?;
         let GetOptions { uid, name } = request.into_inner();
-        let stored = list::find(&view.state, Kind::Service, &uid, &name, "")?;
-        if !view.may_use(stored) {
-            // As if it weren't there, so that nobody learns by asking.
-            let which = if name.is_empty() { &uid } else { &name };
-            return Err(Rejection::not_found(Kind::Service, which).into());
-        }
-        Ok(Response::new(service(stored)))
+        Ok(Response::new(service(view.find(&uid, &name)?, &view.routes)))
     }
 
     async fn list_namespace(&self, request: Request<ListNamespaceOptions>) -> Result<Response<NamespaceList>, Status> {
@@ -274,9 +277,16 @@ impl MainService for UserApi {
         }))
     }
 
+    async fn connect(
+        &self,
+        request: Request<Streaming<ConnectRequest>>,
+    ) -> Result<Response<BoxStream<ConnectResponse>>, Status> {
+        let session = self.view(&request)?.session;
+        Ok(Response::new(Box::pin(Box::pin(connect::open(&self.0, session.uid, request)).await?)))
+    }
+
     async fn disconnect(&self, request: Request<DisconnectRequest>) -> Result<Response<DisconnectResponse>, Status> {
-        // Nothing is connected, so there is nothing to end.
-        self.view(&request)?;
+        connect::disconnect(&self.0, &self.view(&request)?.session).await?;
         Ok(Response::new(DisconnectResponse {}))
     }
 
@@ -284,7 +294,17 @@ impl MainService for UserApi {
         &self,
         request: Request<SetServiceConfigsRequest>,
     ) -> Result<Response<SetServiceConfigsResponse>, Status> {
-        self.view(&request)?;
-        Err(Rejection::new(Code::InvalidArgument, "the Session isn't connected").into())
+        let view = self.view(&request)?;
+        if view.session.connection.is_none() {
+            return Err(Rejection::new(Code::InvalidArgument, "the Session isn't connected").into());
+        }
+        let stored = view.find("", &request.into_inner().name)?;
+        Ok(Response::new(SetServiceConfigsResponse {
+            // Only modes that aren't served have any.
+            configs: Vec::new(),
+            host: name::hosts(stored.object.name(), &view.routes.domain).private_fqdn,
+            port: route(&view.routes, stored.object.name()).map_or(0, |route| route.port.into()),
+            l3_mode: set_service_configs_response::L3Mode::V4.into(),
+        }))
     }
 }

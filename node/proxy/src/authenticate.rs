@@ -1,4 +1,4 @@
-//! Finds the Session of an access token. Each worker verifies a token once and keeps it in a bounded cache. Whether it
+//! Finds the Session of an access token or a tunnel. Each worker verifies a token once and keeps it in a bounded cache. Whether it
 //! is still valid is looked up in the view of Sessions on every request.
 
 use std::{cell::RefCell, sync::Arc};
@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 
 use octelium_actors::{
     router::{Access, Routes},
-    sessions::{SessionEntry, Sessions, entry::LiveToken, gate},
+    sessions::{ConnectionId, SessionEntry, Sessions, entry::LiveToken, gate},
 };
 use octelium_consensus::SealingKey;
 use octelium_http::Headers;
@@ -119,8 +119,11 @@ pub fn identify(
         return Ok(());
     }
     view_age.check()?;
-    let (session, token) = session(&exchange.request.headers, routes, sessions, verifier, now_unix)
-        .map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
+    let found = match &exchange.request.peer.tunnel {
+        Some(tunnel) => of_tunnel(tunnel.connection, sessions, now_unix).map_err(str::to_owned),
+        None => session(&exchange.request.headers, routes, sessions, verifier, now_unix),
+    };
+    let (session, token) = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
     exchange.caller = Some(Caller { session, token });
     Ok(())
 }
@@ -144,6 +147,22 @@ pub fn session(
         verifier.forget(text);
     }
     checked.map_err(str::to_owned)
+}
+
+/// The Session whose tunnel this is, and its newest access token. The client has to renew that as any caller does.
+fn of_tunnel(
+    id: ConnectionId,
+    sessions: &Sessions,
+    now_unix: i64,
+) -> Result<(Arc<SessionEntry>, LiveToken), &'static str> {
+    let entry = sessions.get(id.session).ok_or("the tunnel's Session is gone")?;
+    if entry.connection.as_ref().is_none_or(|connection| connection.id != id) {
+        return Err("the tunnel is closed");
+    }
+    let token = entry.tokens.iter().find(|token| now_unix < token.until_unix);
+    let token =
+        token.ok_or("the access token of the tunnel's Session is expired, and the client hasn't renewed it")?.id;
+    check(entry, token, now_unix)
 }
 
 /// Whether this token of a Session is still valid, and no gate is closed for the Session.

@@ -3,10 +3,12 @@
 use std::{cell::RefCell, sync::Arc};
 
 use octelium_actors::{
-    plans::Plans,
+    plans::{Plans, policies_of},
     router::{Access, Route},
     sessions::{SessionEntry, gate},
+    subject,
 };
+use octelium_policy::{Context, Effect, decide};
 
 use super::{
     context::RequestContext,
@@ -39,4 +41,20 @@ pub fn decide_request(
     }
     let seen = octelium_actors::context_of(route, session.map(AsRef::as_ref), Some(context), now_unix_nanos);
     PLANS.with_borrow_mut(|plans| plans.decide(route, session, &seen)).into()
+}
+
+/// Decides an allowed request again, with `ctx.upstream` set to the connected Session that would serve it.
+pub fn allows_upstream(
+    session: Option<&Arc<SessionEntry>>,
+    route: &Route,
+    context: &RequestContext<'_>,
+    upstream: &SessionEntry,
+    now_unix_nanos: i64,
+) -> bool {
+    let (session, upstream) = (session.map(AsRef::as_ref), subject::upstream_of(upstream));
+    let seen = octelium_actors::context_of(route, session, Some(context), now_unix_nanos);
+    // Without a plan, which has taken `ctx.upstream` for missing.
+    let policies = policies_of(route, session).into_iter().map(AsRef::as_ref);
+    route.access == Access::Anonymous
+        || decide(policies, &Context { upstream: Some(&upstream), ..seen }).effect == Effect::Allow
 }

@@ -192,7 +192,7 @@ impl Request for RequestContext<'_> {
     }
 
     fn host(&self) -> &str {
-        &self.request.host
+        self.request.service_host()
     }
 
     fn scheme(&self) -> &str {

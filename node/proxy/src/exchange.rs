@@ -5,7 +5,7 @@ use std::{borrow::Cow, cell::OnceCell, rc::Rc, sync::Arc, time::SystemTime};
 use http::{Method, Version};
 use octelium_actors::{
     router::{EffectiveConfig, Route},
-    sessions::{SessionEntry, entry::LiveToken},
+    sessions::{ConnectionId, SessionEntry, entry::LiveToken},
 };
 use octelium_api::origin;
 use octelium_http::{Body, FixedResponse, Headers, Interims};
@@ -42,6 +42,16 @@ pub struct Peer {
     /// The host name that the caller sent in the TLS handshake (SNI). Not set for a trusted proxy, which speaks for
     /// others.
     pub tls_name: OnceCell<Box<str>>,
+    /// Set if the connection came through a tunnel.
+    pub tunnel: Option<Box<TunnelPeer>>,
+}
+
+/// What a connection inside a tunnel says by itself. Nothing in its requests can change either.
+pub struct TunnelPeer {
+    /// The tunnel, and with it the caller's Session.
+    pub connection: ConnectionId,
+    /// The private name of the Service whose address was dialled.
+    pub host: Box<str>,
 }
 
 impl Peer {
@@ -120,6 +130,8 @@ pub struct Request {
     pub grpc: Option<super::grpc::Call>,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
+    /// The connected Session that it was sent to last.
+    pub upstream_session: Option<Arc<SessionEntry>>,
     /// Counts it among the requests in flight, until its record is written.
     pub permit: Option<RequestPermit>,
 }
@@ -294,6 +306,7 @@ impl Request {
             headers: self.headers.clone(),
             buffered: self.buffered.clone(),
             route: self.route.clone(),
+            upstream_session: None,
             body: Body::empty(),
             interims: Interims::default(),
             reservation: None,
@@ -302,6 +315,12 @@ impl Request {
             permit: None,
             ..*self
         }
+    }
+
+    /// The host that chooses the Service, and that rules see. Inside a tunnel `host` is whatever the caller's program
+    /// was given, such as `localhost`, and serves only to write links back to it.
+    pub fn service_host(&self) -> &str {
+        self.peer.tunnel.as_ref().map_or(&self.host, |tunnel| &tunnel.host)
     }
 
     /// The rejection of a request whose host belongs to no Service.

@@ -3,6 +3,7 @@
 mod balance;
 mod client_certificate;
 pub mod connect;
+mod destinations;
 mod empty_body;
 pub mod endpoints;
 mod health;
@@ -11,17 +12,27 @@ mod retry;
 pub mod tcp;
 pub mod tls;
 mod trailers;
+pub mod tunnel;
 mod upstream_auth;
 
 use std::{borrow::Cow, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
 use http::{HeaderName, HeaderValue, StatusCode, Uri, Version, header, uri::PathAndQuery};
-use octelium_actors::router::{Choice, EffectiveConfig, Route, Routes, Scheme, Upstream, UpstreamAuth};
+use octelium_actors::{
+    router::{Choice, EffectiveConfig, Route, Routes, Scheme, UpstreamAuth},
+    sessions::Sessions,
+};
 use octelium_http::{Body, Headers, Interims, Request, Response};
 use octelium_http1::{Pool, SendError};
 use octelium_plugins::path;
 
-use self::{balance::Attempt, connect::Dialer, endpoints::Endpoints};
+use self::{
+    balance::Attempt,
+    connect::{Connector, Dialer},
+    destinations::Destination,
+    endpoints::Endpoints,
+    tunnel::Tunnels,
+};
 use super::{
     access_log::AccessLog,
     cors,
@@ -53,6 +64,10 @@ pub struct Forwarder {
     pub http2: octelium_http2::Pool,
     /// Opens new connections.
     pub dialer: Rc<Dialer>,
+    /// Opens connections to connected Sessions.
+    pub tunnels: Box<dyn Tunnels>,
+    /// Tells which Sessions serve an upstream.
+    pub sessions: Arc<Sessions>,
     /// Opened Secrets.
     pub secrets: Secrets,
     /// Tokens of OAuth2 servers for upstreams.
@@ -159,11 +174,11 @@ impl Forwarder {
             Box::pin(self.send_with_retries(exchange, &attempt, delivery, request)).await?
         } else {
             exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
+            let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
             let sent = if upstream.is_http2 {
-                let mut sending = Box::pin(self.over_http2(upstream, routes, request));
+                let mut sending = Box::pin(self.over_http2(connector.pool_key(), &connector, request));
                 in_flight::or_revoked(exchange, sending.as_mut()).await??
             } else {
-                let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
                 let sending = pin!(self.pool.send(connector.pool_key(), &connector, request));
                 in_flight::or_revoked(exchange, sending).await?
             };
@@ -187,33 +202,38 @@ impl Forwarder {
         Ok(response)
     }
 
-    /// Sends one attempt to one upstream, where there are several upstreams or retries.
+    /// Sends one attempt to one destination, where there are several or retries.
     async fn send_once(
         &self,
-        upstream: &Upstream,
+        Destination { upstream, via }: Destination<'_>,
         routes: &Routes,
         request: Request,
     ) -> Result<Result<Response, SendError>, Rejection> {
+        let mut connector = self.dialer.connector(upstream, routes, &self.secrets)?;
+        connector.via = via.map(|serving| (&*self.tunnels, &*serving.listener));
+        let key: &str = match via {
+            Some(serving) => &[&serving.listener.key, " ", connector.pool_key()].concat(),
+            None => connector.pool_key(),
+        };
         if upstream.is_http2 {
-            return self.over_http2(upstream, routes, request).await;
+            return self.over_http2(key, &connector, request).await;
         }
-        let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
-        Ok(self.pool.send(connector.pool_key(), &connector, request).await)
+        Ok(self.pool.send(key, &connector, request).await)
     }
 
     async fn over_http2(
         &self,
-        upstream: &Upstream,
-        routes: &Routes,
+        key: &str,
+        connector: &Connector<'_>,
         request: Request,
     ) -> Result<Result<Response, SendError>, Rejection> {
-        let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
+        let upstream = connector.upstream;
         let interims = request.interims.clone();
         let hint = |links: &Headers| interims.push(StatusCode::EARLY_HINTS, links);
         let request = as_http2(request, upstream.scheme)?;
         let sent = match upstream.is_grpc {
-            true => self.http2.send_call(connector.pool_key(), &connector, request).await,
-            false => self.http2.send_and_hint(connector.pool_key(), &connector, request, &hint).await,
+            true => self.http2.send_call(key, connector, request).await,
+            false => self.http2.send_and_hint(key, connector, request, &hint).await,
         };
         Ok(sent.map(Response::from))
     }
@@ -298,6 +318,7 @@ fn ending(sent: &Result<Response, SendError>) -> Ending {
 
 fn code(error: &SendError) -> Code {
     match error {
+        SendError::Connect(error) if tunnel::is_disconnected(error) => Code::UpstreamDisconnected,
         SendError::Connect(_) => Code::UpstreamUnreachable,
         SendError::ConnectTimeout | SendError::HeadTimeout => Code::UpstreamTimeout,
         SendError::Closed | SendError::Io(_) => Code::UpstreamClosed,

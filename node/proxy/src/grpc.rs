@@ -91,7 +91,7 @@ pub(crate) fn begin(request: &mut Request, routes: &Routes) -> Option<Instant> {
         return None;
     }
     let (mut protocol, _) = Protocol::of(&request.headers, "content-type")?;
-    routes.route(&request.host).filter(|route| route.mode == Mode::Grpc)?;
+    routes.route(request.service_host()).filter(|route| route.mode == Mode::Grpc)?;
     if protocol == Protocol::WebText {
         request.body = web::decode_text(std::mem::take(&mut request.body));
     }

@@ -94,7 +94,7 @@ impl Slot {
 }
 
 /// What the rules about this caller at this Service read.
-fn reads(session: Option<&Arc<SessionEntry>>, route: &Route) -> Reads {
+pub(crate) fn reads(session: Option<&Arc<SessionEntry>>, route: &Route) -> Reads {
     session.map_or(route.reads, |session| route.reads | session.reads)
 }
 
@@ -301,7 +301,7 @@ impl RevocationGuard {
         let now = Now::read();
         let routes = self.in_flight.views.routes.load_full();
         let began = request.route.as_ref().map(|route| route.reference.uid.as_str());
-        let route = routes.route(&request.host).filter(|route| Some(route.reference.uid.as_str()) == began);
+        let route = routes.route(request.service_host()).filter(|route| Some(route.reference.uid.as_str()) == began);
         let route = route.ok_or_else(|| Rejection::new(Code::HostUnknown, "the Service is gone from this host"))?;
         if route.is_disabled {
             return Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled"));
@@ -318,7 +318,10 @@ impl RevocationGuard {
             if self.awaits_turn(request, reads, cx) {
                 return Ok(());
             }
-            decide(request, session.as_ref(), route, reads, now)?;
+            let newest =
+                |known: &Arc<SessionEntry>| self.in_flight.views.sessions.get(known.uid).unwrap_or(known.clone());
+            let upstream = request.upstream_session.as_ref().filter(|_| reads.upstream).map(newest);
+            decide(request, session.as_ref(), route, upstream.as_deref(), reads, now)?;
         }
         self.share = None;
         let mut slot = Slot::of(session.as_ref(), route);
@@ -376,6 +379,7 @@ fn decide(
     request: &exchange::Request,
     session: Option<&Arc<SessionEntry>>,
     route: &Arc<Route>,
+    upstream: Option<&SessionEntry>,
     reads: Reads,
     now: Now,
 ) -> Result<(), Rejection> {
@@ -391,5 +395,12 @@ fn decide(
     };
     let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
     let decision = authorize::decide_request(session, route, &context, now.unix_nanos);
-    if decision.is_allowed { Ok(()) } else { Err(withdrawn(decision.reason.name())) }
+    if !decision.is_allowed {
+        return Err(withdrawn(decision.reason.name()));
+    }
+    match upstream.is_none_or(|upstream| authorize::allows_upstream(session, route, &context, upstream, now.unix_nanos))
+    {
+        true => Ok(()),
+        false => Err(withdrawn("a policy denies the Session that serves the request")),
+    }
 }

@@ -140,7 +140,13 @@ impl Connection {
         let Some(TrustedProxy { address, trusted }) = &self.trusted_proxy else { return self.peer.clone() };
         let ip = client_address::client(*address, headers, trusted).to_string().into();
         let is_tls = self.peer.is_tls;
-        Rc::new(Peer { ip, is_tls, is_https: is_tls || client_address::is_https(headers), tls_name: OnceCell::new() })
+        Rc::new(Peer {
+            ip,
+            is_tls,
+            is_https: is_tls || client_address::is_https(headers),
+            tls_name: OnceCell::new(),
+            tunnel: None,
+        })
     }
 
     /// Counts a request among those under way.

@@ -2,6 +2,7 @@
 
 use std::{rc::Rc, sync::Arc};
 
+use http::header;
 use octelium_actors::router::{Access, Route, Routes};
 use octelium_http::{Body, Request, Response};
 use octelium_http1::{Handler, MalformedRequest};
@@ -107,10 +108,10 @@ async fn run(
 ) -> Result<Response, Rejection> {
     // Before anything reads it: policy and upstream see one path.
     exchange.request.canonicalize()?;
-    if proxy.built_in.serves(exchange, routes) {
+    if exchange.request.peer.tunnel.is_none() && proxy.built_in.serves(exchange, routes) {
         return proxy.built_in.answer(proxy, exchange, routes, now).await;
     }
-    let route = routes.route(&exchange.request.host).ok_or_else(|| exchange.request.unknown_host())?;
+    let route = routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?;
     exchange.request.route = Some(route.clone());
     if route.is_disabled {
         return Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled"));
@@ -134,7 +135,7 @@ async fn run(
     {
         return Ok(response);
     }
-    // Credential → Session, asked of the view on every request. Nobody after this sees the credential.
+    // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
     let Proxy { views, token_verifier, view_age, .. } = &**proxy;
     authenticate::identify(exchange, route.access, routes, &views.sessions, token_verifier, view_age, now.unix)?;
     // From here on the guard ends the request when its caller loses access.
@@ -250,6 +251,12 @@ impl Connection {
     pub fn exchange(&self, mut request: Request, now: &Now) -> Exchange {
         let options = self.proxy.access_log.options();
         let declared_bytes = request.body.length();
+        let port = exchange::port(&request.headers, &request.host);
+        // Rules may read the header too, and must find the Service in it that is really asked.
+        if let Some(tunnel) = &self.peer.tunnel {
+            request.headers.remove(header::HOST);
+            request.headers.try_append(&header::HOST, tunnel.host.as_bytes());
+        }
         Exchange {
             request: exchange::Request {
                 id: self.proxy.next_id(),
@@ -258,7 +265,7 @@ impl Connection {
                 timeline: Timeline::new(&options, &mut request.body),
                 started: now.time,
                 peer: self.peer_of(&request.headers),
-                port: exchange::port(&request.headers, &request.host),
+                port,
                 host: request.host,
                 method: request.method,
                 decoded_path: None,
@@ -278,6 +285,7 @@ impl Connection {
                 cors: None,
                 grpc: None,
                 route: None,
+                upstream_session: None,
                 permit: None,
             },
             caller: None,

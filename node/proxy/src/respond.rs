@@ -5,7 +5,10 @@ use octelium_http::{Body, Headers, Response};
 
 pub use octelium_http::{Code, Rejection};
 
-use super::{exchange::Exchange, hex, plugins};
+use super::{
+    exchange::{Exchange, Request},
+    hex, plugins,
+};
 
 /// Identifies the decision; also in the access log.
 pub const DECISION: HeaderName = HeaderName::from_static("x-octelium-decision");
@@ -48,10 +51,15 @@ impl ErrorFormat {
 }
 
 /// Writes the body: what happened, and where the reason is found.
-fn explain(response: &mut Response, code: Code, id: &str, format: ErrorFormat) {
-    let (status, code, sentence) = (code.status(), code.text(), code.sentence());
+fn explain(response: &mut Response, code: Code, id: &str, request: &Request) {
+    let sentence: &str = match (code, &request.route) {
+        // A name has no character that JSON or HTML would have to escape.
+        (Code::UpstreamDisconnected, Some(route)) => &code.sentence().replace("SERVICE", &route.reference.name),
+        _ => code.sentence(),
+    };
+    let (status, code) = (code.status(), code.text());
     let ask = "Whoever runs this gateway finds the reason in its access log, by the decision's id";
-    let (media_type, text) = match format {
+    let (media_type, text) = match request.error_format {
         ErrorFormat::Text => ("text/plain; charset=utf-8", [code, ": ", sentence, " ", ask, ": ", id, "\n"].concat()),
         ErrorFormat::Json => (
             "application/json",
@@ -86,12 +94,7 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     headers.append(&header::CACHE_CONTROL, &HeaderValue::from_static("no-store"));
     let is_told = rejection.response.as_ref().is_some_and(|configured| plugins::refusal(configured, &mut response));
     if !is_told {
-        explain(
-            &mut response,
-            rejection.code,
-            &String::from_utf8_lossy(id.as_flattened()),
-            exchange.request.error_format,
-        );
+        explain(&mut response, rejection.code, &String::from_utf8_lossy(id.as_flattened()), &exchange.request);
     }
     response
 }

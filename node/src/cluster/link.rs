@@ -25,7 +25,7 @@ use octelium_consensus::transport::{Link, LinkError, Method, Parts};
 use octelium_proxy::forward::{resolver::RESOLVER, tcp};
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{net::TcpStream, sync::watch, time::Instant};
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use uuid::Uuid;
 
 use super::{
@@ -128,6 +128,14 @@ impl TlsLink {
         inner.config.store(config);
         Ok(())
     }
+
+    /// A new connection to a node, for another protocol than HTTP/2. The caller sets the timeout.
+    pub(super) async fn connect(&self, node: u64, address: &str, protocol: &[u8]) -> Result<TlsStream<TcpStream>> {
+        let inner = self.inner.get().context("this node has no certificate yet")?;
+        let mut config = ClientConfig::clone(&inner.config.load());
+        config.alpn_protocols = vec![protocol.to_vec()];
+        inner.secure(Arc::new(config), node, address).await
+    }
 }
 
 /// Notes whether another node refused this one as a duplicate, or listened to it. True once none has listened for longer than a restart could
@@ -159,18 +167,21 @@ impl Inner {
         connection.get(|sender| !sender.is_closed(), connect).await
     }
 
-    async fn connect(self: Arc<Self>, node: u64, address: String) -> Result<Sender, String> {
-        let (config, began) = (self.config.load_full(), Instant::now());
+    /// Connects to a node by TLS: to a pod by its IP address first.
+    async fn secure(&self, config: Arc<ClientConfig>, node: u64, address: &str) -> Result<TlsStream<TcpStream>> {
         let attempt = |address: String| {
             let (config, name) = (config.clone(), server_name(self.cluster, node));
-            async move { connect::<Sending>(config, &address, name).await }.boxed()
+            async move { secure(config, &address, name).await }.boxed()
         };
-        let mut connecting = attempt(address.clone());
-        if let Some(ip) = self.pod.as_ref().and_then(|pod| pod.locate(&address)) {
-            let by_name = tokio::time::sleep(NAME_DELAY).then(|()| connecting).boxed();
-            let first = select_ok([attempt(ip.to_string()), by_name]);
-            connecting = async move { Ok(first.await?.0) }.boxed();
-        }
+        let by_name = attempt(address.to_owned());
+        let Some(ip) = self.pod.as_ref().and_then(|pod| pod.locate(address)) else { return by_name.await };
+        let by_name = tokio::time::sleep(NAME_DELAY).then(|()| by_name).boxed();
+        Ok(select_ok([attempt(ip.to_string()), by_name]).await?.0)
+    }
+
+    async fn connect(self: Arc<Self>, node: u64, address: String) -> Result<Sender, String> {
+        let began = Instant::now();
+        let connecting = async { begin_http2(self.secure(self.config.load_full(), node, &address).await?).await };
         let made = match tokio::time::timeout(CONNECT_WITHIN, connecting).await {
             Ok(made) => made.map_err(|error| format!("{error:#}")),
             Err(_) => Err(format!("no answer within {} s", CONNECT_WITHIN.as_secs())),
@@ -226,6 +237,10 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
+    begin_http2(secure(config, address, name).await?).await
+}
+
+async fn secure(config: Arc<ClientConfig>, address: &str, name: ServerName<'static>) -> Result<TlsStream<TcpStream>> {
     // The handshake counts too: an address that accepts the connection and then says nothing is passed over for the
     // next one.
     let stream = tcp::first(addresses(address).await?.into_iter(), |address| {
@@ -238,7 +253,15 @@ where
             connector.connect(name, stream).await.map_err(|error| named("shaking hands with", error))
         }
     });
-    let stream = stream.await?;
+    Ok(stream.await?)
+}
+
+async fn begin_http2<B>(stream: TlsStream<TcpStream>) -> Result<http2::SendRequest<B>>
+where
+    B: http_body::Body + Unpin + Send + 'static,
+    B::Data: Send,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(ALIVE_EVERY)

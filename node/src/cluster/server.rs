@@ -34,9 +34,10 @@ use super::{
     authority::{Identity, is_of_node},
     incarnation::{Incarnation, Incarnations},
     join::REQUEST_BYTES_MAX,
+    relay::{self, Relayed},
     tls,
 };
-use crate::admin_socket::Served;
+use crate::{admin_socket::Served, tunnel::Work};
 
 /// Names the node that sends a request; its certificate proves it.
 pub(super) const NODE: HeaderName = HeaderName::from_static("octelium-node");
@@ -145,6 +146,11 @@ async fn serve(stream: TcpStream, shared: &Arc<Shared>, is_node: &AtomicBool) ->
     let certificate: Arc<Option<CertificateDer<'static>>> = Arc::new(certificate);
     let is_stranger = certificate.is_none();
     is_node.store(!is_stranger, Ordering::Relaxed);
+    if stream.get_ref().1.alpn_protocol() == Some(relay::PROTOCOL) {
+        let relayed = Relayed::accept(stream, shared.cluster, &shared.replica).await?;
+        shared.served.tunnels.get().context("this node is starting")?.send(Work::Relayed(relayed));
+        return Ok(());
+    }
     let service = service_fn(|request| {
         let (shared, certificate) = (shared.clone(), certificate.clone());
         async move { Ok::<_, std::convert::Infallible>(answer(&shared, certificate.as_ref().as_ref(), request).await) }

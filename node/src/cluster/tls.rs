@@ -44,7 +44,7 @@ pub fn server(identity: &Identity) -> Result<Arc<ServerConfig>> {
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(clients)
         .with_single_cert(chain, identity.private_key())?;
-    config.alpn_protocols = alpn();
+    config.alpn_protocols = [alpn(), vec![super::relay::PROTOCOL.to_vec()]].concat();
     Ok(Arc::new(config))
 }
 

@@ -3,6 +3,7 @@
 
 use std::{
     future::poll_fn,
+    net::IpAddr,
     pin::{Pin, pin},
     rc::Rc,
     sync::Arc,
@@ -19,7 +20,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use http_body::Frame;
 use octelium_actors::router::Access;
 use octelium_api::descriptor;
-use octelium_control::{Caller, ClientInfo, PrivateCause, lockout};
+use octelium_control::{Caller, ClientInfo, PrivateCause, connect::Arrival, lockout};
 use octelium_http::{Body, BodyError, Request, Response, Source};
 use octelium_http1::{Drain, Handler, MalformedRequest};
 use octelium_proxy::{
@@ -33,7 +34,7 @@ use octelium_proxy::{
 };
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Status};
 use tower::ServiceExt;
@@ -51,6 +52,9 @@ const WAIT_FOR_CHANGE: &str = "/octelium.control.v1.ControlService/WaitForChange
 /// too old, to those who may ask it by the last view: that is when people need it.
 const GET_CLUSTER: &str = "/octelium.control.v1.ControlService/GetCluster";
 
+/// Opens a tunnel. Its messages go on for as long as that lasts.
+const CONNECT: &str = "/octelium.api.main.user.v1.MainService/Connect";
+
 /// The time limit for a call's message. The largest is a backup of 256 MiB.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -62,11 +66,13 @@ pub struct Api {
     pub control: ControlEndpoints,
     /// Fires when the node stops.
     pub drain: Drain,
+    /// The address of this node that the caller has connected to.
+    pub local: IpAddr,
 }
 
 impl Handler for Api {
     async fn handle(&self, request: Request) -> Response {
-        call(&self.connection, &self.control, &self.drain, request).await
+        call(self, request).await
     }
 
     fn given_up(&self, request: Request) {
@@ -82,7 +88,7 @@ impl Handler for Api {
     }
 }
 
-async fn call(connection: &Connection, control: &ControlEndpoints, drain: &Drain, request: Request) -> Response {
+async fn call(Api { connection, control, drain, local }: &Api, request: Request) -> Response {
     let now = Now::read();
     let proxy = &connection.proxy;
     let mut guard = ResponseGuard::new(&proxy.access_log, || connection.exchange(request, &now));
@@ -123,6 +129,9 @@ async fn call(connection: &Connection, control: &ControlEndpoints, drain: &Drain
     if let Some(call) = lockout_call {
         request.extensions_mut().insert(call);
     }
+    if let Some(caller) = exchange.caller.as_ref().filter(|_| path == CONNECT) {
+        request.extensions_mut().insert(Arrival { local: *local, token: caller.token });
+    }
     let service = control.control().grpc();
     let mut answering = pin!(control.run(!is_read, async move { service.oneshot(request).await }));
     // A caller that takes long to send its message may have lost access meanwhile.
@@ -135,7 +144,8 @@ async fn call(connection: &Connection, control: &ControlEndpoints, drain: &Drain
             })
         }
     };
-    let mut forwarding = forward_body(body, sender, is_caller_valid).boxed_local().fuse();
+    let within = if path == CONNECT { Duration::MAX } else { MESSAGE_TIMEOUT };
+    let mut forwarding = forward_body(body, sender, within, is_caller_valid).boxed_local().fuse();
     let mut ended = pin!(async {
         if is_login {
             sleep(BUILT_IN_TIMEOUT).await;
@@ -190,18 +200,16 @@ type Piece = Result<Option<Bytes>, Status>;
 
 /// Forwards a call's body as fast as it is read at the other end. The end is forwarded only if the caller is still
 /// valid then.
-async fn forward_body(mut body: Body, to: mpsc::Sender<Piece>, is_caller_valid: impl Fn() -> bool) {
-    let until = Instant::now() + MESSAGE_TIMEOUT;
-    while let Ok(Some(piece)) = timeout_at(until, body.next()).await {
-        let Ok(piece) = piece else { return };
-        if to.send(Ok(Some(piece))).await.is_err() {
-            return;
+async fn forward_body(mut body: Body, to: mpsc::Sender<Piece>, within: Duration, is_caller_valid: impl Fn() -> bool) {
+    let forwarding = async {
+        while let Some(piece) = body.next().await {
+            to.send(Ok(Some(piece.ok()?))).await.ok()?;
         }
-    }
-    if Instant::now() < until {
         let end = if is_caller_valid() { Ok(None) } else { Err(Status::unauthenticated("log in again")) };
-        to.send(end).await.ok(); // the call may be over already
-    }
+        to.send(end).await.ok()
+    };
+    // However it ends, the call sees that: it is over already, or its body is broken off.
+    timeout(within, forwarding).await.ok();
 }
 
 /// A call's body, as the control runtime reads it.

@@ -27,6 +27,11 @@ impl<IO: AsyncRead + Unpin> Rewind<IO> {
         Self { prefix: Bytes::new(), io }
     }
 
+    /// The stream itself.
+    pub fn get_ref(&self) -> &IO {
+        &self.io
+    }
+
     /// Reads into `seen` once, however little there is. Returns the number of bytes; 0 is the end.
     ///
     /// # Errors

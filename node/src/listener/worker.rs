@@ -1,5 +1,7 @@
 //! One worker: a thread, its runtime, its listeners, its connections.
 
+mod tunneled;
+
 use std::{
     cell::{Cell, OnceCell},
     io,
@@ -55,6 +57,7 @@ use crate::{
     config::Listen,
     control_endpoints::ControlEndpoints,
     telemetry::{access_log::LogQueue, metrics::workers::WorkerGauges},
+    tunnel::{Tunnels, WorkerPart, dial},
 };
 
 /// The ticks between two sweeps of idle connections: ten seconds.
@@ -112,6 +115,8 @@ pub struct Parts {
     pub balancers: Arc<Networks>,
     /// Proxies whose `X-Forwarded-For` is believed.
     pub trusted_proxies: Arc<Networks>,
+    /// The node's tunnels.
+    pub tunnels: Arc<Tunnels>,
     /// How long requests under way may take once draining.
     pub drain_timeout: Duration,
 }
@@ -133,6 +138,7 @@ pub fn start(
     index: usize,
     parts: Parts,
     sockets: Vec<ListenSocket>,
+    tunnels: WorkerPart,
     draining: watch::Receiver<bool>,
     ended: Arc<Notify>,
 ) -> io::Result<JoinHandle<io::Result<()>>> {
@@ -142,7 +148,7 @@ pub fn start(
         // Blocking threads parse large JSON bodies.
         builder.enable_all().max_blocking_threads(16).on_thread_unpark(octelium_http1::clock::start_round);
         let runtime = builder.build_local(LocalOptions::default())?;
-        runtime.block_on(run(index, parts, sockets, draining))
+        runtime.block_on(run(index, parts, sockets, tunnels, draining))
     })
 }
 
@@ -150,6 +156,7 @@ async fn run(
     index: usize,
     parts: Parts,
     sockets: Vec<ListenSocket>,
+    tunnels: WorkerPart,
     mut draining: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let recorder = Recorder::new(parts.telemetry.clone());
@@ -172,6 +179,8 @@ async fn run(
             upstream_tokens: UpstreamTokens::new(parts.upstream_tokens.clone(), pool.clone(), dialer.clone()),
             pool,
             dialer,
+            tunnels: Box::new(dial::Dialer(parts.tunnels.clone())),
+            sessions: parts.views.sessions.clone(),
             endpoints: Endpoints::default(),
             connect_timeout: parts.pool.connect_timeout,
             access_log: access_log.clone(),
@@ -220,6 +229,7 @@ async fn run(
     let view_follower = tokio::task::spawn_local(follow_views(server.parts.views.clone(), in_flight));
     let fair_share = tokio::task::spawn_local(octelium_http1::fair_share::run_scheduler());
     let write_batch = tokio::task::spawn_local(octelium_http1::write_batch::run_writer());
+    let tunnels = tokio::task::spawn_local(tunneled::serve(server.clone(), tunnels));
     let mut acceptors = Vec::new();
     for socket in sockets {
         let listener = TcpListener::from_std(socket.listener)?;
@@ -243,6 +253,7 @@ async fn run(
         );
     }
     flusher.abort();
+    tunnels.abort();
     view_follower.abort();
     fair_share.abort();
     write_batch.abort();
@@ -314,14 +325,14 @@ impl Server {
     }
 
     /// Admits a connection. If the process has too many, an idle one is evicted for it.
-    fn admit(&self, address: IpAddr, listen: Listen) -> Result<ConnectionPermit, AdmissionError> {
+    fn admit(&self, address: IpAddr, is_proxied: bool, is_proxy: bool) -> Result<ConnectionPermit, AdmissionError> {
         // Only a trusted load balancer can speak for others.
-        if listen.is_proxied && !self.parts.balancers.contains(address) {
+        if is_proxied && !self.parts.balancers.contains(address) {
             return Err(AdmissionError::UntrustedBalancer);
         }
         let (permit, is_over) = self.parts.connections.admit();
-        if !listen.is_proxied {
-            permit.assign_to(address, self.parts.trusted_proxies.contains(address))?;
+        if !is_proxied {
+            permit.assign_to(address, is_proxy)?;
         }
         if is_over {
             if !self.eviction_ring.evict_one() {
@@ -394,7 +405,7 @@ async fn accept(server: Rc<Server>, listener: TcpListener, listen: Listen, mut d
 
 /// Serves a connection in a task of its own. Over a limit it is closed at once, before it costs anything.
 fn serve_or_refuse(server: &Rc<Server>, stream: TcpStream, address: SocketAddr, listen: Listen) {
-    match server.admit(address.ip(), listen) {
+    match server.admit(address.ip(), listen.is_proxied, server.parts.trusted_proxies.contains(address.ip())) {
         Ok(permit) => {
             let permit = Rc::new(permit);
             let task = tokio::task::spawn_local(connection(
@@ -451,17 +462,14 @@ async fn connection(
             is_tls: listen.is_tls,
             is_https: listen.is_tls,
             tls_name: OnceCell::new(),
+            tunnel: None,
         }),
         permit,
         trusted_proxy: trusted_proxy(server, ip),
     });
     let client = &*handler.peer.ip;
     if !listen.is_tls {
-        return match begins_http2(server, &mut io).await {
-            None => {}
-            Some(true) => serve_http2(server, io, &server.parts.http2, &*handler, client).await,
-            Some(false) => serve_http1(server, io, &handler).await,
-        };
+        return serve_plain(server, io, &handler).await;
     }
     let mut accepted = Box::pin(server.parts.tls.accept(io)).await;
     if let Some(name) = accepted.as_mut().ok().and_then(|accepted| accepted.name.take()) {
@@ -469,6 +477,7 @@ async fn connection(
     }
     match accepted {
         Ok(accepted) if accepted.is_api || accepted.is_http2 => {
+            let Ok(local) = accepted.stream.get_ref().0.get_ref().local_addr() else { return };
             let Some(io) = Box::pin(read_first_bytes(server, accepted.stream)).await else { return };
             match accepted.is_api {
                 true => {
@@ -480,6 +489,7 @@ async fn connection(
                         connection: handler.clone(),
                         control: server.control.clone(),
                         drain: server.drain.clone(),
+                        local: local.ip(),
                     };
                     serve_http2(server, io, &limits, &api, client).await;
                 }
@@ -526,8 +536,20 @@ async fn read_first_bytes<IO: AsyncRead + AsyncWrite + Unpin>(server: &Server, i
     (read > 0).then_some(io)
 }
 
+/// Serves a connection without TLS, in the version of HTTP that it begins with.
+async fn serve_plain<IO>(server: &Server, mut io: Rewind<IO>, handler: &Connection)
+where
+    IO: AsyncRead + AsyncWrite + Unpin + 'static,
+{
+    match begins_http2(server, &mut io).await {
+        None => {}
+        Some(true) => serve_http2(server, io, &server.parts.http2, handler, &handler.peer.ip).await,
+        Some(false) => serve_http1(server, io, handler).await,
+    }
+}
+
 /// Whether the caller's first bytes are HTTP/2; `None`: there are none.
-async fn begins_http2(server: &Server, io: &mut Rewind<TcpStream>) -> Option<bool> {
+async fn begins_http2(server: &Server, io: &mut Rewind<impl AsyncRead + Unpin>) -> Option<bool> {
     let Limits { idle_timeout, head_timeout, .. } = server.parts.limits;
     let mut seen = BytesMut::new();
     let read = tokio::select! {

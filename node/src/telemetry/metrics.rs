@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::workers::WorkerGauges;
-use crate::identity::configured::ConfiguredCertificates;
+use crate::{identity::configured::ConfiguredCertificates, tunnel::Tunnels};
 
 /// What the metrics are read from.
 #[derive(Clone)]
@@ -33,7 +33,9 @@ pub struct Sources {
     pub view_age: ViewAge,
     /// Connections and requests of callers.
     pub connections: Arc<Connections>,
-    /// How their requests ended.
+    /// The tunnels that end here.
+    pub tunnels: Arc<Tunnels>,
+    /// How requests ended.
     pub totals: Totals,
     /// The metrics of requests, and the queues of exports.
     pub telemetry: Arc<Telemetry>,

@@ -340,10 +340,9 @@ async fn a_request_to_each_served_example_reaches_the_collector() {
 async fn what_this_node_cannot_serve_is_refused_by_name() {
     let stage = Stage::new().await;
     // So that nothing but the feature speaks against them.
-    stage.api.apply(&[workload("eu-central-2"), secret("reg-password", "x"), secret("ghcr-token", "x")]).await;
+    stage.api.apply(&[secret("reg-password", "x"), secret("ghcr-token", "x")]).await;
     for (text, expected) in [
-        (example!("02-connected-session"), &[("spec.config.upstream.user", "(tunnels) are not supported yet")][..]),
-        (example!("04-managed-container"), &[("spec.config.upstream.container", "containerSocket")]),
+        (example!("04-managed-container"), &[("spec.config.upstream.container", "containerSocket")][..]),
         (
             example!("08-dynamic-containers"),
             &[

@@ -5,7 +5,6 @@ use std::{fs, time::SystemTime};
 use octelium_api::core::{Credential, ListSessionOptions};
 use octelium_node::config::Settings;
 use serde_json::{Value, json};
-use tonic::Code;
 
 use crate::{
     octeliumctl::shell,
@@ -131,13 +130,4 @@ async fn the_end_of_roots_credential_is_told_in_time() {
             ["name"],
         "root-init"
     );
-}
-
-/// The official client asks again for ever after UNIMPLEMENTED.
-#[tokio::test]
-async fn a_tunnel_is_refused_for_good() {
-    let cluster = Cluster::start().await;
-    let refused = cluster.api.knock("/octelium.api.main.user.v1.MainService/Connect".to_owned()).await.unwrap_err();
-    assert_eq!(refused.code(), Code::PermissionDenied);
-    assert!(refused.message().contains("no tunnels yet"), "{refused:?}");
 }

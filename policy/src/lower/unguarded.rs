@@ -191,7 +191,7 @@ fn absence_of(ty: &Ty, name: &str) -> Option<Absence> {
             optional && !matches!(name, "metadata" | "spec" | "status")
         }
         Ty::Node(CtxNode::Ctx) if matches!(name, "session" | "user" | "groups") => return Some(Absence::Anonymous),
-        Ty::Node(CtxNode::Ctx) => name == "device",
+        Ty::Node(CtxNode::Ctx) => matches!(name, "device" | "upstream"),
         Ty::Node(node) => match schema::child(*node, name) {
             Some(Child::Absent(_)) => true,
             Some(Child::Http(_, field, _)) => matches!(field, HttpField::Body | HttpField::BodyMap),

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::{Delete, Id, Plan, Put, Step};
 use crate::{
+    connect,
     containers::{self, admission},
     lockout,
     rejection::Rejection,
@@ -119,8 +120,8 @@ impl Plan {
             Some(_) => metadata.updated_at = Some(now),
         }
         metadata.last_resource_version = std::mem::replace(&mut metadata.resource_version, Uuid::now_v7().to_string());
-        // A report of replicas doesn't hide who last changed the Service.
-        if self.actor.operation != containers::REPORT {
+        // A report of replicas or of a tunnel doesn't hide who last changed the resource.
+        if ![containers::REPORT, connect::REPORT].contains(&self.actor.operation.as_str()) {
             metadata.actor_ref.clone_from(&self.actor.session);
             metadata.actor_operation.clone_from(&self.actor.operation);
         }

@@ -76,6 +76,12 @@ impl Record<'_> {
         if let Some(config) = &outcome.config {
             out.text("config", &config.name);
         }
+        if let Some(session) = &request.upstream_session {
+            out.object("upstream", |out| {
+                out.reference("sessionRef", Some(&session.reference));
+                out.reference("userRef", Some(&session.user.reference));
+            });
+        }
     }
 
     fn common(&self, out: &mut impl Members) {

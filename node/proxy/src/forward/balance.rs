@@ -1,11 +1,11 @@
-//! Balances requests over upstreams that serve the same. Another upstream is tried only as long as none was reached.
+//! Balances requests over upstreams and connected Sessions that serve the same.
 
 use std::{
     cell::RefCell,
     pin::pin,
     rc::Rc,
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -14,8 +14,16 @@ use octelium_actors::router::{Delivery, EffectiveConfig, Route, Routes};
 use octelium_http::{Body, BodyError, Request, Response, Source};
 use octelium_http1::SendError;
 
-use super::{Forwarder, ending, upstream_auth::Credential};
+use super::{Forwarder, destinations::Destinations, ending, tunnel, upstream_auth::Credential};
 use crate::{exchange::Exchange, header_rules, in_flight, respond::Rejection, telemetry::timeline::Operation};
+
+/// How long a request waits for a client whose tunnel can't be reached while its Session still counts as connected. The
+/// official client connects again 2 s after it has lost its node.
+const RECONNECT_WAIT: Duration = Duration::from_secs(5);
+/// The first and the longest pause in that time.
+const RECONNECT_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
+/// How often a request is sent to another Session after one may have got it. The request itself may be the cause.
+const RESENDS_MAX: usize = 2;
 
 /// What all attempts of a request share.
 pub(super) struct Attempt<'a> {
@@ -61,7 +69,7 @@ impl ReplayableRequest {
 }
 
 impl Forwarder {
-    /// Sends a request to one of these upstreams. Once any part of it was sent, no other upstream is tried.
+    /// Sends a request to one of its destinations, and waits a moment if their clients are about to connect again.
     pub(super) async fn balance(
         &self,
         exchange: &mut Exchange,
@@ -69,19 +77,47 @@ impl Forwarder {
         delivery: &Delivery,
         replayable: &ReplayableRequest,
     ) -> Result<Result<Response, SendError>, Rejection> {
-        let endpoints = &delivery.endpoints;
-        // Endpoints that fail their health check are passed over like those that were tried.
-        let mut tried = match self.monitor(delivery, attempt.routes)? {
+        let unhealthy = match self.monitor(delivery, attempt.routes)? {
             Some(monitor) => in_flight::or_revoked(exchange, pin!(monitor.unhealthy())).await?,
             None => 0,
         };
+        let (began, mut pause, mut resends) = (Instant::now(), RECONNECT_PAUSES.0, 0);
+        loop {
+            let serving = self.sessions.connections().serving(&attempt.route.uid).cloned();
+            let serving = serving.as_ref().map_or(&[][..], |serving| serving);
+            let destinations = match self.destinations(exchange, attempt.route, delivery, unhealthy, serving) {
+                Ok(destinations) => destinations,
+                Err(error) => return Ok(Err(SendError::Connect(error))),
+            };
+            let sent = self.try_each(exchange, attempt, destinations, replayable, &mut resends).await?;
+            let is_disconnected = matches!(&sent, Err(SendError::Connect(error)) if tunnel::is_disconnected(error));
+            if !is_disconnected || began.elapsed() + pause > RECONNECT_WAIT {
+                return Ok(sent);
+            }
+            in_flight::or_revoked(exchange, pin!(tokio::time::sleep(pause))).await?;
+            pause = (2 * pause).min(RECONNECT_PAUSES.1);
+        }
+    }
+
+    /// Tries destinations until one was reached. Once any part of the request was sent, no other one is tried, with one
+    /// exception: a client accepts a connection before it dials its upstream, and may vanish at any time. So if its
+    /// connection breaks without a response, a request that is safe to repeat goes to another destination.
+    async fn try_each(
+        &self,
+        exchange: &mut Exchange,
+        attempt: &Attempt<'_>,
+        mut destinations: Destinations<'_>,
+        replayable: &ReplayableRequest,
+        resends: &mut usize,
+    ) -> Result<Result<Response, SendError>, Rejection> {
         // Enough time for one upstream that doesn't answer, and for another one.
         let connect_by = Instant::now() + self.connect_timeout * 3 / 2;
         let mut now = Instant::now();
         let mut failure = None;
-        while let Some((index, guard)) = self.endpoints.choose(endpoints, tried, now) {
-            let upstream = &endpoints[index];
-            tried |= 1 << index;
+        while let Some((index, guard)) = self.endpoints.choose(destinations.len(), |at| destinations[at].key(), now) {
+            let destination = destinations.swap_remove(index);
+            let upstream = destination.upstream;
+            exchange.request.upstream_session = destination.via.map(|serving| serving.session.clone());
             let mut request = replayable.copy();
             header_rules::set_host(
                 attempt.config.headers.as_ref(),
@@ -99,7 +135,7 @@ impl Forwarder {
             }
             exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
             let sent =
-                in_flight::or_revoked(exchange, pin!(self.send_once(upstream, attempt.routes, request))).await??;
+                in_flight::or_revoked(exchange, pin!(self.send_once(destination, attempt.routes, request))).await??;
             exchange.request.timeline.end(ending(&sent));
             now = Instant::now();
             match &sent {
@@ -115,7 +151,15 @@ impl Forwarder {
                     }
                     break;
                 }
-                Err(SendError::Closed | SendError::Io(_)) => guard.broken(now),
+                Err(SendError::Closed | SendError::Io(_)) => {
+                    guard.broken(now);
+                    let is_safe = replayable.is_whole && replayable.head.method.is_idempotent();
+                    if destination.via.is_some() && is_safe && *resends < RESENDS_MAX {
+                        *resends += 1;
+                        failure = Some(sent);
+                        continue;
+                    }
+                }
                 Err(_) => {}
             }
             return Ok(sent);

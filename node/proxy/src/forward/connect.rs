@@ -1,4 +1,4 @@
-//! Dials upstreams: name to address, TCP, TLS.
+//! Dials upstreams: name to address, TCP or a tunnel, TLS.
 
 use std::{
     cell::{Cell, RefCell},
@@ -11,7 +11,10 @@ use std::{
     task::{Context, Poll},
 };
 
-use octelium_actors::router::{Routes, Scheme, Tls, Upstream};
+use octelium_actors::{
+    router::{Routes, Scheme, Tls, Upstream},
+    sessions::Listener,
+};
 use octelium_http1::Connect;
 use rustls::pki_types::ServerName;
 use tokio::{
@@ -24,6 +27,7 @@ use super::{
     client_certificate::{ClientCertificate, ClientCertificates},
     resolver::RESOLVER,
     tcp, tls,
+    tunnel::{self, TunnelIo, Tunnels},
 };
 use crate::{respond::Rejection, secrets::Secrets};
 
@@ -44,8 +48,10 @@ pub struct Dialer {
 /// Dials one upstream.
 pub struct Connector<'a> {
     dialer: &'a Dialer,
-    upstream: &'a Upstream,
+    pub(super) upstream: &'a Upstream,
     client_certificate: Option<Rc<ClientCertificate>>,
+    /// The client that is dialled, for an upstream with a `user`.
+    pub(super) via: Option<(&'a dyn Tunnels, &'a Listener)>,
 }
 
 impl Dialer {
@@ -75,7 +81,7 @@ impl Dialer {
         secrets: &Secrets,
     ) -> Result<Connector<'a>, Rejection> {
         let client_certificate = self.client_certificates.get(upstream, routes, secrets)?;
-        Ok(Connector { dialer: self, upstream, client_certificate })
+        Ok(Connector { dialer: self, upstream, client_certificate, via: None })
     }
 
     /// A connector for an upstream that is shown no certificate.
@@ -89,7 +95,7 @@ impl Dialer {
         upstream: &'a Upstream,
         client_certificate: Option<Rc<ClientCertificate>>,
     ) -> Connector<'a> {
-        Connector { dialer: self, upstream, client_certificate }
+        Connector { dialer: self, upstream, client_certificate, via: None }
     }
 
     async fn tcp(&self, upstream: &Upstream) -> io::Result<TcpStream> {
@@ -134,7 +140,12 @@ impl Connect for Connector<'_> {
     type Io = UpstreamIo;
 
     async fn connect(&self) -> io::Result<UpstreamIo> {
-        self.connect_by(|| self.dialer.tcp(self.upstream)).await
+        match (&self.upstream.user, self.via) {
+            (None, _) => self.connect_by(|| self.dialer.tcp(self.upstream)).await,
+            (Some(_), Some((tunnels, listener))) => self.connect_through(tunnels, listener).await,
+            // Its name means another host in the gateway's network, if any.
+            (Some(user), None) => Err(tunnel::disconnected(format!("only Sessions of User `{user}` reach it"))),
+        }
     }
 }
 
@@ -144,24 +155,50 @@ impl Connector<'_> {
     /// # Errors
     /// Those of `dial` and of TLS.
     pub async fn connect_by(&self, dial: impl AsyncFnOnce() -> io::Result<TcpStream>) -> io::Result<UpstreamIo> {
-        let upstream = self.upstream;
-        let connector = match (upstream.scheme, &self.client_certificate) {
-            (Scheme::Http, _) => None,
-            (Scheme::Https, Some(certificate)) => Some(certificate.tls.clone()),
-            (Scheme::Https, None) => Some(self.dialer.tls(&upstream.tls)?),
-        };
+        let tls = self.tls()?;
         let stream = dial().await?;
         self.dialer.opened.update(|opened| opened + 1);
         stream.set_nodelay(true)?;
         tcp::keep_alive(&stream)?;
-        let Some(connector) = connector else { return Ok(UpstreamIo::Plain(stream)) };
+        Ok(match tls {
+            None => UpstreamIo::Plain(stream),
+            Some(tls) => UpstreamIo::Tls(Box::new(self.handshake(&tls, stream).await?)),
+        })
+    }
+
+    /// Connects through a client. TLS runs from here to the upstream, so the client sees nothing of it.
+    async fn connect_through(&self, tunnels: &dyn Tunnels, listener: &Listener) -> io::Result<UpstreamIo> {
+        let tls = self.tls()?;
+        let unreached = |error| tunnel::disconnected(format!("the Session's client can't be reached: {error}"));
+        let stream = tunnels.dial(listener).await.map_err(unreached)?;
+        self.dialer.opened.update(|opened| opened + 1);
+        Ok(UpstreamIo::Tunnel(match tls {
+            None => stream,
+            Some(tls) => Box::new(self.handshake(&tls, stream).await?),
+        }))
+    }
+
+    fn tls(&self) -> io::Result<Option<TlsConnector>> {
+        Ok(match (self.upstream.scheme, &self.client_certificate) {
+            (Scheme::Http, _) => None,
+            (Scheme::Https, Some(certificate)) => Some(certificate.tls.clone()),
+            (Scheme::Https, None) => Some(self.dialer.tls(&self.upstream.tls)?),
+        })
+    }
+
+    async fn handshake<IO: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        tls: &TlsConnector,
+        io: IO,
+    ) -> io::Result<TlsStream<IO>> {
+        let upstream = self.upstream;
         let name = ServerName::try_from(upstream.host.to_string())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        let stream = connector.connect(name, stream).await.map_err(|error| tls::explain(error, &upstream.host))?;
+        let stream = tls.connect(name, io).await.map_err(|error| tls::explain(error, &upstream.host))?;
         if upstream.is_http2 && stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err(io::Error::other("the upstream doesn't offer HTTP/2, which gRPC and isUpstreamHTTP2 need"));
         }
-        Ok(UpstreamIo::Tls(Box::new(stream)))
+        Ok(stream)
     }
 }
 
@@ -171,6 +208,8 @@ pub enum UpstreamIo {
     Plain(TcpStream),
     /// With TLS.
     Tls(Box<TlsStream<TcpStream>>),
+    /// Through a tunnel, with TLS or without.
+    Tunnel(Box<dyn TunnelIo>),
 }
 
 impl AsyncRead for UpstreamIo {
@@ -178,6 +217,7 @@ impl AsyncRead for UpstreamIo {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::Tunnel(stream) => Pin::new(stream).poll_read(cx, buf),
         }
     }
 }
@@ -187,6 +227,7 @@ impl AsyncWrite for UpstreamIo {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write(cx, buf),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, buf),
+            Self::Tunnel(stream) => Pin::new(stream).poll_write(cx, buf),
         }
     }
 
@@ -198,6 +239,7 @@ impl AsyncWrite for UpstreamIo {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
             Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
+            Self::Tunnel(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
         }
     }
 
@@ -205,6 +247,7 @@ impl AsyncWrite for UpstreamIo {
         match self {
             Self::Plain(stream) => stream.is_write_vectored(),
             Self::Tls(stream) => stream.is_write_vectored(),
+            Self::Tunnel(stream) => stream.is_write_vectored(),
         }
     }
 
@@ -212,6 +255,7 @@ impl AsyncWrite for UpstreamIo {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Tunnel(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
@@ -219,6 +263,7 @@ impl AsyncWrite for UpstreamIo {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Tunnel(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

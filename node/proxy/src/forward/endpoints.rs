@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use octelium_actors::router::Upstream;
+use octelium_actors::sessions::Listener;
 
 use super::health::Monitors;
 use crate::random::Random;
@@ -64,14 +64,17 @@ impl Endpoints {
     /// Chooses the endpoint for a request: of two random ones the one with fewer requests in flight. If all are
     /// ejected, it is the one whose ejection ends first.
     ///
-    /// `upstreams` has at least one entry. `tried` has a bit for each of them that must not be chosen; `None`: all were
-    /// tried.
-    pub fn choose(&self, upstreams: &[Arc<Upstream>], tried: u128, now: Instant) -> Option<(usize, EndpointGuard)> {
-        let left = || (0..upstreams.len()).filter(|index| tried & (1 << index) == 0);
-        let known = |index: usize| (index, self.endpoint(&upstreams[index], now));
+    /// `key` returns the key of each of the `count` endpoints. `None` if there are none.
+    pub fn choose<'k>(
+        &self,
+        count: usize,
+        key: impl Fn(usize) -> &'k Arc<str>,
+        now: Instant,
+    ) -> Option<(usize, EndpointGuard)> {
+        let known = |index: usize| (index, self.endpoint(key(index), now));
         let any = |but: Option<usize>| {
-            let from = self.random.next() as usize % upstreams.len();
-            let mut others = left().filter(|index| *index >= from).chain(left().filter(|index| *index < from));
+            let from = (self.random.next() as usize).checked_rem(count)?;
+            let mut others = (from..count).chain(0..from);
             others.find_map(|index| Some(known(index)).filter(|(_, one)| Some(index) != but && !one.is_ejected(now)))
         };
         let (index, endpoint) = match any(None) {
@@ -79,32 +82,34 @@ impl Endpoints {
                 Some(other) if other.1.in_flight.get() < one.1.in_flight.get() => other,
                 _ => one,
             },
-            None => left().map(known).min_by_key(|(_, endpoint)| endpoint.ejected_until.get())?,
+            None => (0..count).map(known).min_by_key(|(_, endpoint)| endpoint.ejected_until.get())?,
         };
         Some((index, EndpointGuard::new(endpoint, now)))
     }
 
     /// The origins of the endpoints that this worker avoids now, each with the reason: `ejected` or `health_check`.
+    /// Connected Sessions are left out: they come and go.
     pub fn avoided(&self, now: Instant) -> BTreeSet<(String, &'static str)> {
         // A pool key begins with the origin.
         let origin = |pool_key: &str| pool_key.split(' ').next().unwrap_or_default().to_owned();
         let (known, monitors) = (self.known.borrow(), self.monitors.borrow());
-        let ejected = known.iter().filter(|(_, endpoint)| endpoint.is_ejected(now));
+        let ejected =
+            known.iter().filter(|(key, endpoint)| endpoint.is_ejected(now) && !key.starts_with(Listener::KEY_PREFIX));
         let failing = monitors.values().flat_map(|monitor| monitor.failing());
         let failing = failing.map(|upstream| (origin(&upstream.pool_key), "health_check"));
         ejected.map(|(key, _)| (origin(key), "ejected")).chain(failing).collect()
     }
 
-    fn endpoint(&self, upstream: &Upstream, now: Instant) -> Rc<Endpoint> {
+    fn endpoint(&self, key: &Arc<str>, now: Instant) -> Rc<Endpoint> {
         let mut known = self.known.borrow_mut();
-        if let Some(endpoint) = known.get(&upstream.pool_key) {
+        if let Some(endpoint) = known.get(key) {
             return endpoint.clone();
         }
         if known.len() >= self.tidy_at.get() {
             known.retain(|_, endpoint| Rc::strong_count(endpoint) > 1 || endpoint.is_ejected(now));
             self.tidy_at.set(KNOWN_MAX.max(2 * known.len()));
         }
-        known.entry(upstream.pool_key.clone()).or_default().clone()
+        known.entry(key.clone()).or_default().clone()
     }
 }
 

@@ -103,6 +103,7 @@ fn server(url: &Url, destinations: &Destinations) -> Option<Upstream> {
         _ => return None,
     };
     Some(Upstream {
+        user: None,
         scheme,
         is_http2: false,
         host: url.host_str()?.trim_matches(['[', ']']).into(),

@@ -14,6 +14,7 @@ impl Sources {
         let mut out = Out(self.telemetry.registry.collect());
         self.requests(&mut out);
         self.workers(&mut out);
+        self.tunnels(&mut out);
         self.actors(&mut out);
         self.exports(&mut out);
         self.raft(&mut out);
@@ -100,6 +101,25 @@ impl Sources {
         }
         let avoided: Vec<_> = avoided.into_iter().take(SERIES_DEFAULT).collect();
         out.gauges("octelium.upstream.unhealthy", "Workers that avoid an endpoint of a load balancer", &avoided);
+    }
+
+    fn tunnels(&self, out: &mut Out) {
+        let tunnels = &self.tunnels;
+        out.gauge(
+            "octelium.tunnels",
+            "Connected Sessions whose tunnel ends at this node",
+            whole(tunnels.gateway.count()),
+        );
+        out.gauge(
+            "octelium.tunnel_buffer_bytes",
+            "What the connections inside tunnels have reserved; tunnelBufferBytesMax is its bound",
+            whole(tunnels.budget.used()),
+        );
+        out.counter(
+            "octelium.tunnel_spoofed_packets",
+            "Packets that were dropped because their source wasn't their client's address",
+            tunnels.inlet.spoofed.load(Ordering::Relaxed),
+        );
     }
 
     /// A mailbox holds one message at a time, so what waits for an actor is counted where it lies.

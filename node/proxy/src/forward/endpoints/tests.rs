@@ -1,17 +1,13 @@
-use octelium_actors::router::compile::generated;
-use octelium_api::core::{
-    Service,
-    service::{Spec, spec::Mode},
-};
-use serde_json::json;
-
 use super::*;
 
-fn upstreams(count: usize) -> Box<[Arc<Upstream>]> {
-    let endpoints: Vec<_> = (0..count).map(|number| json!({ "url": format!("http://host{number}") })).collect();
-    let service = Service { spec: Some(Spec { mode: Mode::Http.into(), ..Spec::default() }), ..Service::default() };
-    let config = generated(&service, &json!({ "upstream": { "loadbalance": { "endpoints": endpoints } } }));
-    config.unwrap().delivery.unwrap().endpoints
+fn upstreams(count: usize) -> Vec<Arc<str>> {
+    (0..count).map(|number| format!("http://host{number}").into()).collect()
+}
+
+/// Chooses among the keys that have no bit in `tried`.
+fn choose(endpoints: &Endpoints, keys: &[Arc<str>], tried: u128, now: Instant) -> Option<(usize, EndpointGuard)> {
+    let left: Vec<_> = (0..keys.len()).filter(|index| tried & (1 << index) == 0).collect();
+    endpoints.choose(left.len(), |at| &keys[left[at]], now).map(|(at, guard)| (left[at], guard))
 }
 
 const ALL: u128 = 0;
@@ -21,24 +17,24 @@ fn the_less_busy_of_two_is_next() {
     let (endpoints, upstreams, now) = (Endpoints::default(), upstreams(2), Instant::now());
     let mut guards = Vec::new();
     for round in 1..50 {
-        guards.extend([0, 0].map(|_| endpoints.choose(&upstreams, ALL, now).unwrap()));
+        guards.extend([0, 0].map(|_| choose(&endpoints, &upstreams, ALL, now).unwrap()));
         assert_eq!(guards.iter().filter(|(index, _)| *index == 0).count(), round);
     }
     // Whoever is done first gets the next.
     guards.retain(|(index, _)| *index == 1);
     for _ in 1..50 {
-        guards.push(endpoints.choose(&upstreams, ALL, now).unwrap());
+        guards.push(choose(&endpoints, &upstreams, ALL, now).unwrap());
         assert_eq!(guards.last().unwrap().0, 0);
     }
-    assert!(endpoints.choose(&upstreams, 0b11, now).is_none(), "all were tried");
-    assert_eq!(endpoints.choose(&upstreams, 0b01, now).unwrap().0, 1);
+    assert!(choose(&endpoints, &upstreams, 0b11, now).is_none(), "all were tried");
+    assert_eq!(choose(&endpoints, &upstreams, 0b01, now).unwrap().0, 1);
 }
 
 #[test]
 fn who_is_unreachable_is_left_out_longer_each_time() {
     let (endpoints, upstreams, mut now) = (Endpoints::default(), upstreams(3), Instant::now());
-    let chosen = |now| -> Vec<_> { (0..100).map(|_| endpoints.choose(&upstreams, ALL, now).unwrap().0).collect() };
-    let first = |now| endpoints.choose(&upstreams, 0b110, now).unwrap().1;
+    let chosen = |now| -> Vec<_> { (0..100).map(|_| choose(&endpoints, &upstreams, ALL, now).unwrap().0).collect() };
+    let first = |now| choose(&endpoints, &upstreams, 0b110, now).unwrap().1;
     // Two that went there together are one failure.
     let both = [first(now), first(now)];
     both.iter().for_each(|guard| guard.unreachable(now));
@@ -57,8 +53,8 @@ fn who_is_unreachable_is_left_out_longer_each_time() {
 #[test]
 fn one_answer_that_breaks_off_is_nobodys_fault() {
     let (endpoints, upstreams, now) = (Endpoints::default(), upstreams(2), Instant::now());
-    let first = || endpoints.choose(&upstreams, 0b10, now).unwrap().1;
-    let is_ejected = || (0..100).all(|_| endpoints.choose(&upstreams, ALL, now).unwrap().0 == 1);
+    let first = || choose(&endpoints, &upstreams, 0b10, now).unwrap().1;
+    let is_ejected = || (0..100).all(|_| choose(&endpoints, &upstreams, ALL, now).unwrap().0 == 1);
     for broken in 1..=5 {
         first().broken(now);
         assert_eq!(is_ejected(), broken >= 5);
@@ -73,33 +69,25 @@ fn if_all_are_left_out_the_next_to_come_back_is_tried() {
     let (endpoints, upstreams, now) = (Endpoints::default(), upstreams(3), Instant::now());
     for (index, after) in [(1, 0), (2, 1), (0, 2)] {
         let tried = 0b111 & !(1 << index);
-        endpoints.choose(&upstreams, tried, now).unwrap().1.unreachable(now + Duration::from_millis(after));
+        choose(&endpoints, &upstreams, tried, now).unwrap().1.unreachable(now + Duration::from_millis(after));
     }
     for (after, expected) in (3..).zip([1, 2, 0, 1]) {
         let later = now + Duration::from_millis(after);
-        assert_eq!(endpoints.choose(&upstreams, ALL, later).unwrap().0, expected);
+        assert_eq!(choose(&endpoints, &upstreams, ALL, later).unwrap().0, expected);
     }
 }
 
 #[test]
 fn what_nobody_uses_is_forgotten() {
     let (endpoints, upstreams, now) = (Endpoints::default(), upstreams(100), Instant::now());
-    let busy = endpoints.choose(&upstreams, !1, now).unwrap();
+    let busy = choose(&endpoints, &upstreams, !1, now).unwrap();
     for number in 0..100 {
-        let others: Vec<_> = upstreams
-            .iter()
-            .map(|upstream| {
-                Arc::new(Upstream {
-                    pool_key: format!("{} {number}", upstream.pool_key).into(),
-                    ..Upstream::clone(upstream)
-                })
-            })
-            .collect();
+        let others: Vec<_> = upstreams.iter().map(|key| format!("{key} {number}").into()).collect();
         for index in 0..others.len() {
-            endpoints.choose(&others, !(1 << index), now);
+            choose(&endpoints, &others, !(1 << index), now);
         }
     }
     let known = endpoints.known.borrow();
-    assert!(known.len() <= KNOWN_MAX && known.contains_key(&upstreams[0].pool_key), "{}", known.len());
+    assert!(known.len() <= KNOWN_MAX && known.contains_key(&upstreams[0]), "{}", known.len());
     drop(busy);
 }

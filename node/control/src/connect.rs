@@ -1,0 +1,264 @@
+//! Connected Sessions: the call `Connect`, which opens a tunnel and lasts as long as it does.
+//!
+//! A tunnel ends at the node that answers the call. Its keys exist only there, in memory, and in the client. The
+//! replicated state says at which node a Session is connected and what it serves (`status.connection`), which is all
+//! that other nodes need to send requests there.
+
+mod call;
+mod options;
+mod report;
+mod served;
+mod sweep;
+mod watch;
+
+use std::{
+    collections::HashMap,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use ipnet::Ipv4Net;
+use octelium_actors::sessions::{ConnectionId, SessionEntry, entry::LiveToken};
+use octelium_api::{
+    core::session::status::{self, last_connection::Reason},
+    meta::DualStackNetwork,
+    network,
+    user::{self, ConnectRequest, ConnectionState, connect_response::Event, connection_state},
+};
+use octelium_tunnel::{Budget, Endpoint, Host, MTU, PrivateKey, Tunnel, WireGuard};
+use parking_lot::RwLock;
+use tokio::sync::{mpsc, watch::Sender};
+use tonic::{Request, Status, Streaming};
+
+use self::{
+    call::Call,
+    options::Options,
+    report::{Change, Reports},
+    served::Served,
+    watch::Watch,
+};
+use crate::{Control, Inner, lockout};
+
+/// The operation of changes that tell of tunnels.
+pub(crate) const REPORT: &str = "connect";
+
+/// Events that wait for a client. Enough to replace all that it serves at once.
+const EVENTS_MAX: usize = 4 * served::SERVED_MAX;
+/// How long a node that stops waits for its tunnels to end.
+const RELEASE_WITHIN: Duration = Duration::from_secs(3);
+
+/// How a node takes tunnels.
+pub struct Settings {
+    /// `None` if it has no UDP port.
+    pub wireguard: Option<Udp>,
+    /// The memory of all tunnels' connections.
+    pub budget: Arc<Budget>,
+    /// The time between two messages on an idle call.
+    pub heartbeat: Duration,
+    /// Whether this node has heard no leader for too long to know which Sessions are valid.
+    pub is_view_too_old: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Makes what listens inside a tunnel, for the client with this address.
+    pub host: Box<dyn Fn(ConnectionId, Ipv4Addr) -> Arc<dyn Host> + Send + Sync>,
+}
+
+/// A node's WireGuard endpoint.
+pub struct Udp {
+    /// The endpoint.
+    pub endpoint: Arc<Endpoint>,
+    /// Where clients reach it. With an unspecified IP address, where each has reached the API.
+    pub address: SocketAddr,
+}
+
+/// What the listener knows of a call of `Connect`; an extension of its request.
+#[derive(Debug, Clone, Copy)]
+pub struct Arrival {
+    /// The address of this node that the client has connected to.
+    pub local: IpAddr,
+    /// The access token of the call.
+    pub token: LiveToken,
+}
+
+/// The tunnels that end at this node.
+pub struct Gateway {
+    settings: Settings,
+    node: u64,
+    /// Each with the client's address.
+    tunnels: RwLock<HashMap<ConnectionId, (Tunnel, Ipv4Addr)>>,
+    reports: Reports,
+    /// True once the node stops. Each tunnel holds a receiver.
+    is_stopping: Sender<bool>,
+}
+
+impl Control {
+    /// Makes this node take tunnels, while the returned future runs.
+    pub fn start_gateway(&self, settings: Settings) -> (Arc<Gateway>, impl Future<Output = ()> + Send + use<>) {
+        let (reports, writer) = Reports::new(self.inner.clone());
+        let node = self.inner.store.replica.node_id();
+        let gateway = Gateway { settings, node, tunnels: RwLock::default(), reports, is_stopping: Sender::new(false) };
+        let gateway = self.inner.gateway.get_or_init(|| Arc::new(gateway)).clone();
+        let sweeper = sweep::run(self.inner.clone(), gateway.clone());
+        (gateway, async move {
+            tokio::join!(writer, sweeper);
+        })
+    }
+}
+
+impl Gateway {
+    /// A tunnel that ends here, and the client's address in it.
+    pub fn tunnel(&self, id: ConnectionId) -> Option<(Tunnel, Ipv4Addr)> {
+        self.tunnels.read().get(&id).cloned()
+    }
+
+    /// How many tunnels end here.
+    pub fn count(&self) -> usize {
+        self.tunnels.read().len()
+    }
+
+    /// Sends all clients to other nodes. Requests for them wait meanwhile.
+    pub async fn release(&self) {
+        self.is_stopping.send_replace(true);
+        tokio::time::timeout(RELEASE_WITHIN, self.is_stopping.closed()).await.ok();
+    }
+}
+
+/// Answers `Connect`. The Session is connected for all nodes before the client learns of it.
+pub(crate) async fn open(
+    inner: &Arc<Inner>,
+    uid: u128,
+    request: Request<Streaming<ConnectRequest>>,
+) -> Result<Call, Status> {
+    let gateway = inner.gateway.get().filter(|gateway| !*gateway.is_stopping.borrow());
+    let gateway = gateway.ok_or_else(|| Status::unavailable("this node starts or stops; connect again"))?;
+    let (_, mut extensions, mut requests) = request.into_parts();
+    let (Some(arrival), Some(call)) = (extensions.remove::<Arrival>(), extensions.remove::<Arc<lockout::Call>>())
+    else {
+        return Err(Status::unauthenticated("log in first"));
+    };
+    let options = Options::receive(&mut requests).await?;
+    if gateway.settings.wireguard.is_none() && !options.carries_packets {
+        let text = "this node has no UDP port for WireGuard: its administrator has to set `tunnelListen`";
+        return Err(Status::permission_denied(text));
+    }
+    let store = &inner.store;
+    store.catch_up().await?;
+    store.visible(store.state().index()).await;
+    let session = store.views.sessions.get(uid).ok_or_else(|| Status::unauthenticated("log in again"))?;
+    check_kind(&session)?;
+
+    let number = session.status().map_or(0, |status| status.total_connections).wrapping_add(1);
+    let id = ConnectionId { session: uid, number };
+    let connections = Arc::clone(&store.views.sessions.connections());
+    let is_free = |address: &Ipv4Addr| !connections.has_address(*address);
+    let own = session.connection.as_ref().map(|connection| connection.address);
+    let address = own.or_else(|| network::client_addresses(&session.reference.uid).find(is_free));
+    let address = address.ok_or_else(|| Status::resource_exhausted("no address is left for a client"))?;
+    let key = PrivateKey::generate();
+    let routes = store.views.routes.load_full();
+    let mut served = Served::new(&options, address);
+    served.follow(&routes, &session);
+
+    let now = store.now().timestamp();
+    let connection = status::Connection {
+        started_at: Some(now),
+        last_seen_at: Some(now),
+        upstreams: served.upstreams(),
+        addresses: vec![v4((address, 32))],
+        x25519_public_key: key.public().to_vec(),
+        node_id: format!("{:016x}", gateway.node),
+        ..options.connection()
+    };
+    gateway.reports.write(id, Change::Open(Box::new(connection))).await?;
+
+    let wireguard = gateway.settings.wireguard.as_ref();
+    let (services, prefix) = network::SERVICES;
+    let tunnel = Tunnel::new(octelium_tunnel::Settings {
+        address: network::GATEWAY,
+        local: Ipv4Net::new_assert(services, prefix),
+        peer: address,
+        remote: address.into(),
+        wireguard: wireguard.map(|udp| WireGuard {
+            endpoint: udp.endpoint.clone(),
+            peer_key: key.public(),
+            peer_address: None,
+        }),
+        has_stream: options.carries_packets,
+        budget: gateway.settings.budget.clone(),
+        host: (gateway.settings.host)(id, address),
+    });
+    let state = ConnectionState {
+        mtu: MTU as i32,
+        x25519_key: key.as_bytes().to_vec(),
+        addresses: vec![v4((address, 32))],
+        gateways: vec![describe(gateway, arrival.local)],
+        dns: Some(user::Dns { servers: vec![network::GATEWAY.to_string()] }),
+        // Clients that ask for IPv6 accept this too.
+        l3_mode: connection_state::L3Mode::V4.into(),
+        service_options: Some(connection_state::ServiceOptions { services: served.hosted() }),
+        cidr: Some(v4(network::SERVICES)),
+        carries_packets: options.carries_packets,
+        ..ConnectionState::default()
+    };
+    let (events, received) = mpsc::channel(EVENTS_MAX);
+    let warnings = served.warnings(&session).map(|message| Event::Message(user::connect_response::Message { message }));
+    for event in [Event::State(state)].into_iter().chain(warnings) {
+        events.try_send(Ok(Some(Box::new(event)))).ok(); // fewer than fit
+    }
+    gateway.tunnels.write().insert(id, (tunnel.clone(), address));
+    let watch = Watch {
+        inner: inner.clone(),
+        gateway: gateway.clone(),
+        id,
+        tunnel: tunnel.clone(),
+        events,
+        served,
+        call,
+        token: arrival.token,
+        is_stopping: gateway.is_stopping.subscribe(),
+    };
+    #[allow(clippy::disallowed_methods, reason = "it ends with the call, and `Gateway::release` waits for it")]
+    tokio::spawn(watch.run());
+    Ok(Call::new(requests, received, options.carries_packets.then_some(tunnel)))
+}
+
+/// Answers `Disconnect`, at any node. The node at which the tunnel ends sees the change and tells the client.
+pub(crate) async fn disconnect(inner: &Inner, session: &SessionEntry) -> Result<(), Status> {
+    check_kind(session)?;
+    let Some(gateway) = inner.gateway.get() else { return Ok(()) };
+    gateway
+        .reports
+        .write(ConnectionId { session: session.uid, number: 0 }, Change::CloseAny(Reason::Disconnected))
+        .await
+}
+
+/// Refuses with a code after which clients stop and show the sentence.
+fn check_kind(session: &SessionEntry) -> Result<(), Status> {
+    match session.kind {
+        status::Type::Client => Ok(()),
+        _ => Err(Status::permission_denied(
+            "only a Session of type CLIENT has a tunnel: log in with a Credential whose `sessionType` is CLIENT",
+        )),
+    }
+}
+
+/// This node, as the client is to reach it.
+fn describe(gateway: &Gateway, reached_at: IpAddr) -> user::Gateway {
+    let udp = gateway.settings.wireguard.as_ref();
+    let ip = udp.map(|udp| Some(udp.address.ip()).filter(|ip| !ip.is_unspecified()).unwrap_or(reached_at));
+    user::Gateway {
+        id: format!("{:016x}", gateway.node),
+        addresses: ip.iter().map(|ip| ip.to_canonical().to_string()).collect(),
+        cid_rs: vec![v4(network::SERVICES).v4],
+        wireguard: udp.map(|udp| user::gateway::WireGuard {
+            port: udp.address.port().into(),
+            public_key: STANDARD.encode(udp.endpoint.public_key()),
+            ..Default::default()
+        }),
+        ..user::Gateway::default()
+    }
+}
+
+fn v4((address, prefix): network::Range) -> DualStackNetwork {
+    DualStackNetwork { v4: format!("{address}/{prefix}"), ..DualStackNetwork::default() }
+}

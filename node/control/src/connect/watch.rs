@@ -1,0 +1,215 @@
+//! The task of one tunnel: it ends the tunnel with what allowed it, and tells the client what to serve.
+
+use std::{sync::Arc, time::Duration};
+
+use octelium_actors::sessions::{ConnectionId, SessionEntry, entry::LiveToken, gate};
+use octelium_api::{
+    core::session::status::last_connection::Reason,
+    user::connect_response::{Disconnect, Event},
+};
+use octelium_policy::Grpc;
+use octelium_tunnel::{End, Tunnel};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, sleep, timeout},
+};
+use tonic::Status;
+
+use super::{Gateway, call::Outgoing, report::Change, served::Served};
+use crate::{Inner, lockout};
+
+const CONNECT: Grpc<'static> = Grpc {
+    package: "octelium.api.main.user.v1",
+    service: "MainService",
+    service_full_name: "octelium.api.main.user.v1.MainService",
+    method: "Connect",
+};
+
+/// The shortest time between two looks at the views. Every change wakes every tunnel.
+const RECHECK_EVERY: Duration = Duration::from_millis(50);
+/// The longest, for what ends by the clock.
+const EXPIRY_EVERY: Duration = Duration::from_millis(750);
+/// How often policies decide again although nothing has changed: they may read the time.
+const DECIDE_EVERY: Duration = Duration::from_secs(60);
+/// How often `lastSeenAt` is written.
+const SEEN_EVERY: Duration = Duration::from_secs(300);
+/// How long requests under way have when the node stops. The client can't connect elsewhere meanwhile.
+const STOP_GRACE: Duration = Duration::from_secs(1);
+
+pub(super) struct Watch {
+    pub(super) inner: Arc<Inner>,
+    pub(super) gateway: Arc<Gateway>,
+    pub(super) id: ConnectionId,
+    pub(super) tunnel: Tunnel,
+    pub(super) events: mpsc::Sender<Outgoing>,
+    pub(super) served: Served,
+    /// What policies see of the call, and its access token.
+    pub(super) call: Arc<lockout::Call>,
+    pub(super) token: LiveToken,
+    pub(super) is_stopping: watch::Receiver<bool>,
+}
+
+/// Why a tunnel ends.
+enum Ending {
+    /// The client is to stay away, for this reason or by its own wish. The state says so already.
+    Dismissed(&'static str),
+    /// The Session may not be connected any more.
+    Revoked(Status),
+    /// The client is gone, or is to connect again.
+    Lost(String),
+    /// This node stops. The Session stays connected, so that requests wait for the client.
+    Released,
+}
+
+impl Watch {
+    pub(super) async fn run(self) {
+        let Self { inner, gateway, id, tunnel, events, served, call, token, mut is_stopping } = self;
+        let name = inner.store.views.sessions.get(id.session).map(|session| session.reference.name.clone());
+        let stopped = async {
+            is_stopping.wait_for(|is_stopping| *is_stopping).await.ok(); // the gateway holds the sender
+            timeout(STOP_GRACE, gateway.reports.write(id, Change::Release)).await.ok(); // or the leader sweeps it
+            sleep(STOP_GRACE).await;
+        };
+        // A report may wait for a majority. That must not delay a revocation, so the two run side by side.
+        let ending = tokio::select! {
+            ending = guard(&inner, &gateway, id, &call, token) => ending,
+            ending = serve(&inner, &gateway, id, served, &events) => ending,
+            ending = heartbeat(&events, gateway.settings.heartbeat) => ending,
+            end = tunnel.run() => lost(end, name.as_deref(), &gateway),
+            () = stopped => Ending::Released,
+        };
+        tunnel.close();
+        gateway.tunnels.write().remove(&id);
+        let (last, reason) = match ending {
+            Ending::Dismissed(text) => {
+                (Ok(Some(Box::new(Event::Disconnect(Disconnect { message: text.into() })))), None)
+            }
+            Ending::Revoked(status) => (Err(status), Some(Reason::Revoked)),
+            Ending::Lost(text) => (Err(Status::unavailable(text)), Some(Reason::Lost)),
+            Ending::Released => (Err(Status::unavailable("this node stops")), None),
+        };
+        events.try_send(last).ok(); // the client may be gone, or not read
+        drop(events);
+        if let Some(reason) = reason {
+            gateway.reports.write(id, Change::Close(reason)).await.ok(); // or it is swept
+        }
+    }
+}
+
+fn lost(end: End, session: Option<&str>, gateway: &Gateway) -> Ending {
+    match (end, &gateway.settings.wireguard) {
+        (End::Unreached, Some(udp)) => tracing::warn!(
+            session,
+            address = %udp.address,
+            "a client's WireGuard never arrived: open this UDP port, or set tunnelAddress if the node is behind NAT"
+        ),
+        (End::Failed, _) => tracing::error!(session, "{end}"),
+        _ => {}
+    }
+    Ending::Lost(end.to_string())
+}
+
+/// Resolves when the connection isn't the Session's any more, or the call would be refused now.
+async fn guard(
+    inner: &Inner,
+    gateway: &Gateway,
+    id: ConnectionId,
+    call: &lockout::Call,
+    mut token: LiveToken,
+) -> Ending {
+    let revoked = |cause: &str| Ending::Revoked(Status::unauthenticated(format!("{cause}: log in again")));
+    let views = &inner.store.views;
+    let mut published = views.follow();
+    let mut decided = None;
+    loop {
+        if (gateway.settings.is_view_too_old)() {
+            return Ending::Lost("this node has not heard from the cluster's leader for too long".to_owned());
+        }
+        let now = inner.store.now();
+        let Some(session) = views.sessions.get(id.session) else { return revoked("the Session has ended") };
+        if let Some(end) = gate::ended(&session, now.timestamp().seconds) {
+            return revoked(end.reason());
+        }
+        // The tunnel belongs to the Session, and outlives a token that merely expires.
+        if session.is_revoked(token, now.timestamp().seconds) {
+            return revoked("the access token was revoked");
+        }
+        token = session.tokens.iter().find(|live| live.id == token.id).copied().unwrap_or(token);
+        if let Some(ending) = closed(&session, id) {
+            return ending;
+        }
+        let Some(api) = views.routes.load().api.clone() else { return Ending::Lost("the API is not ready".to_owned()) };
+        let is_decided = decided.as_ref().is_some_and(|(known, of, at): &(_, _, Instant)| {
+            Arc::ptr_eq(known, &session) && Arc::ptr_eq(of, &api) && at.elapsed() < DECIDE_EVERY
+        });
+        if !is_decided {
+            if !call.is_allowed(CONNECT, &api, &session, now) {
+                return Ending::Revoked(Status::permission_denied("this Session may not be connected any more"));
+            }
+            decided = Some((session, api, Instant::now()));
+        }
+        if timeout(EXPIRY_EVERY, published.changed()).await.is_ok() {
+            sleep(RECHECK_EVERY).await;
+        }
+    }
+}
+
+/// What became of the connection, if the state doesn't list it any more.
+fn closed(session: &SessionEntry, id: ConnectionId) -> Option<Ending> {
+    let status = session.status()?;
+    if status.total_connections > id.number {
+        // A client that has connected again doesn't read this call any more. Two clients would displace each other for ever.
+        return Some(Ending::Dismissed("another client has connected with this Session"));
+    }
+    if status.total_connections < id.number || status.connection.is_some() {
+        return None;
+    }
+    Some(match status.last_connections.first().map(|last| last.reason()) {
+        Some(Reason::Disconnected) => Ending::Dismissed(""),
+        _ => Ending::Lost("the cluster has taken this node for gone".to_owned()),
+    })
+}
+
+/// Keeps the client's listeners, and the status that lists them, in step with the Services.
+async fn serve(
+    inner: &Inner,
+    gateway: &Gateway,
+    id: ConnectionId,
+    mut served: Served,
+    events: &mpsc::Sender<Outgoing>,
+) -> Ending {
+    let views = &inner.store.views;
+    let mut published = views.routes.follow();
+    let mut seen = None;
+    let mut report_at = Instant::now() + SEEN_EVERY;
+    loop {
+        let routes = views.routes.load_full();
+        if !seen.replace(routes.hosts.clone()).is_some_and(|seen| seen.ptr_eq(&routes.hosts))
+            && let Some(session) = views.sessions.get(id.session)
+        {
+            for event in served.follow(&routes, &session) {
+                report_at = Instant::now();
+                if events.try_send(Ok(Some(Box::new(event)))).is_err() {
+                    return Ending::Lost("the client doesn't read its events".to_owned());
+                }
+            }
+        }
+        drop(routes);
+        if Instant::now() >= report_at {
+            let is_written = gateway.reports.write(id, Change::Serve(served.upstreams())).await.is_ok();
+            report_at = Instant::now() + if is_written { SEEN_EVERY } else { EXPIRY_EVERY };
+        }
+        tokio::time::timeout_at(report_at, published.changed()).await.ok();
+        sleep(RECHECK_EVERY).await;
+    }
+}
+
+/// Sends empty messages, which clients skip, so that no network takes the call for idle. Resolves at the call's end.
+async fn heartbeat(events: &mpsc::Sender<Outgoing>, every: Duration) -> Ending {
+    while timeout(every, events.closed()).await.is_err() {
+        if events.capacity() == events.max_capacity() {
+            events.try_send(Ok(None)).ok(); // closed, which is seen next
+        }
+    }
+    Ending::Lost("the call has ended".to_owned())
+}

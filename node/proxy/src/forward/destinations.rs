@@ -1,0 +1,80 @@
+//! Lists where a request may be sent: each endpoint of its configuration, or each Session that serves the endpoint.
+
+use std::sync::Arc;
+
+use octelium_actors::{
+    router::{Delivery, Route, Upstream},
+    sessions::Serving,
+};
+use smallvec::SmallVec;
+
+use super::{Forwarder, tunnel};
+use crate::{Now, authorize, body, context::RequestContext, exchange::Exchange, in_flight};
+
+/// An upstream, and the connected Session through which it is reached if it has a `user`.
+#[derive(Clone, Copy)]
+pub(super) struct Destination<'a> {
+    pub(super) upstream: &'a Arc<Upstream>,
+    pub(super) via: Option<&'a Serving>,
+}
+
+pub(super) type Destinations<'a> = SmallVec<[Destination<'a>; 4]>;
+
+impl<'a> Destination<'a> {
+    /// What its load and its failures are kept under.
+    pub(super) fn key(self) -> &'a Arc<str> {
+        self.via.map_or(&self.upstream.pool_key, |serving| &serving.listener.key)
+    }
+}
+
+impl Forwarder {
+    /// The destinations of a request. `unhealthy` has a bit for each endpoint to leave out.
+    ///
+    /// # Errors
+    /// If there is none, because no Session serves the endpoints that may.
+    pub(super) fn destinations<'a>(
+        &self,
+        exchange: &Exchange,
+        route: &Route,
+        delivery: &'a Delivery,
+        unhealthy: u128,
+        serving: &'a [Serving],
+    ) -> std::io::Result<Destinations<'a>> {
+        let mut all = Destinations::new();
+        let now = std::cell::LazyCell::new(Now::read);
+        for (_, upstream) in delivery.endpoints.iter().enumerate().filter(|(index, _)| unhealthy & (1 << index) == 0) {
+            if upstream.user.is_none() {
+                all.push(Destination { upstream, via: None });
+                continue;
+            }
+            let sessions = serving.iter().filter(|serving| serving.serves(route, upstream, now.unix));
+            all.extend(sessions.map(|serving| Destination { upstream, via: Some(serving) }));
+        }
+        if all.is_empty() {
+            let Upstream { user, host, port, .. } = &*delivery.endpoints[0];
+            let user = user.as_deref().unwrap_or_default();
+            return Err(tunnel::disconnected(format!("no Session of User `{user}` serves {host}:{port}")));
+        }
+        if serving.is_empty() {
+            return Ok(all);
+        }
+        let reads = in_flight::reads(exchange.session(), route);
+        if reads.upstream {
+            // A body that can't be read again is missing, for which rules fail closed.
+            let reparsed = reads.body_map.then(|| body::reparse_map(&exchange.request).ok().flatten()).flatten();
+            let context = RequestContext::new(&exchange.request, None).with_body_map(reparsed.as_ref());
+            let is_allowed = |serving: &Serving| {
+                authorize::allows_upstream(exchange.session(), route, &context, &serving.session, now.unix_nanos)
+            };
+            all.retain(|destination| destination.via.is_none_or(is_allowed));
+        }
+        if all.is_empty() {
+            return Err(tunnel::disconnected("policies deny each Session that serves the upstream".to_owned()));
+        }
+        let is_responsive = |one: &Destination<'_>| one.via.is_none_or(|via| self.tunnels.is_responsive(&via.listener));
+        if all.len() > 1 && all.iter().any(is_responsive) {
+            all.retain(|destination| is_responsive(destination));
+        }
+        Ok(all)
+    }
+}
