@@ -14,8 +14,8 @@ mod explain;
 mod export;
 mod get;
 mod lock;
-mod login;
-mod logout;
+pub mod login;
+pub mod logout;
 mod logs;
 mod passphrase;
 mod rate_limit;
@@ -25,17 +25,17 @@ mod token;
 mod top;
 mod update;
 mod version;
-mod whoami;
+pub mod whoami;
 
 use anyhow::Context;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource};
 use clap_complete::ArgValueCandidates;
 use octelium_api::manifest::Document;
 
 use crate::{
     UsageError,
     config::{self, ClusterFlags, Settings},
-    exit, names, output,
+    exit, names,
     session::Cluster,
 };
 
@@ -44,6 +44,24 @@ use crate::{
 #[command(name = "octeliumctl", version, about = "Administers an Octelium cluster", propagate_version = true)]
 #[command(after_help = exit::HELP, next_help_heading = "Global options")]
 pub struct Arguments {
+    #[command(flatten)]
+    cluster: ClusterOptions,
+
+    /// Log out after a successful command [env: OCTELIUM_LOGOUT=]
+    #[arg(long, global = true)]
+    logout: bool,
+
+    #[command(subcommand)]
+    command: Command,
+
+    /// What of the above the command line says itself, and not the environment.
+    #[arg(skip)]
+    given: ClusterFlags,
+}
+
+/// The options that choose a cluster.
+#[derive(Debug, clap::Args)]
+pub struct ClusterOptions {
     /// The cluster's domain; default: currentDomain of <home>/config.yaml
     #[arg(long, env = "OCTELIUM_DOMAIN", global = true, add = ArgValueCandidates::new(names::domains))]
     domain: Option<String>,
@@ -59,17 +77,31 @@ pub struct Arguments {
     /// PEM certificates of the authorities to trust, instead of the system's
     #[arg(long, env = "OCTELIUM_CA_FILE", global = true, value_name = "PATH", value_hint = clap::ValueHint::FilePath)]
     ca_file: Option<String>,
+}
 
-    /// Log out after a successful command [env: OCTELIUM_LOGOUT=]
-    #[arg(long, global = true)]
-    logout: bool,
+impl ClusterOptions {
+    /// Their values.
+    pub fn flags(&self) -> ClusterFlags {
+        ClusterFlags {
+            home: self.homedir.clone(),
+            domain: self.domain.clone(),
+            address: self.address.clone(),
+            ca_file: self.ca_file.as_ref().map(Into::into),
+        }
+    }
 
-    #[command(subcommand)]
-    command: Command,
-
-    /// What of the above the command line says itself, and not the environment.
-    #[arg(skip)]
-    given: ClusterFlags,
+    /// The values that the command line gives itself, and not the environment.
+    pub fn given(&self, matches: &ArgMatches) -> ClusterFlags {
+        let given = |id: &str, value: &Option<String>| {
+            value.clone().filter(|_| matches.value_source(id) != Some(ValueSource::EnvVariable))
+        };
+        ClusterFlags {
+            home: self.homedir.clone(),
+            domain: given("domain", &self.domain),
+            address: given("address", &self.address),
+            ca_file: given("ca_file", &self.ca_file).map(Into::into),
+        }
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -161,15 +193,7 @@ pub fn parse() -> Arguments {
         error.exit()
     });
     let mut arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let given = |id: &str, value: &Option<String>| {
-        value.clone().filter(|_| matches.value_source(id) != Some(ValueSource::EnvVariable))
-    };
-    arguments.given = ClusterFlags {
-        home: arguments.homedir.clone(),
-        domain: given("domain", &arguments.domain),
-        address: given("address", &arguments.address),
-        ca_file: given("ca_file", &arguments.ca_file).map(Into::into),
-    };
+    arguments.given = arguments.cluster.given(&matches);
     arguments
 }
 
@@ -178,12 +202,7 @@ pub fn parse() -> Arguments {
 /// # Errors
 /// What was refused or failed.
 pub async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let flags = ClusterFlags {
-        home: arguments.homedir.clone(),
-        domain: arguments.domain.clone(),
-        address: arguments.address.clone(),
-        ca_file: arguments.ca_file.as_ref().map(Into::into),
-    };
+    let flags = arguments.cluster.flags();
     let open = || Cluster::new(Settings::resolve(&flags)?);
     if arguments.logout && !arguments.command.needs_cluster() {
         return Err(UsageError("--logout: this command has no Session that could end".into()).into());
@@ -239,12 +258,7 @@ async fn command(
         Command::Export(arguments) => Box::pin(export::run(cluster, arguments)).await?,
         Command::Backup(arguments) => Box::pin(backup::run(cluster, arguments)).await?,
         Command::Restore(arguments) => Box::pin(restore::run(cluster, arguments)).await?,
-        Command::Login(of_login) => {
-            Box::pin(login::run(cluster, of_login)).await?;
-            if let Err(error) = clusters::remember(&arguments.given, cluster.domain()) {
-                output::warning(&format!("the cluster can't be kept in config.yaml: {error:#}"));
-            }
-        }
+        Command::Login(of_login) => Box::pin(login::run(cluster, of_login, &arguments.given)).await?,
         Command::Whoami(arguments) => Box::pin(whoami::run(cluster, arguments)).await?,
         Command::Session(arguments) => Box::pin(session::run(cluster, arguments)).await?,
         Command::Cluster(arguments) => Box::pin(cluster::run(cluster, arguments)).await?,

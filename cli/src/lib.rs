@@ -1,7 +1,9 @@
-//! `octeliumctl`: administers a cluster by its control API.
+//! The two programs that call a cluster's API. `octeliumctl` administers it; `octelium` serves and reaches its Services
+//! through a tunnel. They share settings and the Session.
 
 #![allow(clippy::disallowed_methods, reason = "a command reads the clock; nothing here decides about access")]
 
+mod client;
 mod commands;
 mod config;
 mod connect;
@@ -25,7 +27,7 @@ mod signal_logout;
 mod state;
 mod time;
 
-use std::process::ExitCode;
+use std::{process::ExitCode, sync::OnceLock};
 
 use clap::CommandFactory;
 use clap_complete::CompleteEnv;
@@ -33,16 +35,33 @@ use clap_complete::CompleteEnv;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The name of the running program, for messages that say what to type.
+static PROGRAM: OnceLock<&str> = OnceLock::new();
+
+fn program() -> &'static str {
+    PROGRAM.get().copied().unwrap_or("octeliumctl")
+}
+
 /// An error in the arguments, the environment or config.yaml. The exit code is 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct UsageError(pub String);
+pub(crate) struct UsageError(pub String);
 
-fn main() -> ExitCode {
+/// Runs `octeliumctl`.
+pub fn octeliumctl() -> ExitCode {
     // If a shell asks for completions, this prints them and exits.
     CompleteEnv::with_factory(commands::Arguments::command).complete();
-    let arguments = commands::parse();
-    match run(arguments) {
+    finish(run(commands::run(commands::parse())))
+}
+
+/// Runs `octelium`.
+pub fn octelium() -> ExitCode {
+    PROGRAM.get_or_init(|| "octelium");
+    finish(run(client::run()))
+}
+
+fn finish(result: anyhow::Result<()>) -> ExitCode {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(mut error) => {
             let text = format!("{error:#}");
@@ -60,9 +79,12 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(arguments: commands::Arguments) -> anyhow::Result<()> {
+fn run(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     // Fails only if a provider is installed already, which then is this one.
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(commands::run(arguments))
+    let result = runtime.block_on(command);
+    // A look-up of a name can't be interrupted, and isn't waited for.
+    runtime.shutdown_background();
+    result
 }

@@ -84,6 +84,10 @@ pub struct Cluster {
     forced: Option<Forced>,
     /// Whether such a change was confirmed.
     allows_lockout: bool,
+    /// How long a temporary Session lasts; `None`: as long as any other.
+    temporary_life: Option<Duration>,
+    /// An authentication token that the command line gives.
+    given_token: Option<String>,
 }
 
 /// The token to call with.
@@ -110,7 +114,36 @@ impl Cluster {
             signal_logout: None,
             forced: None,
             allows_lockout: false,
+            temporary_life: Some(UNKEPT_LIFE),
+            given_token: None,
         })
+    }
+
+    /// Prepares for a command that runs until it is stopped, and logs in with `token` whenever there is no Session.
+    pub fn stay(&mut self, token: Option<String>) {
+        (self.temporary_life, self.given_token) = (None, token);
+    }
+
+    /// The API for the caller's own User, on a new connection that later calls use too. Its calls aren't repeated.
+    /// `was_refused`: the server hasn't accepted the last access token.
+    ///
+    /// # Errors
+    /// If nobody can be authenticated.
+    pub async fn reconnect(&mut self, was_refused: bool) -> anyhow::Result<User> {
+        self.channel = connect::channel(&self.settings, REQUEST_TIMEOUT)?;
+        let refused = self.access.take().filter(|_| was_refused).and_then(|access| access.token);
+        let token = self.access(refused.as_deref()).await?.token;
+        let caller = token.as_deref().map(Caller::by_access_token).transpose().map_err(rpc::Error::from)?;
+        Ok(User::new(InterceptedService::new(self.channel.clone(), caller.unwrap_or_default())))
+    }
+
+    /// Renews the access token if half of its life is over.
+    ///
+    /// # Errors
+    /// If nobody can be authenticated.
+    pub async fn renew(&mut self) -> anyhow::Result<()> {
+        self.access = None;
+        self.authenticated().await
     }
 
     /// Makes a temporary Session end with this process, even by a signal. See [`SignalLogout::watch`].
@@ -126,7 +159,7 @@ impl Cluster {
 
     /// Ends the temporary Session, if there is one. If that fails, the Session expires soon.
     pub async fn end_temporary_session(&mut self) {
-        if self.signal_logout.is_some()
+        if self.settings.home == config::Home::Memory
             && let Some(entry) = self.memory.take()
         {
             end(self.channel.clone(), entry.refresh_token()).await.ok();
@@ -372,8 +405,9 @@ impl Cluster {
             let text = match config::variable("OCTELIUM_AUTH_ASSERTION") {
                 Some(_) => format!("not logged in to {domain}: {NO_ASSERTIONS}"),
                 None => format!(
-                    "not logged in to {domain}: run `octeliumctl login --auth-token -`, or set OCTELIUM_AUTH_TOKEN \
-                     or authTokenFile in config.yaml"
+                    "not logged in to {domain}: run `{} login --auth-token -`, or set OCTELIUM_AUTH_TOKEN \
+                     or authTokenFile in config.yaml",
+                    crate::program()
                 ),
             };
             return Err(exit::Error::new(Exit::Unauthenticated, text).into());
@@ -386,7 +420,10 @@ impl Cluster {
     /// # Errors
     /// If the file can't be used.
     pub fn configured_token(&self) -> anyhow::Result<Option<String>> {
-        match (config::variable("OCTELIUM_AUTH_TOKEN"), &self.settings.auth_token_file) {
+        match (
+            self.given_token.clone().or_else(|| config::variable("OCTELIUM_AUTH_TOKEN")),
+            &self.settings.auth_token_file,
+        ) {
             (Some(token), _) => Ok(Some(token.trim().to_owned())),
             (None, Some(path)) => config::read_token(path).map(Some),
             (None, None) => Ok(None),
@@ -436,7 +473,10 @@ impl Cluster {
         let request = AuthenticateWithAuthenticationTokenRequest {
             authentication_token: token,
             scopes,
-            session_duration: (self.settings.home == config::Home::Memory).then(|| duration::from_std(UNKEPT_LIFE)),
+            session_duration: self
+                .temporary_life
+                .filter(|_| self.settings.home == config::Home::Memory)
+                .map(duration::from_std),
             ..Default::default()
         };
         let channel = self.channel.clone();

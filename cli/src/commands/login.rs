@@ -5,8 +5,10 @@ use std::io::{self, IsTerminal, Read};
 use anyhow::{Context, bail};
 use octelium_api::{text, user::GetStatusRequest};
 
+use super::clusters;
 use crate::{
-    UsageError, config,
+    UsageError,
+    config::{self, ClusterFlags},
     output::{self, plain},
     session::{Cluster, NO_ASSERTIONS},
 };
@@ -35,11 +37,11 @@ pub struct Arguments {
     scope: Vec<String>,
 }
 
-/// Starts the Session and says who it belongs to.
+/// Starts the Session and says who it belongs to. The cluster that the command line has `given` is remembered.
 ///
 /// # Errors
 /// If there is no token, or it isn't accepted.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub async fn run(cluster: &mut Cluster, arguments: &Arguments, given: &ClusterFlags) -> anyhow::Result<()> {
     cluster.needs_own_session()?;
     if arguments.web {
         return Err(UsageError("the server has no log-in with a browser; use --auth-token".into()).into());
@@ -70,10 +72,18 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     let status = cluster.user(async |user| user.get_status(GetStatusRequest {}).await).await.unwrap_or_default();
     let name = status.user.and_then(|user| user.metadata).map(|metadata| metadata.name).unwrap_or_default();
     let who = if name.is_empty() { String::new() } else { format!(" as {}", plain(&name)) };
-    Ok(output::result(&format!("Logged in to {}{who}\n", cluster.domain()))?)
+    output::result(&format!("Logged in to {}{who}\n", cluster.domain()))?;
+    if let Err(error) = clusters::remember(given, cluster.domain()) {
+        output::warning(&format!("the cluster can't be kept in config.yaml: {error:#}"));
+    }
+    Ok(())
 }
 
-fn read_token() -> anyhow::Result<String> {
+/// Reads an authentication token from stdin.
+///
+/// # Errors
+/// If that holds no text, or too much.
+pub fn read_token() -> anyhow::Result<String> {
     if io::stdin().is_terminal() {
         return Ok(rpassword::prompt_password("Authentication token (not shown): ")?.trim().to_owned());
     }

@@ -69,7 +69,11 @@ fn lines(status: GetStatusResponse, domain: &str) -> String {
         kind => format!("{name} ({kind})"),
     };
     let domain = if status.domain.is_empty() { domain.to_owned() } else { status.domain };
-    let connected = if session_status.is_connected { "yes" } else { "" };
+    let connected = match session_status.is_connected {
+        true => "yes",
+        false if crate::program() == "octelium" => "no",
+        false => "",
+    };
     let ends = match (&session_status.credential_ref, session_status.credential_expires_at) {
         (Some(credential), Some(end)) => format!("{end}, with the Credential {}", credential.name),
         _ => String::new(),

@@ -1,0 +1,5 @@
+//! Administers a cluster.
+
+fn main() -> std::process::ExitCode {
+    octelium_cli::octeliumctl()
+}

@@ -1,0 +1,71 @@
+//! `octelium`: the program for hosts that serve or reach Services. It needs no privileges and changes nothing on its
+//! host: the tunnel's IP stack is inside the process.
+
+mod connect;
+mod host;
+mod link;
+mod publish;
+
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use octelium_api::user::DisconnectRequest;
+
+use crate::{
+    commands::{ClusterOptions, login, logout, whoami},
+    config::Settings,
+    exit, output,
+    session::Cluster,
+};
+
+/// What `octelium` is asked to do.
+#[derive(Debug, Parser)]
+#[command(
+    name = "octelium",
+    version,
+    about = "Serves and reaches the Services of an Octelium cluster through a tunnel"
+)]
+#[command(after_help = exit::HELP, next_help_heading = "Global options")]
+struct Arguments {
+    #[command(flatten)]
+    cluster: ClusterOptions,
+
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Open a tunnel and keep it open: serve upstreams from this host, or publish Services on it
+    Connect(connect::Arguments),
+    /// End this Session's tunnel; its `octelium connect` exits
+    Disconnect,
+    /// Show who is logged in, and whether the Session is connected
+    Status(whoami::Arguments),
+    /// Start a Session
+    Login(login::Arguments),
+    /// End the Session, and its tunnel with it
+    Logout,
+}
+
+/// Runs the command that the process was started with.
+///
+/// # Errors
+/// What was refused or failed.
+pub async fn run() -> anyhow::Result<()> {
+    let matches = Arguments::command().get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let mut cluster = Cluster::new(Settings::resolve(&arguments.cluster.flags())?)?;
+    let done = match arguments.command {
+        Command::Connect(arguments) => Box::pin(connect::run(&mut cluster, arguments)).await,
+        Command::Disconnect => disconnect(&mut cluster).await,
+        Command::Status(arguments) => whoami::run(&mut cluster, &arguments).await,
+        Command::Login(of_login) => login::run(&mut cluster, &of_login, &arguments.cluster.given(&matches)).await,
+        Command::Logout => logout::run(&mut cluster).await,
+    };
+    cluster.end_temporary_session().await;
+    done
+}
+
+async fn disconnect(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.user(async |user| user.disconnect(DisconnectRequest {}).await).await?;
+    Ok(output::result(&format!("Disconnected from {}\n", cluster.domain()))?)
+}

@@ -1,0 +1,156 @@
+//! `connect`: keeps a tunnel open until it is told to stop.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use octelium_api::name;
+use tokio::{
+    sync::{Mutex, watch},
+    time::{Instant, sleep},
+};
+use tonic::Code;
+
+use super::{
+    link::{self, Link},
+    publish::{self, Published},
+};
+use crate::{
+    UsageError,
+    commands::login,
+    exit::{self, Exit},
+    output, rpc,
+    session::Cluster,
+    signal_logout,
+};
+
+/// The first and the longest pause before another attempt. Nodes hold requests for 5 s while a client comes back.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(1_500));
+/// A tunnel that has lasted this long is followed by the first pause again.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// How often the age of the access token is looked at. Requests through the tunnel need a valid one.
+const RENEW_EVERY: Duration = Duration::from_secs(10);
+
+/// What to serve and to publish.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = None::<&str>)]
+#[command(group = clap::ArgGroup::new("purpose").required(true).multiple(true))]
+pub struct Arguments {
+    /// Serve the upstream of this Service, which names your User in `upstream.user`; repeatable
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',', value_parser = full_name, group = "purpose")]
+    pub(super) serve: Vec<String>,
+
+    /// Serve all upstreams that name your User, later ones too
+    #[arg(long, group = "purpose")]
+    pub(super) serve_all: bool,
+
+    /// Listen at PORT of localhost, or of ADDRESS, and forward to the Service as your User; repeatable
+    #[arg(short, long, value_name = "SERVICE:[ADDRESS:]PORT", value_delimiter = ',', group = "purpose")]
+    pub(super) publish: Vec<Published>,
+
+    /// How packets travel
+    #[arg(long, env = "OCTELIUM_TRANSPORT", default_value = "auto")]
+    pub(super) transport: Transport,
+
+    /// Log in with this authentication token whenever there is no Session, or `-` to read it from stdin; default:
+    /// OCTELIUM_AUTH_TOKEN, authTokenFile. Others on this machine can see a TOKEN that is given here
+    #[arg(long, value_name = "TOKEN|-", allow_hyphen_values = true)]
+    auth_token: Option<String>,
+}
+
+/// How packets travel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Transport {
+    /// By WireGuard while UDP passes, otherwise over TLS
+    Auto,
+    /// By WireGuard alone
+    Udp,
+    /// Over TLS alone, on the API's connection
+    Tls,
+}
+
+/// `service.namespace`, of either form of a Service's name.
+pub(super) fn full_name(text: &str) -> Result<String, String> {
+    let (service, namespace) = name::split_service(text);
+    match name::is_plain(service) && name::is_plain(namespace) {
+        true => Ok(format!("{service}.{namespace}")),
+        false => Err("expected the name of a Service, like `api` or `orders.payments`".to_owned()),
+    }
+}
+
+/// Returns after `octelium disconnect`, SIGINT or SIGTERM.
+///
+/// # Errors
+/// What another attempt wouldn't change: a port that is taken, a refusal, no way to log in.
+pub async fn run(cluster: &mut Cluster, arguments: Arguments) -> anyhow::Result<()> {
+    cluster.stay(match arguments.auth_token.as_deref() {
+        Some("-") => Some(login::read_token()?),
+        token => token.map(|token| token.trim().to_owned()),
+    });
+    // Published ports stay open from one tunnel to the next.
+    let (current, links) = watch::channel(None);
+    let _listening = publish::listen(&arguments.publish, &links).await?;
+    let cluster = Mutex::new(cluster);
+    let renewing = async {
+        loop {
+            sleep(RENEW_EVERY).await;
+            if current.borrow().is_some() {
+                cluster.lock().await.renew().await.ok(); // it is tried again, and a Session that has ended ends the tunnel
+            }
+        }
+    };
+    tokio::select! {
+        ended = Box::pin(stay_connected(&cluster, &arguments, &current)) => ended,
+        _ = signal_logout::signalled(false) => Ok(()),
+        () = renewing => Ok(()),
+    }
+}
+
+async fn stay_connected(
+    cluster: &Mutex<&mut Cluster>,
+    arguments: &Arguments,
+    current: &watch::Sender<Option<Link>>,
+) -> anyhow::Result<()> {
+    let domain = cluster.lock().await.domain().to_owned();
+    let (mut pause, mut was_refused, mut was_connected, mut told) = (PAUSES.0, false, false, String::new());
+    loop {
+        let began = Instant::now();
+        let user = cluster.lock().await.reconnect(was_refused).await;
+        let ended = async { link::run(user?, &domain, arguments, current).await }.await;
+        let had_tunnel = current.send_replace(None).inspect(|link| link.tunnel.close()).is_some();
+        let error = match ended {
+            Ok(reason) => return Ok(output::result(&format!("Disconnected from {domain}{reason}\n"))?),
+            Err(error) => error,
+        };
+        was_connected |= had_tunnel;
+        let is_refused = exit::of(&error) == Exit::Unauthenticated;
+        // A refusal right after authentication is final.
+        if !had_tunnel && (is_refused && was_refused || !is_refused && is_final(&error, was_connected)) {
+            return Err(error).with_context(|| format!("cannot connect to {domain}"));
+        }
+        was_refused = is_refused;
+        if had_tunnel {
+            told.clear();
+            pause = if began.elapsed() >= STABLE_AFTER { PAUSES.0 } else { pause };
+        }
+        let text = format!("{error:#}");
+        if text != told {
+            let what = if had_tunnel { "the tunnel is lost" } else { "no tunnel yet" };
+            output::warning(&format!("{what}: {}; trying again", output::plain(&text)));
+            told = text;
+        }
+        // Clients that have lost one node don't come back in step.
+        let [random, ..] = uuid::Uuid::new_v4().into_bytes();
+        sleep(pause / 2 + pause / 2 * random.into() / 255).await;
+        pause = (2 * pause).min(PAUSES.1);
+    }
+}
+
+/// Whether another attempt is pointless. A server that isn't trusted is a mistake in the settings at first, and later
+/// most likely a network that wants its user to sign in.
+fn is_final(error: &anyhow::Error, was_connected: bool) -> bool {
+    let Some(error) = error.downcast_ref::<rpc::Error>() else { return error.is::<UsageError>() || !was_connected };
+    match error.connection() {
+        Some(failure) => !was_connected && matches!(failure, crate::connect::Error::Tls { .. }),
+        None => matches!(error.code(), Code::InvalidArgument | Code::NotFound | Code::PermissionDenied),
+    }
+}
