@@ -79,6 +79,12 @@ service:
   # loadBalancerIP, loadBalancerSourceRanges, sessionAffinity, sessionAffinityConfig, trafficDistribution.
   # Pods listen on IPv6 only if ipFamilies or ipFamilyPolicy asks for it.
 
+tunnel:
+  # A UDP port for WireGuard on each pod's machine, for example 53820. The official `octelium connect` needs it; ours
+  # falls back to TLS. Clients must reach the machines' own addresses. A machine then holds one pod at most, and the
+  # namespace needs the pod security level `privileged`.
+  hostPort: null
+
 networkPolicy:
   enabled: true
   # NetworkPolicy peers that may call the gateway. Default: everyone.

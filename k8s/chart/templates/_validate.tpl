@@ -36,6 +36,16 @@
 {{- if and $values.service.proxyProtocol (not ($values.settings).proxyProtocolFrom) -}}
 {{- fail "service.proxyProtocol needs settings.proxyProtocolFrom: the addresses of the load balancers" -}}
 {{- end -}}
+{{- with ($values.tunnel).hostPort -}}
+{{- if eq (int .) 7443 -}}
+{{- fail "tunnel.hostPort: the pods use UDP port 7443 for gossip: choose another, such as 53820" -}}
+{{- end -}}
+{{- range $values.extraEnv -}}
+{{- if eq .name "HOST_IP" -}}
+{{- fail "extraEnv: HOST_IP is managed by the chart if tunnel.hostPort is set: remove it" -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- if and $values.gitops.administrators (not (and $values.gitops.enabled $values.rbac.create)) -}}
 {{- fail "gitops.administrators needs gitops.enabled and rbac.create" -}}
 {{- end -}}

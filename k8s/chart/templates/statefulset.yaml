@@ -69,6 +69,11 @@ spec:
         - name: POD_NAME
           valueFrom:
             fieldRef: {apiVersion: v1, fieldPath: metadata.name}
+        {{- if (.Values.tunnel).hostPort }}
+        - name: HOST_IP
+          valueFrom:
+            fieldRef: {apiVersion: v1, fieldPath: status.hostIP}
+        {{- end }}
         - name: OCTELIUM_NODE_CONFIG
           value: /etc/octelium/settings/node.yaml
         {{- range $setting, $value := include "octelium.settings" . | fromYaml }}
@@ -88,6 +93,9 @@ spec:
         - {name: https, containerPort: 8443, protocol: TCP}
         - {name: nodes, containerPort: 7443, protocol: TCP}
         - {name: metrics, containerPort: 9464, protocol: TCP}
+        {{- with (.Values.tunnel).hostPort }}
+        - {name: tunnel, containerPort: {{ . }}, hostPort: {{ . }}, protocol: UDP}
+        {{- end }}
         {{- range $probe, $path := dict "startup" "/startupz" "liveness" "/livez" "readiness" "/readyz" }}
         {{ $probe }}Probe:
           httpGet: {path: {{ $path }}, port: metrics}

@@ -32,6 +32,7 @@ service:
   sessionAffinity: ClientIP
   sessionAffinityConfig: {clientIP: {timeoutSeconds: 60}}
   trafficDistribution: PreferClose
+tunnel: {hostPort: 53820}
 networkPolicy:
   callersFrom: [{ipBlock: {cidr: 192.0.2.0/24}}]
   metricsFrom: [{namespaceSelector: {matchLabels: {name: monitoring}}}]

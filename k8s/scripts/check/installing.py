@@ -1,4 +1,4 @@
-"""Checks against a real API server, in namespaces that enforce the pod security level `restricted`."""
+"""Checks against a real API server, in namespaces that enforce the pod security level `restricted` unless they say otherwise."""
 
 import json
 import re
@@ -11,9 +11,9 @@ GROUP = {"apiVersion": "octelium.com/v1", "kind": "Group", "metadata": {"name": 
 STRICT_DRY_RUN = ["apply", "--dry-run=server", "--validate=strict"]
 
 
-def namespace(cluster, name):
+def namespace(cluster, name, level="restricted"):
     """Creates a namespace and returns the flag that selects it."""
-    labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+    labels = {"pod-security.kubernetes.io/enforce": level}
     cluster.create([{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}])
     return f"--namespace={name}"
 
@@ -109,7 +109,8 @@ def replicas_can_be_handed_over(cluster):
 
 def all_options_reach_the_pod(cluster):
     there = namespace(cluster, "options")
-    cluster.helm(there, "install", "gateway", CHART, REQUIRED, NO_CRDS, "--values", ALL_OPTIONS)
+    # `restricted` forbids a host port, which has a check of its own.
+    cluster.helm(there, "install", "gateway", CHART, REQUIRED, NO_CRDS, "--values", ALL_OPTIONS, "--set=tunnel.hostPort=null")
     pod = first_pod(cluster, there, "gateway")
     labels, container = pod["metadata"]["labels"], pod["spec"]["containers"][0]
     expect((labels["team"], labels["cost-center"]) == ("pods", "12345678"), f"wrong labels: {labels}")
@@ -126,6 +127,20 @@ def all_options_reach_the_pod(cluster):
         expect_refusal("no\n", cluster.kubectl, there, "auth", "can-i", *call.split(), "--as=system:serviceaccount:options:gateway")
 
 
+def a_host_port_leads_to_the_pod(cluster):
+    there = namespace(cluster, "tunnel", "privileged")
+    cluster.helm(there, "install", "gateway", CHART, REQUIRED, NO_CRDS, "--set=tunnel.hostPort=53820")
+    container = first_pod(cluster, there, "gateway")["spec"]["containers"][0]
+    port = {"name": "tunnel", "containerPort": 53820, "hostPort": 53820, "protocol": "UDP"}
+    expect(port in container["ports"], f"wrong ports: {container['ports']}")
+    env = {entry["name"]: entry.get("value") or entry["valueFrom"]["fieldRef"]["fieldPath"] for entry in container["env"]}
+    found = [value for name, value in env.items() if name == "HOST_IP" or "_TUNNEL_" in name]
+    # In this order: a variable can refer only to earlier ones.
+    expect(found == ["status.hostIP", "$(HOST_IP)", "0.0.0.0:53820"], f"wrong variables: {env}")
+    callers = cluster.get(there, "networkpolicy", "gateway")["spec"]["ingress"][0]
+    expect({"port": 53820, "protocol": "UDP"} in callers["ports"], f"the NetworkPolicy lacks the port: {callers}")
+
+
 def every_release_name_works(cluster):
     there = namespace(cluster, "123")
     for release in ("x" * 52, "x" * 52 + "a", "x" * 52 + "b", "1.2", "true"):
@@ -139,5 +154,6 @@ CHECKS = [
     an_upgrade_keeps_the_scale_and_asks_for_larger_volumes,
     replicas_can_be_handed_over,
     all_options_reach_the_pod,
+    a_host_port_leads_to_the_pod,
     every_release_name_works,
 ]

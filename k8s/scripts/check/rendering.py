@@ -65,6 +65,10 @@ def wrong_values_are_refused_by_name():
         "extraEnv[0].name=OCTELIUM_NODE_DATA_DIR": "OCTELIUM_NODE_DATA_DIR is managed",
         "tls.certManager.enabled=true": "issuerRef.name",
         "service.proxyProtocol=true": "proxyProtocolFrom",
+        "tunnel.hostPort=443": "/tunnel/hostPort",
+        "tunnel.hostPort=7443": "gossip",
+        "tunnel.hostPort=53820,settings.tunnelAddress=192.0.2.1": "settings.tunnelAddress is managed",
+        "tunnel.hostPort=53820,extraEnv[0].name=HOST_IP": "HOST_IP is managed",
     }.items():
         expect_refusal(words, template, "--set", value)
 
