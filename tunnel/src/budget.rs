@@ -24,6 +24,11 @@ impl Budget {
         self.used.load(Relaxed)
     }
 
+    /// Whether more than a quarter is free.
+    pub(crate) fn has_spare(&self) -> bool {
+        self.used() < self.max / 4 * 3
+    }
+
     /// The size of each of the next connection's two buffers; 0 if there is no room.
     fn buffer_bytes(&self) -> usize {
         match self.used() {

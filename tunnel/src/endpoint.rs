@@ -20,10 +20,11 @@ use tokio::{io::Interest, time::Instant};
 
 use crate::{PrivateKey, PublicKey, Tunnel, tunnel::Shared};
 
-/// Handshakes of one address in a second. Beyond that, it must first prove that it receives there (a cookie).
-const HANDSHAKES_PER_ADDRESS_MAX: u64 = 1_000;
-/// Handshakes that one socket handles in a second. Each costs several scalar multiplications.
+/// Handshakes that one socket handles in a second, in all and from one address. Each costs several scalar multiplications.
 const HANDSHAKES_MAX: u32 = 2_000;
+const HANDSHAKES_PER_ADDRESS_MAX: u32 = 500;
+/// Beyond this many, senders must first prove that they receive at their address (WireGuard's cookies).
+const HANDSHAKES_UNPROVEN_MAX: u32 = 500;
 /// The size that is asked for the socket's buffers. The system may grant less.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// Messages that one system call receives. The kernel may join many datagrams of a sender in each.
@@ -40,7 +41,9 @@ const DATA: (u8, usize) = (4, 32);
 pub struct Endpoint {
     pub(crate) key: PrivateKey,
     public_key: x25519::PublicKey,
+    /// Verify that a sender knows the key; the second also asks for a cookie.
     pub(crate) limiter: Arc<RateLimiter>,
+    limiter_under_load: RateLimiter,
     pub(crate) index_table: IndexTable,
     /// For sending.
     socket: UdpSocket,
@@ -73,7 +76,8 @@ impl Endpoint {
         Ok(Arc::new(Self {
             key,
             public_key,
-            limiter: Arc::new(RateLimiter::new(&public_key, HANDSHAKES_PER_ADDRESS_MAX)),
+            limiter: Arc::new(RateLimiter::new(&public_key, u64::MAX)),
+            limiter_under_load: RateLimiter::new(&public_key, 0),
             index_table: IndexTable::from_os_rng(),
             state: prepare(socket)?,
             socket: socket.try_clone()?,
@@ -97,7 +101,7 @@ impl Endpoint {
         socket.readable().await?;
         let mut memory = vec![0; MESSAGES * MESSAGE_BYTES];
         let mut metas = [RecvMeta::default(); MESSAGES];
-        let mut handshakes = HandshakeCount { since: Instant::now(), count: 0 };
+        let mut handshakes = HandshakeCount::new();
         loop {
             socket.readable().await?;
             let mut buffers: Vec<_> = memory.chunks_mut(MESSAGE_BYTES).map(IoSliceMut::new).collect();
@@ -130,22 +134,30 @@ impl Endpoint {
                 let all = std::iter::once(first).chain(std::iter::from_fn(|| datagrams.next_if(is_alike)));
                 tunnel
                     .receive_messages(all.filter_map(|datagram| Packet::copy_from(datagram).try_into_wg().ok()), from);
-            } else if [INITIATION, RESPONSE].contains(&(kind, length)) && handshakes.has_room(&self.limiter) {
-                handshakes.count += u32::from(self.handshake(first, from));
+            } else if [INITIATION, RESPONSE].contains(&(kind, length)) {
+                self.handshake(first, from, handshakes);
             }
         }
     }
 
-    /// Handles a message of a handshake; false if its sender doesn't know this endpoint's key, which is cheap to tell.
-    fn handshake(&self, datagram: &[u8], from: Remote) -> bool {
-        let message = match self.limiter.verify_packet(from.address, Packet::copy_from(datagram)) {
+    fn handshake(&self, datagram: &[u8], from: Remote, handled: &mut HandshakeCount) {
+        if handled.since.elapsed() >= Duration::from_secs(1) {
+            *handled = HandshakeCount::new();
+            self.limiter.try_reset_count();
+            self.limiter_under_load.try_reset_count();
+        }
+        let of_address = handled.by_address.get(&from.address.ip()).copied().unwrap_or_default();
+        if handled.total >= HANDSHAKES_MAX || of_address >= HANDSHAKES_PER_ADDRESS_MAX {
+            return;
+        }
+        let limiter = if handled.total < HANDSHAKES_UNPROVEN_MAX { &*self.limiter } else { &self.limiter_under_load };
+        let message = match limiter.verify_packet(from.address, Packet::copy_from(datagram)) {
             Ok(message) => message,
-            Err(TunnResult::WriteToNetwork(cookie)) => {
-                self.send(&Packet::from(cookie), None, from);
-                return true;
-            }
-            Err(_) => return false,
+            Err(TunnResult::WriteToNetwork(cookie)) => return self.send(&Packet::from(cookie), None, from),
+            Err(_) => return,
         };
+        handled.total += 1;
+        handled.by_address.insert(from.address.ip(), of_address + 1);
         let tunnel = match &message {
             WgKind::HandshakeInit(initiation) => parse_handshake_anon(&self.key.0, &self.public_key, initiation)
                 .ok()
@@ -156,7 +168,6 @@ impl Endpoint {
         if let Some(tunnel) = tunnel {
             tunnel.receive_messages(std::iter::once(message), from);
         }
-        true
     }
 
     fn by_index(&self, index: u32) -> Option<Tunnel> {
@@ -181,21 +192,27 @@ fn prepare(socket: &UdpSocket) -> io::Result<UdpSocketState> {
     // Smaller buffers cost speed, nothing else.
     SockRef::from(socket).set_recv_buffer_size(SOCKET_BUFFER_BYTES).ok();
     SockRef::from(socket).set_send_buffer_size(SOCKET_BUFFER_BYTES).ok();
-    UdpSocketState::new(socket.into())
+    let state = UdpSocketState::new(socket.into())?;
+    // That has forbidden fragmentation, for QUIC's sake. The tunnel's MTU is fixed, and must pass a narrower path too,
+    // such as another VPN. One of the two fails, by the socket's version of IP.
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::net::sockopt::{self, Ipv4PathMtuDiscovery, Ipv6PathMtuDiscovery};
+        sockopt::set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT).ok();
+        sockopt::set_ipv6_mtu_discover(socket, Ipv6PathMtuDiscovery::WANT).ok();
+    }
+    Ok(state)
 }
 
 /// The handshakes of the current second.
 struct HandshakeCount {
     since: Instant,
-    count: u32,
+    total: u32,
+    by_address: HashMap<IpAddr, u32>,
 }
 
 impl HandshakeCount {
-    fn has_room(&mut self, limiter: &RateLimiter) -> bool {
-        if self.since.elapsed() >= Duration::from_secs(1) {
-            *self = Self { since: Instant::now(), count: 0 };
-            limiter.try_reset_count();
-        }
-        self.count < HANDSHAKES_MAX
+    fn new() -> Self {
+        Self { since: Instant::now(), total: 0, by_address: HashMap::new() }
     }
 }

@@ -1,5 +1,7 @@
 //! The TCP connections of one tunnel. Packets and the time come from outside, and packets leave through a buffer.
 
+mod driver;
+
 use std::{
     collections::VecDeque,
     io,
@@ -11,18 +13,11 @@ use std::{
 
 use bytes::BytesMut;
 use hashbrown::HashMap;
-use smoltcp::{
-    iface::{Config, Interface, PollResult, SocketHandle, SocketSet},
-    phy::{self, Checksum, DeviceCapabilities, Medium},
-    socket::tcp::{CongestionControl, RecvError, Socket, SocketBuffer, State},
-    wire::HardwareAddress,
-};
+use smoltcp::socket::tcp::{RecvError, Socket, State};
 use tokio::{io::ReadBuf, time::Instant};
 
-use crate::{
-    budget::{Budget, Reservation},
-    packet::MTU,
-};
+use self::driver::{Driver, Tcp};
+use crate::budget::{Budget, Reservation};
 
 /// The connections of one tunnel.
 const CONNECTIONS_MAX: usize = 1024;
@@ -30,11 +25,8 @@ const CONNECTIONS_MAX: usize = 1024;
 const BUFFER_BYTES_MAX: usize = 128 << 20;
 /// How long a connection whose stream was dropped may take to deliver the rest.
 const LINGER: Duration = Duration::from_secs(60);
-/// `smoltcp` waits at least a second before it repeats a segment. Its clock runs this much faster than ours, which
-/// makes that 250 ms, close to Linux's 200. Reno, unlike CUBIC, doesn't read the clock.
-const CLOCK_SPEED: u32 = 4;
-/// With more than this to send, only full segments leave: short ones would break up the batches of datagrams.
-const BULK_BYTES: usize = 64 << 10;
+/// How long a connection from the other side may take to be established.
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// The first port of connections that this side opens.
 const EPHEMERAL_PORTS_FROM: u16 = 32_768;
 
@@ -56,22 +48,11 @@ pub(crate) struct Stack {
     pub(crate) woken: Vec<Waker>,
 }
 
-/// Runs sockets and collects their packets.
-struct Driver {
-    interface: Interface,
-    started: Instant,
-    now: Instant,
-    out: BytesMut,
-    /// No segment is sent while `out` has this many bytes.
-    out_bytes_max: usize,
-}
-
 struct Connection {
-    /// Holds one socket: `smoltcp` searches all sockets of a set for each packet.
-    sockets: SocketSet<'static>,
-    handle: SocketHandle,
+    tcp: Tcp,
     reader: Option<Waker>,
     writer: Option<Waker>,
+    created_at: Instant,
     /// When its stream was dropped.
     dropped_at: Option<Instant>,
     is_blocked: bool,
@@ -92,15 +73,8 @@ pub(crate) struct Activity {
 impl Stack {
     pub(crate) fn new(budget: Arc<Budget>, now: Instant) -> Self {
         let seed = getrandom::u64().expect("the system has random numbers");
-        let mut config = Config::new(HardwareAddress::Ip);
-        config.random_seed = seed;
-        let mut out = BytesMut::new();
-        let mut device = Device { packet: None, out: &mut out, out_bytes_max: 0 };
-        let mut interface = Interface::new(config, &mut device, smoltcp::time::Instant::ZERO);
-        // The tunnel has checked the addresses.
-        interface.set_any_ip(true);
         Self {
-            driver: Driver { interface, started: now, now, out, out_bytes_max: 0 },
+            driver: Driver::new(seed, now),
             connections: HashMap::new(),
             blocked: VecDeque::new(),
             budgets: [budget, Budget::new(BUFFER_BYTES_MAX)],
@@ -132,9 +106,11 @@ impl Stack {
         self.connections.contains_key(&key)
     }
 
-    /// Prepares for a connection whose SYN is received next; false if there is no room.
+    /// Prepares for a connection whose SYN is received next; false if there is no room. Such connections leave a part of
+    /// the budgets to those that this side opens: clients that call can't keep others from serving.
     pub(crate) fn listen(&mut self, key: Key) -> bool {
-        self.add(key, |socket, _| socket.listen(key.local).is_ok())
+        self.budgets.iter().all(|budget| budget.has_spare())
+            && self.add(key, |tcp, _| tcp.socket().listen(key.local).is_ok())
     }
 
     /// Opens a connection; `None` if there is no room.
@@ -147,27 +123,21 @@ impl Stack {
                 break key;
             }
         };
-        let is_added =
-            self.add(key, |socket, interface| socket.connect(interface.context(), remote, key.local).is_ok());
+        let is_added = self.add(key, |tcp, driver| driver.connect(tcp, key));
         self.update(key, |_, _| ());
         is_added.then_some(key)
     }
 
-    fn add(&mut self, key: Key, open: impl FnOnce(&mut Socket<'static>, &mut Interface) -> bool) -> bool {
+    fn add(&mut self, key: Key, open: impl FnOnce(&mut Tcp, &mut Driver) -> bool) -> bool {
         let reservation = Reservation::new(&self.budgets).filter(|_| self.connections.len() < CONNECTIONS_MAX);
         let Some(reservation) = reservation else { return false };
-        let buffer = || SocketBuffer::new(vec![0; reservation.buffer_bytes]);
-        let mut socket = Socket::new(buffer(), buffer());
-        socket.set_congestion_control(CongestionControl::Reno);
-        socket.set_ack_delay(Some((Duration::from_millis(10) * CLOCK_SPEED).into()));
-        if !open(&mut socket, &mut self.driver.interface) {
+        let mut tcp = Tcp::new(reservation.buffer_bytes);
+        if !open(&mut tcp, &mut self.driver) {
             return false;
         }
-        let mut sockets = SocketSet::new(Vec::with_capacity(1));
-        let handle = sockets.add(socket);
         let connection = Connection {
-            sockets,
-            handle,
+            tcp,
+            created_at: self.driver.now,
             reader: None,
             writer: None,
             dropped_at: None,
@@ -182,7 +152,7 @@ impl Stack {
     /// Takes a TCP packet. One that belongs to no connection is answered with a reset.
     pub(crate) fn receive(&mut self, key: Key, packet: &[u8]) {
         let known = self.update(key, |connection, driver| {
-            driver.receive(packet, &mut connection.sockets);
+            driver.receive(&mut connection.tcp, packet);
             let is_dropped = connection.dropped_at.is_some();
             let socket = connection.socket();
             // Its SYN was refused or taken back; or data has arrived that nobody will read.
@@ -191,7 +161,7 @@ impl Stack {
             }
         });
         if known.is_none() {
-            self.driver.receive(packet, &mut SocketSet::new(Vec::new()));
+            self.driver.refuse(packet);
         }
     }
 
@@ -285,16 +255,17 @@ impl Stack {
     /// Runs the timers that are due.
     pub(crate) fn tick(&mut self) -> Activity {
         let (mut activity, mut due) = (Activity::default(), Vec::new());
-        let clock = self.driver.clock();
+        let now = self.driver.now;
         for (key, connection) in self.connections.iter_mut().filter(|(_, connection)| !connection.is_finished) {
-            if connection.dropped_at.is_some_and(|at| self.driver.now >= at + LINGER) {
+            let is_half_open = connection.is_opening() && now >= connection.created_at + HANDSHAKE_WITHIN;
+            if is_half_open || connection.dropped_at.is_some_and(|at| now >= at + LINGER) {
                 connection.socket().abort();
             }
             let socket = connection.socket();
             activity.is_awaiting |= socket.send_queue() > 0 || socket.state() == State::SynSent;
-            if let Some(at) = self.driver.interface.poll_at(clock, &connection.sockets) {
+            if let Some(is_due) = self.driver.is_due(&connection.tcp) {
                 activity.has_timers = true;
-                due.extend((at <= clock).then_some(*key));
+                due.extend(is_due.then_some(*key));
             }
         }
         for key in due {
@@ -317,7 +288,8 @@ impl Stack {
         let connection = self.connections.get_mut(&key)?;
         change(connection, &mut self.driver);
         if !connection.is_finished && !connection.is_blocked {
-            connection.is_blocked = !self.driver.send(connection);
+            connection.is_blocked = !self.driver.send(&mut connection.tcp);
+            connection.is_finished = !connection.is_blocked && !connection.socket().is_open();
             if connection.is_blocked {
                 self.blocked.push_back(key);
             }
@@ -344,7 +316,7 @@ fn wait<T>(waker: &mut Option<Waker>, cx: &Context<'_>) -> Poll<T> {
 
 impl Connection {
     fn socket(&mut self) -> &mut Socket<'static> {
-        self.sockets.get_mut(self.handle)
+        self.tcp.socket()
     }
 
     fn is_opening(&mut self) -> bool {
@@ -361,85 +333,5 @@ impl Connection {
         let is_opening = self.is_opening();
         let socket = self.socket();
         !is_opening && (!socket.may_send() || socket.send_queue() <= socket.send_capacity() / 4 * 3)
-    }
-}
-
-impl Driver {
-    fn clock(&self) -> smoltcp::time::Instant {
-        smoltcp::time::Instant::ZERO + (self.now.duration_since(self.started) * CLOCK_SPEED).into()
-    }
-
-    fn receive(&mut self, packet: &[u8], sockets: &mut SocketSet<'static>) {
-        let clock = self.clock();
-        let mut device = Device { packet: Some(packet), out: &mut self.out, out_bytes_max: self.out_bytes_max };
-        self.interface.poll_ingress_single(clock, &mut device, sockets);
-    }
-
-    /// Sends what a connection has to send; false if there may not have been room for all of it.
-    fn send(&mut self, connection: &mut Connection) -> bool {
-        let mut clock = self.clock();
-        let socket = connection.socket();
-        socket.set_nagle_enabled(socket.send_queue() > BULK_BYTES);
-        // TIME-WAIT is skipped, as its end would discard data that wasn't read yet. The last ACK isn't delayed.
-        if socket.state() == State::TimeWait {
-            clock += smoltcp::time::Duration::from_secs(1);
-        }
-        let mut device = Device { packet: None, out: &mut self.out, out_bytes_max: self.out_bytes_max };
-        while self.interface.poll_egress(clock, &mut device, &mut connection.sockets) != PollResult::None {}
-        let has_room = self.out.len() < self.out_bytes_max;
-        connection.is_finished = has_room && !connection.socket().is_open();
-        has_room
-    }
-}
-
-/// What `smoltcp` takes for a network card: at most one packet to receive, and the buffer of those to send.
-struct Device<'a> {
-    packet: Option<&'a [u8]>,
-    out: &'a mut BytesMut,
-    out_bytes_max: usize,
-}
-
-struct Received<'a>(&'a [u8]);
-struct Sending<'a>(&'a mut BytesMut);
-
-impl phy::Device for Device<'_> {
-    type RxToken<'a>
-        = Received<'a>
-    where
-        Self: 'a;
-    type TxToken<'a>
-        = Sending<'a>
-    where
-        Self: 'a;
-
-    fn receive(&mut self, _: smoltcp::time::Instant) -> Option<(Received<'_>, Sending<'_>)> {
-        Some((Received(self.packet.take()?), Sending(self.out)))
-    }
-
-    fn transmit(&mut self, _: smoltcp::time::Instant) -> Option<Sending<'_>> {
-        (self.out.len() < self.out_bytes_max).then_some(Sending(self.out))
-    }
-
-    fn capabilities(&self) -> DeviceCapabilities {
-        let mut capabilities = DeviceCapabilities::default();
-        capabilities.medium = Medium::Ip;
-        capabilities.max_transmission_unit = MTU;
-        capabilities.checksum.ipv4 = Checksum::Tx;
-        capabilities.checksum.tcp = Checksum::Tx;
-        capabilities
-    }
-}
-
-impl phy::RxToken for Received<'_> {
-    fn consume<R, F: FnOnce(&[u8]) -> R>(self, read: F) -> R {
-        read(self.0)
-    }
-}
-
-impl phy::TxToken for Sending<'_> {
-    fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, length: usize, write: F) -> R {
-        let start = self.0.len();
-        self.0.resize(start + length, 0);
-        write(&mut self.0[start..])
     }
 }
