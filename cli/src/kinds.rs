@@ -211,7 +211,7 @@ pub fn row(object: &Object, now: SystemTime) -> Vec<String> {
                 yes(spec.is_anonymous),
                 addresses.join("\n"),
                 yes(spec.is_tls),
-                octelium_api::container::summary(service).map(|summary| summary.text).unwrap_or_default(),
+                octelium_api::container::summary(service).map_or_else(|| served_by(&spec), |summary| summary.text),
             ]
         }
         Object::User(user) => {
@@ -298,6 +298,13 @@ fn word(value: &str, unset: &str) -> String {
 
 fn yes(value: bool) -> String {
     if value { "True".to_owned() } else { String::new() }
+}
+
+/// The Users whose connected Sessions serve the upstreams of the default configuration.
+fn served_by(spec: &octelium_api::core::service::Spec) -> String {
+    let upstreams = spec.config.iter().flat_map(|config| octelium_api::config::upstream_urls(config, ""));
+    let users: std::collections::BTreeSet<_> = upstreams.map(|one| one.user).filter(|user| !user.is_empty()).collect();
+    users.iter().map(|user| format!("via {user}")).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

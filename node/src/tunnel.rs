@@ -47,7 +47,7 @@ pub enum Work {
     /// A client's question, or its connection to the name server.
     Dns(dns::Asked),
     /// Another node's connection to a client.
-    Relayed(relay::Relayed),
+    Relayed(Box<relay::Relayed>),
 }
 
 /// What all tunnels and workers of the node share.
@@ -70,7 +70,7 @@ pub struct Tunnels {
 
 /// Hands work to the workers.
 pub struct Inlet {
-    workers: Vec<mpsc::Sender<Box<Work>>>,
+    workers: Vec<mpsc::Sender<Work>>,
     next: AtomicUsize,
     /// Packets that were dropped for their source address.
     pub spoofed: AtomicU64,
@@ -81,13 +81,13 @@ pub struct WorkerPart {
     /// Its share of the UDP port.
     pub socket: Option<UdpSocket>,
     /// What it is handed.
-    pub work: mpsc::Receiver<Box<Work>>,
+    pub work: mpsc::Receiver<Work>,
 }
 
 impl Inlet {
     /// Hands work to the next worker. If that is overloaded or gone, the work is dropped, which resets its connection.
     pub fn send(&self, work: Work) {
-        self.workers[self.next.fetch_add(1, Relaxed) % self.workers.len()].try_send(Box::new(work)).ok();
+        self.workers[self.next.fetch_add(1, Relaxed) % self.workers.len()].try_send(work).ok();
     }
 }
 

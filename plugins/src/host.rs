@@ -103,6 +103,8 @@ pub struct RequestHead<'a> {
     pub is_https: bool,
     /// Its host: lower case, without port.
     pub host: &'a str,
+    /// The host by which the Service was chosen. Inside a tunnel that isn't `host`.
+    pub service_host: &'a str,
     /// The port that the caller wrote behind the host.
     pub port: Option<u16>,
     /// Escaped path and query.

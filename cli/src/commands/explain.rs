@@ -196,10 +196,7 @@ mod tests {
     fn a_member_is_shown_with_its_members() {
         let text = shown("svc.spec.config.upstream", false);
         assert!(text.starts_with("Service.spec.config.upstream <object>\n  Where requests go."), "{text}");
-        assert!(
-            text.contains("\nMEMBERS\n  user <string> (not supported yet by this version)\n      Name of"),
-            "{text}"
-        );
+        assert!(text.contains("\nMEMBERS\n  user <string>\n      Name of"), "{text}");
         assert!(text.contains("  url <string>\n      Scheme, host and port"), "{text}");
         assert!(text.contains("Only one of url, loadbalance, container."), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= COLUMNS_MAX), "{text}");

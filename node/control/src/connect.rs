@@ -126,7 +126,7 @@ impl Gateway {
 /// Answers `Connect`. The Session is connected for all nodes before the client learns of it.
 pub(crate) async fn open(
     inner: &Arc<Inner>,
-    uid: u128,
+    session: &SessionEntry,
     request: Request<Streaming<ConnectRequest>>,
 ) -> Result<Call, Status> {
     let gateway = inner.gateway.get().filter(|gateway| !*gateway.is_stopping.borrow());
@@ -137,18 +137,14 @@ pub(crate) async fn open(
         return Err(Status::unauthenticated("log in first"));
     };
     let options = Options::receive(&mut requests).await?;
+    check_kind(session)?;
     if gateway.settings.wireguard.is_none() && !options.carries_packets {
         let text = "this node has no UDP port for WireGuard: its administrator has to set `tunnelListen`";
         return Err(Status::permission_denied(text));
     }
-    let store = &inner.store;
-    store.catch_up().await?;
-    store.visible(store.state().index()).await;
-    let session = store.views.sessions.get(uid).ok_or_else(|| Status::unauthenticated("log in again"))?;
-    check_kind(&session)?;
-
+    // As of the call's arrival: if the client gives up on a slow call and makes another, the slow one can't displace it.
     let number = session.status().map_or(0, |status| status.total_connections).wrapping_add(1);
-    let id = ConnectionId { session: uid, number };
+    let (id, store) = (ConnectionId { session: session.uid, number }, &inner.store);
     let connections = Arc::clone(&store.views.sessions.connections());
     let is_free = |address: &Ipv4Addr| !connections.has_address(*address);
     let own = session.connection.as_ref().map(|connection| connection.address);
@@ -157,7 +153,7 @@ pub(crate) async fn open(
     let key = PrivateKey::generate();
     let routes = store.views.routes.load_full();
     let mut served = Served::new(&options, address);
-    served.follow(&routes, &session);
+    served.follow(&routes, session);
 
     let now = store.now().timestamp();
     let connection = status::Connection {
@@ -201,7 +197,7 @@ pub(crate) async fn open(
         ..ConnectionState::default()
     };
     let (events, received) = mpsc::channel(EVENTS_MAX);
-    let warnings = served.warnings(&session).map(|message| Event::Message(user::connect_response::Message { message }));
+    let warnings = served.warnings(session).map(|message| Event::Message(user::connect_response::Message { message }));
     for event in [Event::State(state)].into_iter().chain(warnings) {
         events.try_send(Ok(Some(Box::new(event)))).ok(); // fewer than fit
     }

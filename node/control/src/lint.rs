@@ -35,7 +35,10 @@ fn reachable(object: &Object, service: &Service) -> Vec<String> {
     }
     if !spec.is_public {
         let host = name::hosts(object.name(), "<domain>").private_fqdn;
-        warnings.push(format!("spec.isPublic: not public: it answers only at `{host}`, and only to CLIENT Sessions"));
+        warnings.push(format!(
+            "spec.isPublic: not public: it answers only at `{host}`, and only to CLIENT Sessions, as by \
+             `octelium connect --publish`"
+        ));
     }
     warnings
 }

@@ -242,7 +242,7 @@ impl Store {
     }
 
     /// Waits until requests are decided by the state at `index`.
-    pub async fn visible(&self, index: u64) {
+    async fn visible(&self, index: u64) {
         if index > 0 && tokio::time::timeout(VIEWS_WITHIN, self.views.reached(index)).await.is_err() {
             tracing::warn!(index, "the views don't follow the replicated state; the change is done nevertheless");
         }

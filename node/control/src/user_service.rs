@@ -282,7 +282,7 @@ impl MainService for UserApi {
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<BoxStream<ConnectResponse>>, Status> {
         let session = self.view(&request)?.session;
-        Ok(Response::new(Box::pin(Box::pin(connect::open(&self.0, session.uid, request)).await?)))
+        Ok(Response::new(Box::pin(Box::pin(connect::open(&self.0, &session, request)).await?)))
     }
 
     async fn disconnect(&self, request: Request<DisconnectRequest>) -> Result<Response<DisconnectResponse>, Status> {

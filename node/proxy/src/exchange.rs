@@ -1,10 +1,10 @@
 //! One request on its way through the pipeline, and what became known about it.
 
-use std::{borrow::Cow, cell::OnceCell, rc::Rc, sync::Arc, time::SystemTime};
+use std::{borrow::Cow, cell::OnceCell, net::IpAddr, rc::Rc, sync::Arc, time::SystemTime};
 
 use http::{Method, Version};
 use octelium_actors::{
-    router::{EffectiveConfig, Route},
+    router::{EffectiveConfig, Route, Routes},
     sessions::{ConnectionId, SessionEntry, entry::LiveToken},
 };
 use octelium_api::origin;
@@ -286,6 +286,7 @@ impl Request {
             method: &self.method,
             is_https: self.peer.is_https,
             host: &self.host,
+            service_host: self.service_host(),
             port: self.port,
             target: self.target.as_str(),
             headers: &self.headers,
@@ -318,9 +319,32 @@ impl Request {
     }
 
     /// The host that chooses the Service, and that rules see. Inside a tunnel `host` is whatever the caller's program
-    /// was given, such as `localhost`, and serves only to write links back to it.
+    /// was given, such as `localhost`, and is used only to write links back to it.
     pub fn service_host(&self) -> &str {
         self.peer.tunnel.as_ref().map_or(&self.host, |tunnel| &tunnel.host)
+    }
+
+    /// Refuses a request inside a tunnel for a name that may be somebody else's. A web page could point its own name at a
+    /// published port (DNS rebinding), and would then read and write as the User.
+    ///
+    /// # Errors
+    /// Unless the host is a name of the Service, an IP address, or a name that no public DNS has.
+    pub fn check_tunnel_host(&self, route: &Arc<Route>, routes: &Routes) -> Result<(), Rejection> {
+        const PRIVATE_SUFFIXES: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];
+        let host = self.host.as_str();
+        let is_safe = self.peer.tunnel.is_none()
+            || !host.contains('.')
+            || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || PRIVATE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix))
+            || host == route.reference.name
+            || routes.route(host).is_some_and(|named| Arc::ptr_eq(named, route));
+        match is_safe {
+            true => Ok(()),
+            false => Err(Rejection::new(
+                Code::Misdirected,
+                "inside a tunnel, call a Service by its own name or by localhost",
+            )),
+        }
     }
 
     /// The rejection of a request whose host belongs to no Service.

@@ -67,6 +67,8 @@ struct Slot {
     ends_unix: i64,
     /// Whether a rule reads the time.
     reads_time: bool,
+    /// Whether a rule reads the Session that serves the request, which is chosen after the slot is taken.
+    reads_upstream: bool,
     /// Whether the request must be checked again.
     is_due: bool,
     /// Wakes the request's task.
@@ -80,6 +82,7 @@ impl Slot {
             route: address(route),
             ends_unix: session.map_or(i64::MAX, |session| ends_unix(session)),
             reads_time: reads(session, route).now,
+            reads_upstream: reads(session, route).upstream && !route.served_upstreams.is_empty(),
             is_due: false,
             waker: None,
         }
@@ -161,7 +164,7 @@ impl InFlight {
         let sessions = &self.views.sessions;
         for slot in inner.slots.iter_mut().flatten() {
             let is_session_same = |(uid, known)| sessions.get(uid).is_some_and(|entry| address(&entry) == known);
-            if !inner.routes.contains(&slot.route) || !slot.session.is_none_or(is_session_same) {
+            if slot.reads_upstream || !inner.routes.contains(&slot.route) || !slot.session.is_none_or(is_session_same) {
                 slot.schedule();
             }
         }
@@ -338,7 +341,7 @@ impl RevocationGuard {
         Ok(())
     }
 
-    /// Whether policies have allowed this very Session and route, and no rule reads the time.
+    /// Whether policies have allowed this very Session and route, and no rule reads the time or the Session that serves it.
     fn is_checked(&self, watched: Watched<'_>, session: Option<&Arc<SessionEntry>>, route: &Arc<Route>) -> bool {
         let (known_session, known_route) = match &self.route {
             Some(route) => (self.session.as_ref(), Some(route)),
@@ -347,6 +350,7 @@ impl RevocationGuard {
         known_session.map(address) == session.map(address)
             && known_route.map(address) == Some(address(route))
             && !reads(session, route).now
+            && !(reads(session, route).upstream && watched.request.upstream_session.is_some())
     }
 
     /// The caller's Session, if it is still valid.

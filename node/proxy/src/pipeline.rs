@@ -113,6 +113,7 @@ async fn run(
     }
     let route = routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?;
     exchange.request.route = Some(route.clone());
+    exchange.request.check_tunnel_host(route, routes)?;
     if route.is_disabled {
         return Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled"));
     }

@@ -148,7 +148,7 @@ async fn serve(stream: TcpStream, shared: &Arc<Shared>, is_node: &AtomicBool) ->
     is_node.store(!is_stranger, Ordering::Relaxed);
     if stream.get_ref().1.alpn_protocol() == Some(relay::PROTOCOL) {
         let relayed = Relayed::accept(stream, shared.cluster, &shared.replica).await?;
-        shared.served.tunnels.get().context("this node is starting")?.send(Work::Relayed(relayed));
+        shared.served.tunnels.get().context("this node is starting")?.send(Work::Relayed(Box::new(relayed)));
         return Ok(());
     }
     let service = service_fn(|request| {

@@ -37,7 +37,8 @@ pub enum TunnelListen {
 pub(super) fn check(settings: &Settings) -> Result<TunnelSettings> {
     let listen = match settings.tunnel_listen.as_deref() {
         None => TunnelListen::LikeHttps,
-        Some("off") => TunnelListen::Off,
+        // Some readers of YAML turn `off` into `false`.
+        Some("off" | "false" | "no" | "none") => TunnelListen::Off,
         Some(text) => TunnelListen::At(
             text.parse()
                 .map_err(|_| anyhow!("tunnelListen: `{text}` must be ADDRESS:PORT, like 0.0.0.0:53820, or `off`"))?,

@@ -25,7 +25,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// How long a client's TCP connection may take for one question and its answer.
 const TCP_IDLE: Duration = Duration::from_secs(10);
 /// Questions that the node forwards at once. Each holds a socket.
-const FORWARDED_MAX: usize = 512;
+const FORWARDED_MAX: usize = 1024;
 /// As many as the C library asks.
 const SYSTEM_RESOLVERS_MAX: usize = 3;
 

@@ -18,7 +18,7 @@ use super::{
 
 const NAME_SERVER: SocketAddrV4 = SocketAddrV4::new(network::GATEWAY, dns::PORT);
 /// The questions of one client that are answered at once. More are dropped, and asked again.
-const QUESTIONS_MAX: usize = 256;
+const QUESTIONS_MAX: usize = 64;
 
 /// A client's connection to a Service.
 pub struct Private {

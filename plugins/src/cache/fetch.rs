@@ -55,6 +55,7 @@ pub fn is_upstream_failure(code: Code) -> bool {
     matches!(
         code,
         Code::UpstreamNotReady
+            | Code::UpstreamDisconnected
             | Code::UpstreamUnreachable
             | Code::UpstreamClosed
             | Code::UpstreamMalformed

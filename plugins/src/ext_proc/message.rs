@@ -47,7 +47,7 @@ fn scheme(head: RequestHead<'_>) -> &'static str {
 }
 
 /// The host by which the Service was chosen, not the caller's spelling of it.
-fn authority(RequestHead { host, port, .. }: RequestHead<'_>) -> String {
+fn authority(RequestHead { service_host: host, port, .. }: RequestHead<'_>) -> String {
     port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
 }
 

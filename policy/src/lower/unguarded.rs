@@ -188,7 +188,8 @@ fn absence_of(ty: &Ty, name: &str) -> Option<Absence> {
         Ty::Message(message) => {
             let field = message.get_field_by_name(name);
             let optional = field.is_some_and(|field| field.supports_presence() && !is_free_object(&field));
-            optional && !matches!(name, "metadata" | "spec" | "status")
+            let is_upstream = message.full_name() == "octelium.api.main.core.v1.RequestContext.Upstream";
+            optional && !is_upstream && !matches!(name, "metadata" | "spec" | "status")
         }
         Ty::Node(CtxNode::Ctx) if matches!(name, "session" | "user" | "groups") => return Some(Absence::Anonymous),
         Ty::Node(CtxNode::Ctx) => matches!(name, "device" | "upstream"),

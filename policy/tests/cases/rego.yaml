@@ -22,7 +22,7 @@
 - {rego: "http := input.ctx.request.http\nresult := http.path if http := {\"path\": 1}", is: 1, reads: ""}
 - {rego: 'result := input.ctx.request.http[k].age if k := "bodyMap"', is: 20, reads: request headers query body body_map}
 - {rego: "f(r) := r.http.bodyMap.age\nresult := f(input.ctx.request)", is: 20, reads: request headers query body body_map}
-- {rego: 'result := object.get(input, ["ctx", "request", "ip"], "")', is: 10.1.2.3, reads: &all request headers query body body_map session user groups device service namespace}
+- {rego: 'result := object.get(input, ["ctx", "request", "ip"], "")', is: 10.1.2.3, reads: &all request headers query body body_map session user groups device service namespace upstream}
 - {rego: "ip := input.ctx.request.ip\nresult := [ip, x] if x := ip with input.ctx.request.ip as 1", is: [10.1.2.3, 1], reads: *all}
 - {rego: 'result := time.clock([time.now_ns(), "Europe/Berlin"])', is: [4, 4, 5], reads: now}
 - {rego: 'result := count({uuid.rfc4122("a"), uuid.rfc4122("a"), uuid.rfc4122("b")})', is: 2, reads: now}

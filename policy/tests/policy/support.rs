@@ -136,6 +136,7 @@ impl World {
             device: of(&self.device),
             service: of(&self.service),
             namespace: of(&self.namespace),
+            upstream: None,
             now_unix_nanos: self.now_unix_nanos,
         }
     }

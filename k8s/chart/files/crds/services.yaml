@@ -1986,6 +1986,10 @@ spec:
                                   description: As `upstream.url`.
                                   nullable: true
                                   type: string
+                                user:
+                                  description: As `upstream.user`.
+                                  nullable: true
+                                  type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             nullable: true
@@ -2043,6 +2047,10 @@ spec:
                           Scheme, host and port, e.g. `https://api.example.com`, at most 2048 bytes. The
                           port may be left out where the scheme implies it. No user, password, path or
                           query.
+                        nullable: true
+                        type: string
+                      user:
+                        description: "Name of a User that exists and whose connected client reaches the upstream, e.g. behind NAT. Works with `url` only. Default: the gateway connects itself."
                         nullable: true
                         type: string
                     type: object
@@ -3753,6 +3761,10 @@ spec:
                                         description: As `upstream.url`.
                                         nullable: true
                                         type: string
+                                      user:
+                                        description: As `upstream.user`.
+                                        nullable: true
+                                        type: string
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   nullable: true
@@ -3810,6 +3822,10 @@ spec:
                                 Scheme, host and port, e.g. `https://api.example.com`, at most 2048 bytes. The
                                 port may be left out where the scheme implies it. No user, password, path or
                                 query.
+                              nullable: true
+                              type: string
+                            user:
+                              description: "Name of a User that exists and whose connected client reaches the upstream, e.g. behind NAT. Works with `url` only. Default: the gateway connects itself."
                               nullable: true
                               type: string
                           type: object

@@ -120,7 +120,8 @@ data: {value: key}
             vec![
                 "spec.authorization: no Policy of its own: only callers whose User, Group, Session, Namespace or cluster allows it get \
                  in",
-                "spec.isPublic: not public: it answers only at `my-api.local.<domain>`, and only to CLIENT Sessions",
+                "spec.isPublic: not public: it answers only at `my-api.local.<domain>`, and only to CLIENT Sessions, as by \
+                 `octelium connect --publish`",
             ],
             vec![],
             vec![

@@ -123,5 +123,7 @@ async fn send(
     if let Some(fixed) = &config.direct {
         return Ok(Some(fixed.response()));
     }
-    proxy.forwarder.send(exchange, route, Some(&config), routes, false).await.map(Some)
+    // Rules about the Session that serves it may read its headers.
+    let keeps_headers = crate::in_flight::reads(exchange.session(), route).headers;
+    proxy.forwarder.send(exchange, route, Some(&config), routes, keeps_headers).await.map(Some)
 }

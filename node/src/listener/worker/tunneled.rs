@@ -19,7 +19,7 @@ pub(super) async fn serve(server: Rc<Server>, WorkerPart { socket, mut work }: W
     let working = async {
         while let Some(work) = work.recv().await {
             let tunnels = server.parts.tunnels.clone();
-            match *work {
+            match work {
                 Work::Private(private) => serve_or_refuse(&server, private),
                 Work::Dns(asked) => drop(spawn_local(async move { tunnels.dns.serve(asked).await })),
                 Work::Relayed(relayed) => drop(spawn_local(async move {
