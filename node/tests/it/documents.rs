@@ -41,6 +41,15 @@ async fn the_manifests_about_telemetry_are_accepted() {
 }
 
 #[tokio::test]
+async fn the_manifests_about_tunnels_are_accepted() {
+    let cluster = Cluster::start().await;
+    let pages = [include_str!("../../../docs/src/behind-nat.md"), include_str!("../../../docs/src/tunnels.md")];
+    for block in pages.into_iter().flat_map(blocks) {
+        cluster.api.apply_text(block).await;
+    }
+}
+
+#[tokio::test]
 async fn every_manifest_on_a_page_is_accepted() {
     let cluster = Cluster::start().await;
     cluster.api.apply(&[secret("gateway-certificate", "its key")]).await;

@@ -69,6 +69,7 @@ mod streams;
 mod support;
 mod telemetry;
 mod tracing;
+mod tunnels;
 mod upstream_tls;
 mod upstream_tokens;
 mod upstreams;

@@ -17,13 +17,13 @@ pub async fn with_metrics() -> Cluster {
     Cluster::with(Settings { metrics_listen: Some("127.0.0.1:0".to_owned()), ..Settings::default() }).await
 }
 
-async fn ask(cluster: &Cluster, path: &str) -> Answer {
+pub async fn ask(cluster: &Cluster, path: &str) -> Answer {
     let address = cluster.node.metrics.as_ref().unwrap().address;
     Connection::plain(address).await.call(&get("metrics", path)).await
 }
 
 /// The value of the one line that begins with this name and these labels.
-fn value(text: &str, series: &str) -> f64 {
+pub fn value(text: &str, series: &str) -> f64 {
     let found: Vec<_> = text.lines().filter_map(|line| line.strip_prefix(series)?.strip_prefix(' ')).collect();
     match found.as_slice() {
         [value] => value.parse().unwrap(),

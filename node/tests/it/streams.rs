@@ -53,7 +53,7 @@ pub async fn websocket_echo() -> String {
     url
 }
 
-async fn until_received(connection: &mut Connection, text: &str) {
+pub async fn until_received(connection: &mut Connection, text: &str) {
     while !connection.received().ends_with(text) {
         assert!(connection.more().await > 0, "the connection ended: {:?}", connection.received());
     }

@@ -56,6 +56,7 @@ async fn the_examples_apply_with_an_api_version() {
     gateway.apply(&[kubernetes_secret("keys", "value")]).await;
     let secrets = ["gemini-api-key", "reg-password", "access-token-1", "access-token-2", "ghcr-token"];
     gateway.apply(&secrets.map(|name| secret(name, "keys"))).await;
+    gateway.apply(&[object("User", "eu-central-2", json!({ "type": "WORKLOAD" }))]).await;
     let mut examples = Vec::new();
     for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/tests/examples")).unwrap() {
         let text = std::fs::read_to_string(file.unwrap().path()).unwrap().replace("<ORG>/<IMAGE>:<TAG>", "org/api:v1");
@@ -66,10 +67,7 @@ async fn the_examples_apply_with_an_api_version() {
     for text in examples {
         let read = octelium_api::manifest::parse("example", &text, &Default::default()).unwrap().remove(0).object;
         let object = format!("service/{}", read.name());
-        if text.contains("behind NAT") {
-            gateway.reports(&object, "Invalid", "not supported yet").await;
-            continue;
-        } else if text.contains("container:") {
+        if text.contains("container:") {
             let has_column = |object: &Value| object["status"]["containers"].is_string();
             let found = gateway.release.wait("oservice", read.name(), has_column).await;
             assert_eq!(found["status"]["conditions"][0]["status"], "False", "no pod runs here");

@@ -16,6 +16,7 @@ use octelium_api::{
         api::main::{
             auth::v1::main_service_client::MainServiceClient as AuthClient,
             core::v1::main_service_client::MainServiceClient as CoreClient,
+            user::v1::main_service_client::MainServiceClient as UserClient,
         },
         control::v1::control_service_client::ControlServiceClient,
     },
@@ -129,6 +130,11 @@ impl Api {
 
     pub fn core(&self) -> CoreClient<Authenticated> {
         CoreClient::with_interceptor(self.channel.clone(), self.shows.clone())
+    }
+
+    #[allow(dead_code, reason = "the bench `scale` shares this file")]
+    pub fn user(&self) -> UserClient<Authenticated> {
+        UserClient::with_interceptor(self.channel.clone(), self.shows.clone())
     }
 
     pub fn control(&self) -> ControlServiceClient<Authenticated> {

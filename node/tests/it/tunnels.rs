@@ -1,0 +1,31 @@
+//! Connected Sessions: `octelium connect` serves upstreams and reaches Services through a real node. Where only the node
+//! was built, the tests that need the program say so and pass.
+
+mod bad_clients;
+mod nat;
+mod nodes;
+mod private;
+mod program;
+mod protocol;
+mod raw;
+mod serving;
+
+use serde_json::{Value, json};
+
+use crate::support::manifest::{merge, service};
+
+/// An anonymous Service whose upstream the User `host` serves; `more` is laid over its spec.
+fn served(name: &str, url: &str, more: Value) -> Value {
+    let mut spec = json!({ "isAnonymous": true, "authorization": null, "config": { "upstream": { "user": "host" } } });
+    merge(&mut spec, more);
+    let mut resource = service(name, url, spec);
+    if resource["spec"]["isAnonymous"] == true {
+        merge(&mut resource["spec"], json!({ "authorization": null }));
+    }
+    resource
+}
+
+/// For a Credential whose Sessions may connect.
+fn of_clients() -> Value {
+    json!({ "sessionType": "CLIENT" })
+}
