@@ -79,6 +79,7 @@ pub struct Node {
     /// An access token.
     pub token: String,
     process: Rc<Process>,
+    arguments: Vec<String>,
     administrator: Administrator,
 }
 
@@ -91,11 +92,17 @@ pub struct Administrator {
 }
 
 impl Administrator {
+    /// The options by which a program finds the node.
+    pub fn cluster(&self) -> Vec<String> {
+        let (address, ca_file) = (self.tls_address.to_string(), self.data.join("ca.pem").display().to_string());
+        ["--domain", DOMAIN, "--address", &address, "--ca-file", &ca_file].map(str::to_owned).into()
+    }
+
     /// What it prints.
     pub fn ctl(&self, arguments: &[&str]) -> Result<String> {
         let output = Command::new(beside("octeliumctl")?)
-            .args(["--homedir", &self.home, "--domain", DOMAIN, "--address", &self.tls_address.to_string()])
-            .args(["--ca-file", &self.data.join("ca.pem").display().to_string()])
+            .args(["--homedir", &self.home])
+            .args(self.cluster())
             .args(arguments)
             .env("OCTELIUM_AUTH_TOKEN", fs::read_to_string(self.data.join("root.token"))?.trim())
             .output()?;
@@ -113,24 +120,12 @@ impl Node {
         let (address, tls_address) = (free()?, free()?);
         let log = if has_log { directory.join("access.log").display().to_string() } else { "off".into() };
         let data = directory.join("data");
-        let process = Process::start(
-            &beside("octelium-node")?,
-            &[
-                "start",
-                "--domain",
-                DOMAIN,
-                "--data-dir",
-                &data.display().to_string(),
-                "--listen",
-                &format!("http://{address},https://{tls_address}"),
-                "--workers",
-                "1",
-                "--access-log",
-                &log,
-                "--log",
-                "warn",
-            ],
-        )?;
+        let listen = format!("http://{address},https://{tls_address}");
+        let data_dir = data.display().to_string();
+        let arguments = ["start", "--domain", DOMAIN, "--data-dir", &data_dir, "--listen", &listen];
+        let arguments = [&arguments[..], &["--workers", "1", "--access-log", &log, "--log", "warn"]].concat();
+        let process = Process::start(&beside("octelium-node")?, &arguments)?;
+        let arguments = arguments.into_iter().map(str::to_owned).collect();
         reachable(address).await?;
         let home = directory.join("home");
         fs::create_dir_all(&home)?;
@@ -144,7 +139,16 @@ impl Node {
             credential["oauth2Credentials"][name].as_str().map(str::to_owned).context("no OAuth2 credential")
         };
         let token = token(address, &member("clientID")?, &member("clientSecret")?).await?;
-        Ok(Self { address, token, process: Rc::new(process), administrator })
+        Ok(Self { address, token, process: Rc::new(process), arguments, administrator })
+    }
+
+    /// Ends it as a crash does, and starts it again.
+    pub fn kill_and_restart(&mut self) -> Result<()> {
+        Command::new("kill").args(["-9", &self.pid().to_string()]).status()?;
+        Rc::get_mut(&mut self.process).context("a gateway still uses the node")?.wait()?;
+        let arguments: Vec<_> = self.arguments.iter().map(String::as_str).collect();
+        self.process = Rc::new(Process::start(&beside("octelium-node")?, &arguments)?);
+        Ok(())
     }
 
     /// Its administrator.
@@ -197,7 +201,7 @@ async fn token(address: SocketAddr, id: &str, secret: &str) -> Result<String> {
 }
 
 /// A program built beside this one.
-fn beside(name: &str) -> Result<String> {
+pub fn beside(name: &str) -> Result<String> {
     let path: PathBuf = std::env::current_exe()?.with_file_name(name);
     if !path.exists() {
         bail!(
@@ -208,11 +212,11 @@ fn beside(name: &str) -> Result<String> {
     Ok(path.display().to_string())
 }
 
-fn free() -> Result<SocketAddr> {
+pub fn free() -> Result<SocketAddr> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }
 
-async fn reachable(address: SocketAddr) -> Result<()> {
+pub async fn reachable(address: SocketAddr) -> Result<()> {
     let until = Instant::now() + Duration::from_secs(20);
     while TcpStream::connect(address).await.is_err() {
         if Instant::now() > until {

@@ -11,6 +11,7 @@ mod load;
 mod process;
 mod soak;
 mod telemetry;
+mod tunnel;
 mod upstream;
 mod varied;
 
@@ -42,6 +43,9 @@ struct Options {
     /// Instead of comparing with nginx: the node with and without OTLP export
     #[arg(long, conflicts_with_all = ["soak", "floods"])]
     telemetry: bool,
+    /// Instead of comparing with nginx: an upstream through `octelium connect`, beside a direct one and `ssh -R`
+    #[arg(long, conflicts_with_all = ["soak", "floods", "telemetry"])]
+    tunnel: bool,
     /// Length of each flood
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
@@ -62,6 +66,7 @@ fn main() -> Result<()> {
     match options.soak {
         Some(minutes) => runtime.block_on(soak::run(Duration::from_secs_f64(minutes * 60.0))),
         None if options.telemetry => runtime.block_on(telemetry::run(&options)),
+        None if options.tunnel => runtime.block_on(tunnel::run(&options)),
         None => runtime.block_on(run(&options)),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    process::{Child, Command},
+    process::{Child, Command, Stdio},
     time::Duration,
 };
 
@@ -14,8 +14,28 @@ pub struct Process(Child);
 impl Process {
     /// Starts `program` on core 0.
     pub fn start(program: &str, arguments: &[&str]) -> Result<Self> {
-        let child = Command::new("taskset").args(["-c", "0", program]).args(arguments).spawn();
+        Self::start_with(program, arguments, Stdio::inherit)
+    }
+
+    /// The same for a program whose output is of no interest.
+    pub fn start_quietly(program: &str, arguments: &[&str]) -> Result<Self> {
+        Self::start_with(program, arguments, Stdio::null)
+    }
+
+    fn start_with(program: &str, arguments: &[&str], output: fn() -> Stdio) -> Result<Self> {
+        let child = Command::new("taskset")
+            .args(["-c", "0", program])
+            .args(arguments)
+            .stdout(output())
+            .stderr(output())
+            .spawn();
         Ok(Self(child.with_context(|| format!("starting {program}"))?))
+    }
+
+    /// Waits for its end.
+    pub fn wait(&mut self) -> Result<()> {
+        self.0.wait()?;
+        Ok(())
     }
 
     /// The program's process: taskset becomes what it starts.
@@ -48,6 +68,9 @@ fn family(parent: u32) -> Result<Vec<u32>> {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        if !matches!(self.0.try_wait(), Ok(None)) {
+            return;
+        }
         let pid = self.0.id().to_string();
         // SIGTERM, so that nginx takes its worker along.
         Command::new("kill").arg(&pid).status().ok();

@@ -1,4 +1,4 @@
-//! The upstream: answers each request with 1 KiB, as cheaply as it can.
+//! The upstream: answers each request with 1 KiB, or `/large` with 1 GiB, as cheaply as it can.
 
 use std::net::SocketAddr;
 
@@ -9,6 +9,8 @@ use tokio::{
 };
 
 const BODY_BYTES: usize = 1024;
+/// The body of `/large`.
+pub const LARGE_BYTES: usize = 1 << 30;
 
 /// Starts on a free port.
 pub async fn start() -> Result<SocketAddr> {
@@ -38,9 +40,19 @@ async fn answer(mut stream: TcpStream) {
         filled += read;
         if buffer[..filled].ends_with(b"\r\n\r\n") {
             filled = 0;
-            if stream.write_all(&response).await.is_err() {
+            let is_large = buffer.starts_with(b"GET /large ");
+            if (if is_large { large(&mut stream).await } else { stream.write_all(&response).await }).is_err() {
                 return;
             }
         }
     }
+}
+
+async fn large(stream: &mut TcpStream) -> std::io::Result<()> {
+    stream.write_all(format!("HTTP/1.1 200 OK\r\ncontent-length: {LARGE_BYTES}\r\n\r\n").as_bytes()).await?;
+    let part = vec![b'x'; 256 << 10];
+    for _ in 0..LARGE_BYTES / part.len() {
+        stream.write_all(&part).await?;
+    }
+    Ok(())
 }
