@@ -8,7 +8,7 @@ use prost::{Message, Name};
 use prost_reflect::{DynamicMessage, Value};
 use tonic::{
     Status,
-    codec::{Codec, DecodeBuf, Decoder},
+    codec::{BufferSettings, Codec, DecodeBuf, Decoder},
 };
 use tonic_prost::ProstCodec;
 
@@ -35,12 +35,18 @@ where
     type Decoder = StrictDecoder<D>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstCodec::<E, D>::default().encoder()
+        ProstCodec::<E, D>::raw_encoder(buffers())
     }
 
     fn decoder(&mut self) -> Self::Decoder {
         StrictDecoder(PhantomData)
     }
+}
+
+/// Buffers start small and grow with their messages: an idle `Connect` keeps them. The second figure, at which a stream's
+/// messages are sent without waiting for more, is tonic's default.
+fn buffers() -> BufferSettings {
+    BufferSettings::new(512, 32 << 10)
 }
 
 /// See [`StrictCodec`].
@@ -55,6 +61,10 @@ impl<D: Message + Name + Default> Decoder for StrictDecoder<D> {
         use bytes::Buf;
         let bytes = src.copy_to_bytes(src.remaining());
         decode(&bytes).map(Some).map_err(Status::invalid_argument)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
     }
 }
 
