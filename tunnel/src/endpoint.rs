@@ -182,8 +182,15 @@ impl Endpoint {
     /// Sends a datagram, or several of `segment_size` of which the last may be shorter. What can't be sent is lost, as
     /// anywhere on its way.
     pub(crate) fn send(&self, contents: &[u8], segment_size: Option<usize>, to: Remote) {
-        let transmit = Transmit { destination: to.address, ecn: None, contents, segment_size, src_ip: to.local };
-        self.state.try_send((&self.socket).into(), &transmit).ok();
+        let send = |contents, segment_size| {
+            let transmit = Transmit { destination: to.address, ecn: None, contents, segment_size, src_ip: to.local };
+            self.state.try_send((&self.socket).into(), &transmit)
+        };
+        let is_refused = send(contents, segment_size).is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock);
+        // Linux fragments single datagrams, but refuses a batch whose datagrams exceed the route's MTU.
+        if is_refused && let Some(size) = segment_size.filter(|size| contents.len() > *size) {
+            contents.chunks(size).try_for_each(|datagram| send(datagram, None)).ok();
+        }
     }
 }
 

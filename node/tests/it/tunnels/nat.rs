@@ -15,7 +15,8 @@ use crate::support::{
     tool, until,
 };
 
-/// This machine, a router, and a host behind it, at addresses that are kept for tests (RFC 2544).
+/// This machine, a router, and a host behind it, at addresses that are kept for tests (RFC 2544). The host's link is
+/// narrower than the tunnel's datagrams, as inside another VPN.
 struct Network {
     router: String,
     host: String,
@@ -49,8 +50,8 @@ impl Network {
              ip -n {host} addr add {net}.6/30 dev eth0
              ip link set oc{id} up
              ip -n {router} link set wan up
-             ip -n {router} link set lan up
-             ip -n {host} link set eth0 up
+             ip -n {router} link set lan up mtu 1300
+             ip -n {host} link set eth0 up mtu 1300
              ip -n {host} link set lo up
              ip -n {host} route add {net}.0/30 via {net}.5
              ip netns exec {router} sysctl -qw net.ipv4.ip_forward=1"
@@ -95,7 +96,8 @@ async fn example_02_is_served_from_behind_nat() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let Some(network) = tool("network").and_then(|_| Network::new()) else { return };
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("index.html"), "from behind NAT").unwrap();
+    let page = "from behind NAT\n".repeat(60_000);
+    fs::write(directory.path().join("index.html"), &page).unwrap();
     let mut upstream = Command::new("ip");
     upstream.args(["netns", "exec", &network.host, "python3", "-m", "http.server", "--bind", "127.0.0.1", "8080"]);
     let _upstream = upstream
@@ -117,7 +119,7 @@ async fn example_02_is_served_from_behind_nat() {
         .token(&api.caller_of("alice", json!({ "authorization": { "policies": ["allow-all"] } })).await);
     let is_served = async |node: &Process| {
         until("the upstream's page", async || {
-            (Connection::plain(node.http).await.call(&call).await.text() == "from behind NAT").then_some(())
+            (Connection::plain(node.http).await.call(&call).await.text() == page).then_some(())
         })
         .await;
     };
@@ -134,6 +136,7 @@ async fn example_02_is_served_from_behind_nat() {
     is_served(&node).await;
     if other.is_none() {
         client.says("packets travel by WireGuard").await;
+        is_served(&node).await;
         network.iptables("-I FORWARD -p udp -j DROP");
         is_served(&node).await;
         client.says("packets travel over TLS").await;
