@@ -286,6 +286,8 @@ spec:
           value: "https://0.0.0.0:8443"
         - name: OCTELIUM_NODE_METRICS_LISTEN
           value: "0.0.0.0:9464"
+        - name: OCTELIUM_NODE_TUNNEL_LISTEN
+          value: "off"
         ports:
         - {name: https, containerPort: 8443, protocol: TCP}
         - {name: nodes, containerPort: 7443, protocol: TCP}

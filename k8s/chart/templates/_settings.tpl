@@ -23,6 +23,11 @@ kubernetesPrivateSecrets: {{ include "octelium.privateSecrets" . | quote }}
 {{- /* The pod listens at the same port, so the address needs none, and an IPv6 address needs no brackets. */}}
 tunnelListen: "{{ $any }}:{{ . }}"
 tunnelAddress: $(HOST_IP)
+{{- else }}
+{{- /* No client reaches a pod's own address. Without UDP, one that needs it is told so. */}}
+{{- if not (hasKey (.Values.settings | default dict) "tunnelListen") }}
+tunnelListen: "off"
+{{- end }}
 {{- end }}
 {{- if .Values.join.existingSecret }}
 kubernetesJoinSecret: /var/run/secrets/octelium/secret
