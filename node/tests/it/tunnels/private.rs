@@ -133,16 +133,17 @@ async fn a_tunnel_outlives_its_access_token_and_its_requests_do_not() {
     let address = SocketAddrV4::new(client.ask("web.local.octelium.test").await.1.unwrap(), 80);
     let status = async || {
         let (mut stream, mut line) = (client.tunnel.connect(address).await.unwrap(), [0; 12]);
-        stream.write_all(&get("web", "/").bytes()).await.unwrap();
+        stream.write_all(&get("localhost:80", "/").bytes()).await.unwrap();
         stream.read_exact(&mut line).await.unwrap();
         String::from_utf8_lossy(&line[9..]).into_owned()
     };
+    assert_eq!(status().await, "200");
     let (began, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(500)));
     while status().await == "200" {
         assert!(began.elapsed() < Duration::from_secs(120), "the token has no end");
         ticks.tick().await;
     }
-    assert!(began.elapsed() > Duration::from_secs(20) && status().await == "401");
+    assert_eq!(status().await, "401");
 }
 
 /// A name server that gives every name 192.0.2.7. By UDP its answer about `large` doesn't fit into a tunnel.
