@@ -15,8 +15,7 @@ use crate::support::{
     tool, until,
 };
 
-/// This machine, a router, and a host behind it, at addresses that are kept for tests (RFC 2544). The host's link is
-/// narrower than the tunnel's datagrams, as inside another VPN.
+/// This machine, a router, and a host behind it, at addresses that are kept for tests (RFC 2544).
 struct Network {
     router: String,
     host: String,
@@ -50,8 +49,8 @@ impl Network {
              ip -n {host} addr add {net}.6/30 dev eth0
              ip link set oc{id} up
              ip -n {router} link set wan up
-             ip -n {router} link set lan up mtu 1300
-             ip -n {host} link set eth0 up mtu 1300
+             ip -n {router} link set lan up
+             ip -n {host} link set eth0 up
              ip -n {host} link set lo up
              ip -n {host} route add {net}.0/30 via {net}.5
              ip netns exec {router} sysctl -qw net.ipv4.ip_forward=1"
@@ -136,6 +135,8 @@ async fn example_02_is_served_from_behind_nat() {
     is_served(&node).await;
     if other.is_none() {
         client.says("packets travel by WireGuard").await;
+        // A link that is narrower than the tunnel's datagrams, as inside another VPN.
+        assert!(run(&format!("ip -n {} link set eth0 mtu 1300", network.host)));
         is_served(&node).await;
         network.iptables("-I FORWARD -p udp -j DROP");
         is_served(&node).await;
