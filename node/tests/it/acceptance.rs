@@ -1,4 +1,4 @@
-//! Rows of `docs/src/acceptance.md` that no other test holds, over the real API; and that the table itself holds.
+//! Rows of `node/tests/acceptance.md` that no other test holds, over the real API; and that the table itself holds.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -20,7 +20,7 @@ use crate::support::{
     upstream::Upstream,
 };
 
-const TABLE: &str = include_str!("../../../docs/src/acceptance.md");
+const TABLE: &str = include_str!("../acceptance.md");
 
 fn code<T>(result: Result<T, Status>) -> Code {
     result.map_or_else(|status| status.code(), |_| Code::Ok)
