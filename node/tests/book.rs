@@ -1,0 +1,120 @@
+//! Runs the commands and manifests of the book, one test for each page. `book/README.md` explains how.
+
+#![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
+
+mod book {
+    pub mod command;
+    pub mod output;
+    pub mod page;
+    pub mod preparation;
+    pub mod reader;
+    pub mod sandbox;
+}
+
+use std::fs;
+
+use book::{
+    page::{Page, Runner, repository},
+    preparation::Preparation,
+    reader, sandbox,
+};
+
+/// A test for each page: `quick_start` follows `quick-start.md`.
+macro_rules! pages {
+    ($($test:ident)*) => {
+        const TESTS: &[&str] = &[$(stringify!($test)),*];
+
+        $(#[test]
+        fn $test() {
+            follow(&page_of(stringify!($test)));
+        })*
+    };
+}
+
+pages! {
+    quick_start publish access paths migrating policies opa upstreams upstream_credentials upstream_tls headers cors grpc
+    compression direct rate_limiting cache plugins lua ext_proc containers behind_nat tunnels
+    certificates troubleshooting administration cluster access_log telemetry metrics rescue
+    configuration octeliumctl explain access_record
+}
+
+fn page_of(test: &str) -> String {
+    test.replace('_', "-") + ".md"
+}
+
+fn follow(name: &str) {
+    let page = Page::read(name).unwrap();
+    if page.text.contains("\ngrpcurl ") && !repository().join("target/tools/grpc/bin/grpcurl").exists() {
+        sandbox::skip("there is no grpcurl; .ci/tools/grpc installs it");
+    } else if sandbox::is_available() {
+        reader::follow(&page, Preparation::of(name)).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+fn all_pages() -> Vec<Page> {
+    let summary = Page::read("SUMMARY.md").unwrap().text;
+    let names = summary.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    names.map(|name| Page::read(name).unwrap()).collect()
+}
+
+#[test]
+fn every_page_with_commands_or_manifests_has_a_test() {
+    let pages = all_pages();
+    let has_test = |page: &Page| TESTS.iter().any(|test| page_of(test) == page.name);
+    let wrong: Vec<_> =
+        pages.iter().filter(|page| page.needs_test() != has_test(page)).map(|page| &page.name).collect();
+    assert!(wrong.is_empty(), "these pages lack a test, or have one and nothing to run: {wrong:?}");
+}
+
+#[test]
+fn every_preparation_has_its_test() {
+    for entry in fs::read_dir(repository().join("node/tests/book/pages")).unwrap() {
+        let path = entry.unwrap().path().with_extension("md");
+        assert!(TESTS.iter().any(|test| path.ends_with(page_of(test))), "no test follows {}", path.display());
+    }
+}
+
+#[test]
+fn the_tests_that_pages_name_exist() {
+    for page in all_pages() {
+        for block in page.blocks() {
+            if let Runner::Other(path) = &block.runner {
+                assert!(repository().join(path).is_file(), "{}:{}: there is no {path}", page.name, block.line);
+            }
+        }
+    }
+}
+
+#[test]
+fn mistakes_on_a_page_are_found() {
+    if !sandbox::is_available() {
+        return;
+    }
+    let cluster = "start_cluster\nservice api";
+    for (preparation, text, words) in [
+        (
+            "",
+            "```sh\ntrue\nocteliumctl gte\ntrue\n```",
+            &["wrong.md:3", "octeliumctl gte", "unrecognized subcommand"][..],
+        ),
+        ("", "```sh\nfalse | cat\n```", &["wrong.md:2: failed"]),
+        ("", "```sh\necho \"$(false)\"\n```", &["wrong.md:2: failed"]),
+        ("", "```sh\nfalse; true\n```", &["wrong.md:2: failed"]),
+        ("", "```sh\noctelium-node start --domian a\n```", &["wrong.md:2", "--domian", "has exited"]),
+        ("", "```sh\necho one\n```\n\n```text\ntwo\n```", &["wrong.md:2: didn't print `two`", "one"]),
+        ("", "```yaml\ndomain: example.com\ndataDri: data\n```", &["wrong.md:2", "dataDri"]),
+        ("", "```yaml\nclusters:\n- domian: example.com\n```", &["wrong.md:2", "domian"]),
+        ("# before: gone", "```sh\ntrue\n```", &["waits for `gone`"]),
+        ("# fails: true", "```sh\ntrue\n```", &["wrong.md:2: should have failed"]),
+        (
+            cluster,
+            "```yaml\n# a.yaml\nkind: Group\nmetadata: {name: a}\nspec: {atrs: {}}\n```",
+            &["wrong.md:2", "atrs"],
+        ),
+        (cluster, "```sh\ncurl --cacert ca.pem https://api.example.com/\n```", &["wrong.md:2: was refused"]),
+    ] {
+        let page = Page::parse("wrong.md", text).unwrap();
+        let failure = reader::follow(&page, Preparation::parse(preparation)).expect_err(text);
+        assert!(words.iter().all(|word| failure.contains(word)), "{failure}");
+    }
+}

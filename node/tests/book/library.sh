@@ -1,0 +1,156 @@
+# Functions for the test and for the files in pages/.
+
+# wait_until COMMAND…: repeats the command until it succeeds.
+wait_until() {
+    local deadline=$((SECONDS + 60))
+    until "$@" >/book/attempt 2>&1; do
+        if ((SECONDS > deadline)); then
+            echo "waited in vain for: $*"
+            cat /book/attempt
+            return 1
+        fi
+        sleep 0.05
+    done
+}
+
+# expect TEXT: the last command of the page printed TEXT.
+expect() {
+    grep -qF -- "$1" "$OUTPUT" || { echo "the output lacks \`$1\`:" && cat "$OUTPUT" && false; }
+}
+
+## Commands that don't end
+
+# The command and the output file of each, by process id.
+declare -A book_commands book_outputs
+
+# launch READINESS OUTPUT CODE: runs the code as if in another terminal, and waits until it is ready.
+launch() {
+    set -m
+    (
+        trap - ERR
+        set +m
+        eval "$3"
+        echo $? >"$2.status"
+    ) >>"$2" 2>&1 <&0 &
+    set +m
+    disown
+    book_commands[$!]=$3 book_outputs[$!]=$2
+    await "$1" "$2" $!
+}
+
+# background READINESS CODE: the same for the files in pages/.
+background() {
+    local output
+    output=$(mktemp /book/background.XXXXXX)
+    launch "$1" "$output" "$2" || { cat "$output" && false; }
+}
+
+# await READINESS OUTPUT PID
+await() {
+    wait_until is_ready_or_gone "$@" || return
+    kill -0 "$3" 2>/dev/null || { echo "(it should keep running, but has exited)" && false; }
+}
+
+is_ready_or_gone() { ! kill -0 "$3" || "$1" "$2" "$3"; }
+
+# Conditions of readiness. Each gets the command's output file and its process id.
+node_is_ready() { grep -q 'INFO ready ' "$1"; }
+quickstart_is_ready() { grep -q 'Ctrl-C' "$1"; }
+tunnel_is_ready() { grep -q '^Connected to' "$1"; }
+has_printed() { [ -s "$1" ]; }
+is_connected() { has_socket established "$2"; }
+is_listening() { has_socket listening "$2"; }
+
+# has_socket STATE PID: the process or one of its descendants has such a TCP socket.
+has_socket() {
+    local child
+    [[ $(ss -Htnp state "$1") == *"pid=$2,"* ]] && return
+    for child in $(cat /proc/"$2"/task/*/children); do has_socket "$1" "$child" && return; done
+    return 1
+}
+
+# stop TEXT [SIGNAL]: stops the launched commands that contain TEXT, as the reader would with Ctrl-C.
+stop() {
+    local pid found=
+    for pid in "${!book_commands[@]}"; do
+        [[ ${book_commands[$pid]} == *"$1"* ]] || continue
+        kill -s "${2:-TERM}" -- "-$pid"
+        wait_until is_gone "$pid"
+        unset "book_commands[$pid]"
+        found=yes
+    done
+    [ "$found" ] || { echo "nothing runs that contains \`$1\`" && false; }
+}
+
+is_gone() { ! kill -0 -- "-$1"; }
+
+# Fails if a launched command has exited with an error since it was ready.
+check_launched() {
+    local pid output
+    for pid in "${!book_commands[@]}"; do
+        output=${book_outputs[$pid]}
+        if [ -s "$output.status" ] && [ "$(<"$output.status")" != 0 ]; then
+            echo "\`${book_commands[$pid]}\` exited with status $(<"$output.status"):"
+            cat "$output"
+            return 1
+        fi
+    done
+}
+
+## What pages take for granted
+
+# node.yaml, for example.com.
+write_settings() { printf 'domain: example.com\ndataDir: /var/lib/octelium\n' >node.yaml; }
+
+# start_cluster [FLAG…]: a node for example.com on port 443, with root logged in.
+start_cluster() {
+    write_settings
+    background node_is_ready "octelium-node start --config node.yaml $*"
+    log_in
+}
+
+# log_in [DATA_DIR]: logs root in, and copies ca.pem to the working directory.
+log_in() {
+    local data=${1:-/var/lib/octelium}
+    cp "$data/ca.pem" .
+    octeliumctl --domain example.com --ca-file ca.pem login --auth-token - <"$data/root.token"
+}
+
+# The state after the first commands of the quick start.
+start_quickstart() {
+    background quickstart_is_ready 'octelium-node quickstart'
+    export OCTELIUM_HOME=$PWD/octelium-data/client
+}
+
+# upstream PORT [CHAIN KEY]: an HTTP server that responds with the request that it received.
+upstream() { background is_listening "python3 /repository/node/tests/book/upstream.py $*"; }
+
+# certificate CHAIN KEY NAME…: a self-signed certificate for the names.
+certificate() {
+    local names
+    names=$(printf 'DNS:%s,' "${@:3}")
+    mkdir -p "$(dirname "$1")" "$(dirname "$2")"
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -out "$1" -keyout "$2" \
+        -subj "/CN=$3" -addext "subjectAltName=${names%,}" -addext basicConstraints=CA:FALSE
+}
+
+# resource KIND NAME [SPEC]: applies a resource. SPEC is YAML on one line.
+resource() { printf 'kind: %s\nmetadata: {name: %s}\nspec: %s\n' "$1" "$2" "${3:-"{}"}" | octeliumctl apply -; }
+
+# service NAME [URL]: applies a public HTTP Service.
+service() { resource Service "$1" "{mode: HTTP, isPublic: true, config: {upstream: {url: '${2:-http://localhost:8000}'}}}"; }
+
+# token_of USER: prints an access token of a new Session.
+token_of() {
+    local home
+    home=$(mktemp -d)
+    octeliumctl create credential "book-$RANDOM" --user "$1" -o json | jq -r .authenticationToken.authenticationToken |
+        octeliumctl --homedir "$home" --domain example.com --ca-file ca.pem login --auth-token - >&2
+    octeliumctl --homedir "$home" token
+}
+
+# resolve NAME ADDRESS: gives a name another address than 127.0.0.1.
+resolve() { sed -i "/ $1\$/d; 1i $2 $1" /etc/hosts; }
+
+# call URL [ARGUMENT…]: a request with root's token.
+call() { curl -sS --cacert ca.pem -H "Authorization: Bearer $(octeliumctl token)" "$@"; }

@@ -1,0 +1,2 @@
+start_cluster
+certificate chain.pem key.pem gateway.example.com
