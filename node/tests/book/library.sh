@@ -138,7 +138,10 @@ certificate() {
 resource() { printf 'kind: %s\nmetadata: {name: %s}\nspec: %s\n' "$1" "$2" "${3:-"{}"}" | octeliumctl apply -; }
 
 # service NAME [URL]: applies a public HTTP Service.
-service() { resource Service "$1" "{mode: HTTP, isPublic: true, config: {upstream: {url: '${2:-http://localhost:8000}'}}}"; }
+service() {
+    resolve "$1.example.com" 127.0.0.1
+    resource Service "$1" "{mode: HTTP, isPublic: true, config: {upstream: {url: '${2:-http://localhost:8000}'}}}"
+}
 
 # token_of USER: prints an access token of a new Session.
 token_of() {
@@ -149,8 +152,24 @@ token_of() {
     octeliumctl --homedir "$home" token
 }
 
-# resolve NAME ADDRESS: gives a name another address than 127.0.0.1.
+# resolve NAME ADDRESS: sets the address of a name.
 resolve() { sed -i "/ $1\$/d; 1i $2 $1" /etc/hosts; }
 
 # call URL [ARGUMENT…]: a request with root's token.
 call() { curl -sS --cacert ca.pem -H "Authorization: Bearer $(octeliumctl token)" "$@"; }
+
+# A Service my-api, and two requests of the User alice in the access log: one allowed, one denied.
+make_traffic() {
+    local token
+    upstream 8000
+    service my-api
+    resource User alice "{type: HUMAN, authorization: {inlinePolicies: [{spec: {rules: [
+        {name: read, effect: ALLOW, condition: {match: 'ctx.request.http.method == \"GET\"'}}]}}]}}"
+    token=$(token_of alice)
+    curl -fsS --cacert ca.pem -H "Authorization: Bearer $token" https://my-api.example.com/allowed
+    curl -sS --cacert ca.pem -H "Authorization: Bearer $token" -X DELETE https://my-api.example.com/denied
+    wait_until is_logged /allowed
+    wait_until is_logged /denied
+}
+
+is_logged() { [[ $(octeliumctl logs) == *"$1"* ]]; }

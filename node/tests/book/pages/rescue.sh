@@ -1,8 +1,38 @@
-start_cluster
+# member NAME ADDRESS DATA_DIR: prints the settings of a node. One machine plays all three.
+member() {
+    resolve "$1" "$2"
+    printf '%s\n' 'domain: example.com' "dataDir: $3" "listen: [https://$2:443]" "clusterListen: $2:7443" \
+        "clusterAddress: $1:7443" 'viewAgeMax: 3s'
+}
+three_vote() { octelium-node status --config node.yaml -o json | jq -e '[.members[] | select(.role | test("LEADER|VOTER"))] | length == 3'; }
+
+member node-a 127.0.0.1 /var/lib/octelium >node.yaml
+member node-b 127.0.0.2 /var/lib/octelium-b >b.yaml
+member node-c 127.0.0.3 /var/lib/octelium-c >c.yaml
+background node_is_ready 'octelium-node start --config node.yaml'
+log_in
 
 # before: ## Every call is refused
-octeliumctl apply - --force <<END
+octeliumctl apply - --force --yes <<END
 kind: ClusterConfig
 metadata: {name: default}
 spec: {authorization: {policies: [deny-all]}}
 END
+
+# before: ## A node can't find a majority
+for settings in b.yaml c.yaml; do
+    background node_is_ready "octelium-node start --config $settings --join $(octelium-node token create --config node.yaml)"
+done
+wait_until three_vote
+stop b.yaml KILL
+stop c.yaml KILL
+
+# before: ## The sealing key is missing
+stop node.yaml KILL
+mkdir backup
+mv /var/lib/octelium/sealing.key backup
+
+# fails: octelium-node start
+
+# before: octelium-node start
+background true 'octelium-node start --config b.yaml'

@@ -1,0 +1,5 @@
+start_cluster
+make_traffic
+
+# after: logs --denied
+expect /denied
