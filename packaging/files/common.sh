@@ -1,0 +1,39 @@
+create_user() {
+    getent group octelium >/dev/null || groupadd --system octelium
+    getent passwd octelium >/dev/null ||
+        useradd --system --gid octelium --home-dir /var/lib/octelium --no-create-home --shell /usr/sbin/nologin octelium
+}
+
+# systemd would create it too, but `octelium-node check` looks for it before the first start.
+create_log_directory() {
+    [ -d /var/log/octelium ] || install -d -o octelium -g octelium -m 750 /var/log/octelium
+}
+
+# The directory may come to hold a join token and the keys of certificates.
+protect_settings() {
+    chgrp octelium /etc/octelium
+    chmod 750 /etc/octelium
+}
+
+systemd_runs() {
+    [ -d /run/systemd/system ]
+}
+
+print_first_steps() {
+    if [ -e /var/lib/octelium/sealing.key ]; then
+        echo "Octelium is installed, but not started. It has a cluster's data in /var/lib/octelium. To start it:"
+        echo "  1. Check that /etc/octelium/node.yaml has the domain of that cluster."
+        echo "  2. Run: systemctl enable --now octelium"
+        return
+    fi
+    cat <<END
+Octelium is installed, but not started. To start it:
+  1. Set "domain" in /etc/octelium/node.yaml. The first start creates a cluster, whose domain can't be changed.
+  2. Run: systemctl enable --now octelium
+END
+}
+
+print_what_is_kept() {
+    [ ! -e /var/lib/octelium/sealing.key ] || echo "Kept /var/lib/octelium, with the cluster's state and its sealing key."
+    [ -z "$(ls -A /var/log/octelium 2>/dev/null)" ] || echo "Kept /var/log/octelium, with the access log."
+}

@@ -1,0 +1,20 @@
+# Settings of this node. `octelium-node start --help` lists them all.
+# After a change, run:
+#   octelium-node check --config /etc/octelium/node.yaml
+#   systemctl restart octelium
+
+# Set the domain before the first start. That start creates a cluster, whose domain can't be changed.
+#domain: example.com
+
+# The service can write only to these two directories.
+dataDir: /var/lib/octelium
+accessLog: /var/log/octelium/access.log
+
+# By default the node listens on port 443 of all IPv4 addresses.
+#listen:
+#- https://0.0.0.0:443
+#- https://[::]:443
+
+# Without these, callers get certificates from the cluster's own CA. The user octelium must be able to read both files.
+#tlsCertificate: /etc/octelium/fullchain.pem
+#tlsKey: /etc/octelium/privkey.pem
