@@ -43,9 +43,9 @@ def await_upstream(gateway, name, words):
     """Waits until the column UPSTREAM of `octeliumctl get service` has `words`, and prints it."""
 
     def cell():
-        lines = gateway.ctl("get", "service").splitlines()
-        head, *rows = ([cell.strip() for cell in line.strip("│").split("┆")] for line in lines if "┆" in line)
-        text = next((row[head.index("UPSTREAM")] for row in rows if row[0] == name), "")
+        head, *rows = gateway.ctl("get", "service").splitlines()
+        column = head.find("UPSTREAM")  # It is the last one, and is missing while it is empty.
+        text = next((row[column:] for row in rows if column >= 0 and row.split()[0] == name), "")
         expect(words in text, f"it is `{text}`")
         return text
 

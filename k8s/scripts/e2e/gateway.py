@@ -98,6 +98,9 @@ class Gateway:
     def install(self, *arguments):
         image = f"image.repository={IMAGE},image.tag=1"
         self.helm("install", self.name, CHART, "--set", f"domain={DOMAIN}", "--set", image, "--wait", "--timeout=2m", *arguments)
+        self.connect()
+
+    def connect(self):
         self.address = self.get("service", self.name)["spec"]["clusterIP"]
         self.log_in()
 

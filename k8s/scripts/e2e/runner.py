@@ -7,7 +7,7 @@ from pathlib import Path
 
 from .. import image, oci
 from ..common import REPOSITORY, Failure, expect, wait_for
-from . import containers, members, shortages
+from . import containers, members, pages, shortages
 from .gateway import IMAGE, Gateway, service
 from .load import CONNECTIONS, RATE_LIMIT, Load
 from .logs import Logs
@@ -15,21 +15,23 @@ from .logs import Logs
 SCENARIOS = {
     scenario.__name__.replace("_", "-"): scenario for module in (members, containers, shortages) for scenario in module.SCENARIOS
 }
+BOOK = "book"
+DESCRIPTIONS = {name: scenario.__doc__ for name, scenario in SCENARIOS.items()} | {BOOK: pages.__doc__}
 RATE_MIN = CONNECTIONS
 PROBLEMS_SHOWN_MAX = 10
 LOGS = REPOSITORY / "target/e2e-logs"
 
 
-def import_images(gateway):
-    archive = gateway.directory / "image.tar"
-    layer = image.layer(gateway.options.binaries)
+def import_images(cluster, options, directory):
+    archive = directory / "image.tar"
+    layer = image.layer(options.binaries)
     for tag in (1, 2):
         image.write(archive, f"{IMAGE}:{tag}", layer, ["zstd", "-1"])
-        gateway.cluster.import_image(archive)
+        cluster.import_image(archive)
     for name, (version, port) in containers.IMAGES.items():
         environment = [f"VERSION={version}", f"PORT={port}", "GREETING=hello"]
         oci.write_c_program(archive, name, Path(__file__).with_name("server.c"), environment)
-        gateway.cluster.import_image(archive)
+        cluster.import_image(archive)
 
 
 def install(gateway):
@@ -59,22 +61,31 @@ def passes(name, gateway, acknowledged):
     return not problems
 
 
+def run_scenarios(names, cluster, options, directory):
+    gateway = Gateway(cluster, f"e2e-{secrets.token_hex(3)}", "gateway", options, directory)
+    logs = Logs(cluster, gateway.namespace)
+    try:
+        install(gateway)
+        acknowledged = set()
+        failed = [name for name in names if not passes(name, gateway, acknowledged)]
+        expect(not failed, f"failed: {', '.join(failed)}")
+    except Failure:
+        path = LOGS / f"{gateway.namespace}.log"
+        logs.save(path)
+        print(f"{gateway.kubectl('get', 'pods', '--output=wide')}The nodes' logs are in {path}")
+        raise
+    gateway.helm("uninstall", gateway.name)
+    gateway.kubectl("delete", "namespace", gateway.namespace, "--wait=false")
+
+
 def run(cluster, options):
     start = time.monotonic()
+    chosen = options.scenarios or DESCRIPTIONS
     with tempfile.TemporaryDirectory() as directory:
-        gateway = Gateway(cluster, f"e2e-{secrets.token_hex(3)}", "gateway", options, Path(directory))
-        import_images(gateway)
-        logs = Logs(cluster, gateway.namespace)
-        try:
-            install(gateway)
-            acknowledged = set()
-            failed = [name for name in options.scenarios or SCENARIOS if not passes(name, gateway, acknowledged)]
-            expect(not failed, f"failed: {', '.join(failed)}")
-        except Failure:
-            path = LOGS / f"{gateway.namespace}.log"
-            logs.save(path)
-            print(f"{gateway.kubectl('get', 'pods', '--output=wide')}The nodes' logs are in {path}")
-            raise
-        gateway.helm("uninstall", gateway.name)
-        gateway.kubectl("delete", "namespace", gateway.namespace, "--wait=false")
+        directory = Path(directory)
+        import_images(cluster, options, directory)
+        if names := [name for name in chosen if name != BOOK]:
+            run_scenarios(names, cluster, options, directory)
+        if BOOK in chosen:
+            pages.run(cluster, options, directory)
     print(f"== all passed, {time.monotonic() - start:.0f} s")
