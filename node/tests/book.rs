@@ -118,3 +118,13 @@ fn mistakes_on_a_page_are_found() {
         assert!(words.iter().all(|word| failure.contains(word)), "{failure}");
     }
 }
+
+#[test]
+fn commands_that_do_not_end_run_in_the_background() {
+    let text = "```sh\nocteliumctl logs -f\nocteliumctl top\nocteliumctl get group --watch\nresource Group late\n```\n\
+                ```text\nADDED late …\n```";
+    if sandbox::is_available() {
+        let page = Page::parse("endless.md", text).unwrap();
+        reader::follow(&page, Preparation::parse("start_cluster")).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}

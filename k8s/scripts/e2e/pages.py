@@ -38,7 +38,8 @@ def installing(page, gateway):
     with follow(page, gateway, REGISTRY=REGISTRY) as reader:
         reader.run_up_to("kubectl port-forward")
         # A reader types more slowly than the port opens.
-        reader.shell('octeliumctl() { timeout 60 bash -c "until : </dev/tcp/127.0.0.1/8443; do sleep 0.1; done"; command octeliumctl "$@"; }')
+        await_port = "timeout 60 bash -c 'until : </dev/tcp/127.0.0.1/8443; do sleep 0.1; done'"
+        reader.shell(f'octeliumctl() {{ {await_port}; command octeliumctl "$@"; }}')
         reader.run_through("curl", printing="1 hello /")
         gateway.connect()
         reader.run_up_to("tunnel.hostPort")

@@ -57,9 +57,9 @@ impl Command {
     }
 
     /// For a command that doesn't end: the function of `library.sh` that tells when it is ready.
+    /// `octeliumctl top` isn't one: without a terminal, it prints once.
     pub fn readiness(&self) -> Option<&'static str> {
         let follows = self.calls("octeliumctl", &["logs"]) && self.calls_any("octeliumctl", &["-f", "--follow"]);
-        let is_live = self.calls("octeliumctl", &["top"]) && !self.calls_any("octeliumctl", &["--once", "-o"]);
         if self.text.contains("<<") || self.words().contains(&"--help") {
             None
         } else if self.calls("octelium-node", &["start"]) {
@@ -70,7 +70,7 @@ impl Command {
             Some("tunnel_is_ready")
         } else if follows {
             Some("is_connected")
-        } else if is_live || self.calls("octeliumctl", &["--watch"]) {
+        } else if self.calls("octeliumctl", &["--watch"]) {
             Some("has_printed")
         } else if self.ends_with_ampersand() || self.calls("python3", &["http.server"]) {
             Some("is_listening")

@@ -109,9 +109,9 @@ start_cluster() {
     log_in
 }
 
-# log_in [DATA_DIR]: logs root in, and copies ca.pem to the working directory.
+# Logs root in, and copies ca.pem to the working directory.
 log_in() {
-    local data=${1:-/var/lib/octelium}
+    local data=/var/lib/octelium
     cp "$data/ca.pem" .
     octeliumctl --domain example.com --ca-file ca.pem login --auth-token - <"$data/root.token"
 }
@@ -122,8 +122,8 @@ start_quickstart() {
     export OCTELIUM_HOME=$PWD/octelium-data/client
 }
 
-# upstream PORT [CHAIN KEY]: an HTTP server that responds with the request that it received.
-upstream() { background is_listening "python3 /repository/node/tests/book/upstream.py $*"; }
+# upstream PORT: an HTTP server that responds with the request that it received.
+upstream() { background is_listening "python3 /repository/node/tests/book/upstream.py $1"; }
 
 # certificate CHAIN KEY NAME…: a self-signed certificate for the names.
 certificate() {
@@ -137,10 +137,10 @@ certificate() {
 # resource KIND NAME [SPEC]: applies a resource. SPEC is YAML on one line.
 resource() { printf 'kind: %s\nmetadata: {name: %s}\nspec: %s\n' "$1" "$2" "${3:-"{}"}" | octeliumctl apply -; }
 
-# service NAME [URL]: applies a public HTTP Service.
+# service NAME: applies a public HTTP Service for port 8000.
 service() {
     resolve "$1.example.com" 127.0.0.1
-    resource Service "$1" "{mode: HTTP, isPublic: true, config: {upstream: {url: '${2:-http://localhost:8000}'}}}"
+    resource Service "$1" "{mode: HTTP, isPublic: true, config: {upstream: {url: 'http://localhost:8000'}}}"
 }
 
 # token_of USER: prints an access token of a new Session.
@@ -153,7 +153,7 @@ token_of() {
 }
 
 # resolve NAME ADDRESS: sets the address of a name.
-resolve() { sed -i "/ $1\$/d; 1i $2 $1" /etc/hosts; }
+resolve() { sed -i -e "1i $2 $1" -e "/ $1\$/d" /etc/hosts; }
 
 # call URL [ARGUMENT…]: a request with root's token.
 call() { curl -sS --cacert ca.pem -H "Authorization: Bearer $(octeliumctl token)" "$@"; }

@@ -1,7 +1,6 @@
-"""An upstream that responds with the request that it received. Arguments: PORT [CHAIN KEY]."""
+"""An upstream that responds with the request that it received. Argument: PORT."""
 
 import json
-import ssl
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -20,9 +19,4 @@ class Echo(BaseHTTPRequestHandler):
     do_GET = do_POST = do_PUT = do_DELETE = respond
 
 
-server = ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Echo)
-if sys.argv[2:]:
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(*sys.argv[2:])
-    server.socket = tls.wrap_socket(server.socket, server_side=True)
-server.serve_forever()
+ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Echo).serve_forever()

@@ -8,6 +8,9 @@ clusterListen: 127.0.0.2:7443
 clusterAddress: node-b.example.com:7443
 END
 
+# after: octeliumctl cluster status
+wait_until eval '[ "$(octeliumctl cluster status | grep -c " voter ")" = 2 ]'
+
 # before: # a.yaml
 stop quickstart
 unset OCTELIUM_HOME

@@ -4,7 +4,10 @@ member() {
     printf '%s\n' 'domain: example.com' "dataDir: $3" "listen: [https://$2:443]" "clusterListen: $2:7443" \
         "clusterAddress: $1:7443" 'viewAgeMax: 3s'
 }
-three_vote() { octelium-node status --config node.yaml -o json | jq -e '[.members[] | select(.role | test("LEADER|VOTER"))] | length == 3'; }
+
+three_vote() {
+    octelium-node status --config node.yaml -o json | jq -e '[.members[].role] | sort == ["LEADER", "VOTER", "VOTER"]'
+}
 
 member node-a 127.0.0.1 /var/lib/octelium >node.yaml
 member node-b 127.0.0.2 /var/lib/octelium-b >b.yaml
