@@ -14,15 +14,12 @@ use crate::{
     config::Settings,
     exit, output,
     session::Cluster,
+    tips,
 };
 
 /// What `octelium` is asked to do.
 #[derive(Debug, Parser)]
-#[command(
-    name = "octelium",
-    version,
-    about = "Serves and reaches the Services of an Octelium cluster through a tunnel"
-)]
+#[command(name = "octelium", version, about = "Serve and reach the Services of an Octelium cluster through a tunnel")]
 #[command(after_help = exit::HELP, next_help_heading = "Global options")]
 struct Arguments {
     #[command(flatten)]
@@ -34,15 +31,15 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Open a tunnel and keep it open: serve upstreams from this host, or publish Services on it
+    /// Open a tunnel to serve upstreams from this host or to publish Services on it
     Connect(connect::Arguments),
-    /// End this Session's tunnel; its `octelium connect` exits
+    /// Close the tunnel of this Session. Its `octelium connect` exits
     Disconnect,
-    /// Show who is logged in, and whether the Session is connected
+    /// Show the current User and whether the Session is connected
     Status(whoami::Arguments),
-    /// Start a Session
+    /// Log in to a cluster
     Login(login::Arguments),
-    /// End the Session, and its tunnel with it
+    /// Log out and close the tunnel
     Logout,
 }
 
@@ -51,7 +48,7 @@ enum Command {
 /// # Errors
 /// What was refused or failed.
 pub async fn run() -> anyhow::Result<()> {
-    let matches = Arguments::command().get_matches();
+    let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| tips::revise(error).exit());
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let mut cluster = Cluster::new(Settings::resolve(&arguments.cluster.flags())?)?;
     let done = match arguments.command {

@@ -1,6 +1,6 @@
 //! The commands, one file for each verb.
 
-mod apply;
+pub mod apply;
 mod auth;
 mod backup;
 mod cache;
@@ -9,6 +9,8 @@ mod clusters;
 mod completion;
 mod create;
 mod delete;
+mod describe;
+mod diff;
 mod edit;
 mod explain;
 mod export;
@@ -37,11 +39,12 @@ use crate::{
     config::{self, ClusterFlags, Settings},
     exit, names,
     session::Cluster,
+    tips,
 };
 
 /// What `octeliumctl` is asked to do.
 #[derive(Debug, Parser)]
-#[command(name = "octeliumctl", version, about = "Administers an Octelium cluster", propagate_version = true)]
+#[command(name = "octeliumctl", version, about = "Administer an Octelium cluster", propagate_version = true)]
 #[command(after_help = exit::HELP, next_help_heading = "Global options")]
 pub struct Arguments {
     #[command(flatten)]
@@ -54,7 +57,7 @@ pub struct Arguments {
     #[command(subcommand)]
     command: Command,
 
-    /// What of the above the command line says itself, and not the environment.
+    /// The options that come from the command line and not from the environment.
     #[arg(skip)]
     given: ClusterFlags,
 }
@@ -62,19 +65,19 @@ pub struct Arguments {
 /// The options that choose a cluster.
 #[derive(Debug, clap::Args)]
 pub struct ClusterOptions {
-    /// The cluster's domain; default: currentDomain of <home>/config.yaml
+    /// The domain of the cluster. Default: currentDomain in config.yaml
     #[arg(long, env = "OCTELIUM_DOMAIN", global = true, add = ArgValueCandidates::new(names::domains))]
     domain: Option<String>,
 
-    /// Where configuration and state are; `mem`: keep no state
+    /// The directory for config.yaml and the Session. `mem` stores nothing
     #[arg(long, env = "OCTELIUM_HOME", global = true, value_name = "PATH", value_hint = clap::ValueHint::DirPath)]
     homedir: Option<String>,
 
-    /// Where to connect, instead of octelium-api.<domain>:443
+    /// Connect to this address instead of octelium-api.<domain>:443
     #[arg(long, env = "OCTELIUM_ADDRESS", global = true, value_name = "HOST[:PORT]")]
     address: Option<String>,
 
-    /// PEM certificates of the authorities to trust, instead of the system's
+    /// Trust the CA certificates in this PEM file instead of the system's
     #[arg(long, env = "OCTELIUM_CA_FILE", global = true, value_name = "PATH", value_hint = clap::ValueHint::FilePath)]
     ca_file: Option<String>,
 }
@@ -106,70 +109,73 @@ impl ClusterOptions {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create, update and, with --prune, delete resources by manifests, as one change
+    /// Create or update resources from manifests, as one change
     Apply(apply::Arguments),
-    /// Show one resource, or list those of a kind, once or with --watch as they change
+    /// Show what `apply` would change
+    Diff(diff::Arguments),
+    /// List resources, or print one
     Get(get::Arguments),
+    /// Show the details of resources
+    Describe(describe::Arguments),
     /// Change a resource in an editor
     Edit(edit::Arguments),
-    /// Create a Secret, Config, Credential or Namespace
+    /// Create a User, Group, Credential, Secret, Config or Namespace
     Create(create::Arguments),
-    /// Replace the data of a Secret or Config, or decide about a Device or Authenticator
+    /// Replace the data of a Secret or Config, or approve a Device or Authenticator
     Update(update::Arguments),
-    /// Delete resources
+    /// Delete resources by name or from manifests
     #[command(visible_aliases = ["del", "rm"])]
     Delete(delete::Arguments),
-    /// Suspend a User, Session, Credential, Device or IdentityProvider at once
+    /// Suspend a User, Session, Credential, Device or IdentityProvider immediately
     Lock(lock::Arguments),
-    /// End a suspension
+    /// Lift a suspension
     Unlock(lock::Arguments),
-    /// Write resources as manifests that `apply` takes back
+    /// Write resources as manifests for `apply`
     Export(export::Arguments),
-    /// Save the whole configuration with its Secrets, sealed under a passphrase
+    /// Save the whole configuration, including Secrets, encrypted with a passphrase
     Backup(backup::Arguments),
-    /// Make the configuration what a backup says: up to 12 MiB as one change, a larger one as several that can be made
-    /// again
+    /// Restore the configuration from a backup
     Restore(restore::Arguments),
-    /// Show what the members of a kind mean; needs no cluster
+    /// Show the documentation of a kind or field. Works offline
     Explain(explain::Arguments),
-    /// Start a Session
+    /// Log in to a cluster
     Login(login::Arguments),
-    /// End the Session
+    /// Log out and end the Session
     Logout,
-    /// Show who is logged in
+    /// Show the current User and Session
     Whoami(whoami::Arguments),
-    /// Print an access token for other programs: curl -H "Authorization: Bearer $(octeliumctl token)"
+    /// Print an access token for other programs, such as curl
     Token,
-    /// End or suspend somebody's Session, and wait until no node lets it pass
+    /// Revoke, lock or unlock a Session
     Session(session::Arguments),
-    /// Print the recent access records of all nodes, or with --follow new ones as they come
+    /// Print the recent access records of all nodes
     Logs(logs::Arguments),
-    /// Show the last minute's traffic by Service, User and error, live
+    /// Show the traffic of the last minute by Service, User and error
     Top(top::Arguments),
-    /// The cluster's nodes: how they are, and how they leave
+    /// Show, drain or remove nodes
     Cluster(cluster::Arguments),
-    /// Who is near or over which strict rate limit, now
+    /// Show or reset the counters of strict rate limits
     #[command(name = "ratelimit")]
     RateLimit(rate_limit::Arguments),
-    /// Purge stored responses, or show what the caches hold
+    /// Purge cached responses, or show cache statistics
     Cache(cache::Arguments),
-    /// The Session's own Device and Authenticators
+    /// Manage your own Device and Authenticators
     Auth(auth::Arguments),
-    /// The clusters that this program knows
+    /// Manage the clusters in config.yaml
     Config(clusters::Arguments),
     /// Show the version of this program
     Version(version::Arguments),
-    /// Write a shell's completion script
+    /// Print the completion script for a shell
     Completion(completion::Arguments),
 }
 
 impl Command {
-    /// Whether it is about a cluster at all.
+    /// Whether the command calls a cluster.
     fn needs_cluster(&self) -> bool {
         !matches!(self, Self::Version(_) | Self::Completion(_) | Self::Config(_) | Self::Explain(_))
     }
 
-    /// Whether Ctrl-C is an ordinary end of it, or meant for another program.
+    /// Whether the command handles Ctrl-C itself.
     fn handles_interrupts(&self) -> bool {
         match self {
             Self::Get(arguments) => arguments.watches(),
@@ -182,13 +188,13 @@ impl Command {
     }
 }
 
-/// Reads the command line; what can't be understood ends the process with code 2.
+/// Parses the command line. If it is invalid, the process exits with code 2.
 pub fn parse() -> Arguments {
     let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| {
         if error.use_stderr() {
-            // With what the environment gives, the usage line would show that as if it were needed.
+            // Otherwise the usage line would show options from the environment as if they were required.
             let plain = Arguments::command().mut_args(|argument| argument.env(clap::builder::Resettable::Reset));
-            plain.try_get_matches().err().unwrap_or(error).exit()
+            tips::revise(plain.try_get_matches().err().unwrap_or(error)).exit()
         }
         error.exit()
     });
@@ -197,29 +203,35 @@ pub fn parse() -> Arguments {
     arguments
 }
 
-/// Runs the command; `Ok` only if everything asked for was done.
+/// Runs the command.
 ///
 /// # Errors
-/// What was refused or failed.
+/// If any part of it failed or was refused.
 pub async fn run(arguments: Arguments) -> anyhow::Result<()> {
+    let done = dispatch(&arguments).await;
+    if matches!(arguments.command, Command::Diff(_)) { done.map_err(diff::failure) } else { done }
+}
+
+async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
     let flags = arguments.cluster.flags();
     let open = || Cluster::new(Settings::resolve(&flags)?);
     if arguments.logout && !arguments.command.needs_cluster() {
-        return Err(UsageError("--logout: this command has no Session that could end".into()).into());
+        return Err(UsageError("--logout: this command does not use a Session".into()).into());
     }
     // These need no cluster, or end the Session themselves.
     match &arguments.command {
         Command::Version(arguments) => return version::run(arguments),
         Command::Completion(arguments) => return completion::run(arguments),
-        // What config.yaml is to say is said on the command line alone.
+        // Only the command line is written to config.yaml, never the environment.
         Command::Config(of_config) => return clusters::run(&arguments.given, of_config).await,
         Command::Explain(arguments) => return explain::run(arguments),
         Command::Logout => return logout::run(&mut open()?).await,
         _ => {}
     }
-    // Manifests are judged without any cluster.
+    // Manifests are validated before any cluster is selected.
     let documents = match &arguments.command {
-        Command::Apply(arguments) => apply::read(arguments)?,
+        Command::Apply(arguments) => arguments.selection.read()?,
+        Command::Diff(arguments) => arguments.selection.read()?,
         _ => Vec::new(),
     };
     let mut cluster = open()?;
@@ -229,12 +241,12 @@ pub async fn run(arguments: Arguments) -> anyhow::Result<()> {
     }
     if matches!(arguments.command, Command::Token) {
         if logout {
-            return Err(UsageError("logging out would end the token that is printed".into()).into());
+            return Err(UsageError("logging out would invalidate the printed token".into()).into());
         }
         return token::run(&mut cluster).await;
     }
     cluster.end_with_process(arguments.command.handles_interrupts())?;
-    let done = Box::pin(command(&mut cluster, &arguments, documents, logout)).await;
+    let done = Box::pin(command(&mut cluster, arguments, documents, logout)).await;
     cluster.end_temporary_session().await;
     done
 }
@@ -246,7 +258,10 @@ async fn command(
     documents: Vec<Document>,
     logout: bool,
 ) -> anyhow::Result<()> {
+    let mut differs = false;
     match &arguments.command {
+        Command::Diff(arguments) => differs = Box::pin(diff::run(cluster, arguments, documents)).await?,
+        Command::Describe(arguments) => Box::pin(describe::run(cluster, arguments)).await?,
         Command::Apply(arguments) => Box::pin(apply::run(cluster, arguments, documents)).await?,
         Command::Get(arguments) => Box::pin(get::run(cluster, arguments)).await?,
         Command::Edit(arguments) => Box::pin(edit::run(cluster, arguments)).await?,
@@ -277,7 +292,7 @@ async fn command(
     if logout {
         cluster.logout().await.context("the command succeeded, but logging out did not")?;
     }
-    Ok(())
+    if differs { Err(exit::Differences.into()) } else { Ok(()) }
 }
 
 #[cfg(test)]

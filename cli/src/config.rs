@@ -1,4 +1,6 @@
-//! Which cluster is meant and how it is reached: flags, then environment, then `<home>/config.yaml`.
+//! Selects the cluster and how to reach it. Flags override the environment, which overrides `<home>/config.yaml`.
+
+mod file;
 
 use std::{
     env,
@@ -13,23 +15,24 @@ use rustls_pki_types::ServerName;
 use serde::{Deserialize, Serialize};
 
 use crate::UsageError;
+pub use file::{check, has_comments, read};
 
 /// A configuration or token file is never larger, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What `<home>/config.yaml` may say.
+/// The content of `<home>/config.yaml`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", default)]
 pub struct Document {
-    /// The cluster that is meant where nothing else says so.
+    /// The default cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current_domain: Option<String>,
-    /// Those that are known.
+    /// The known clusters.
     pub clusters: Vec<ClusterEntry>,
 }
 
 impl Document {
-    /// The domain that is meant where nothing else says so: the chosen one, or else the only one.
+    /// The default domain: the selected one, or else the only one.
     pub fn current(&self) -> Option<&str> {
         match (&self.current_domain, self.clusters.as_slice()) {
             (Some(domain), _) => Some(domain),
@@ -43,7 +46,7 @@ impl Document {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct ClusterEntry {
-    /// What people call it; absent: its domain.
+    /// Its name. The default is its domain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// Its domain.
@@ -60,7 +63,7 @@ pub struct ClusterEntry {
 }
 
 impl ClusterEntry {
-    /// What it is called.
+    /// Its name, or else its domain.
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.domain)
     }
@@ -113,10 +116,10 @@ impl Settings {
         format!("octelium-api.{}", self.domain)
     }
 
-    /// Settles all questions from flags, environment and file.
+    /// Combines the flags, the environment and the file.
     ///
     /// # Errors
-    /// If the file can't be read or says what isn't known, or there is no domain.
+    /// If the file can't be read or is invalid, or there is no domain.
     pub fn resolve(flags: &ClusterFlags) -> anyhow::Result<Self> {
         let home = home(flags.home.as_deref())?;
         let file = match &home {
@@ -137,7 +140,7 @@ impl Settings {
         for cluster in file.clusters {
             if check_domain(&cluster.domain)? == domain {
                 if !entry.domain.is_empty() {
-                    return Err(UsageError(format!("config.yaml: the cluster `{domain}` is there twice")).into());
+                    return Err(UsageError(format!("config.yaml: the cluster `{domain}` is listed twice")).into());
                 }
                 entry = cluster;
             }
@@ -220,20 +223,20 @@ fn check_private(_: &File) -> anyhow::Result<()> {
 }
 
 #[cfg(unix)]
-/// Makes a directory that only its owner may enter; one that is there stays as it is.
+/// Creates a directory that only its owner may enter. An existing directory is not changed.
 ///
 /// # Errors
-/// If the disk says no.
+/// If it can't be created.
 pub fn make_private_directory(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
 #[cfg(not(unix))]
-/// Makes a directory that only its owner may enter; one that is there stays as it is.
+/// Creates a directory that only its owner may enter. An existing directory is not changed.
 ///
 /// # Errors
-/// If the disk says no.
+/// If it can't be created.
 pub fn make_private_directory(path: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).create(path)
 }
@@ -247,10 +250,10 @@ fn read_bounded(file: File) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Where configuration and state are; `chosen` is what `--homedir` says.
+/// Where configuration and state are; `chosen` is the value of `--homedir`.
 ///
 /// # Errors
-/// If nothing says so.
+/// If there is no home directory.
 pub fn home(chosen: Option<&str>) -> anyhow::Result<Home> {
     let chosen = chosen.filter(|home| !home.is_empty());
     if matches!(chosen, Some("mem" | "memory")) {
@@ -270,33 +273,6 @@ pub fn home(chosen: Option<&str>) -> anyhow::Result<Home> {
         },
     };
     Ok(Home::Directory(path))
-}
-
-/// Reads a configuration; one that isn't there says nothing.
-///
-/// # Errors
-/// If it can't be read or says what isn't known.
-pub fn read(path: &Path) -> anyhow::Result<Document> {
-    let file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Document::default()),
-        other => other.with_context(|| path.display().to_string())?,
-    };
-    let text = read_bounded(file).and_then(|bytes| Ok(text::decode(bytes)?));
-    let text = text.with_context(|| path.display().to_string())?;
-    parse(&text).map_err(|error| {
-        // The cause of an error that would puzzle whoever looks at the line.
-        let unseen = text::invisible_in_yaml(&text).next();
-        let unseen = unseen.map(|found| format!("{found} stands where nobody sees it: ")).unwrap_or_default();
-        UsageError(format!("{}: {unseen}{error}", path.display())).into()
-    })
-}
-
-fn parse(text: &str) -> Result<Document, serde_saphyr::Error> {
-    // An empty document is no mapping, and yet a file that says nothing is fine.
-    if text.lines().all(|line| line.trim().is_empty() || line.trim_start().starts_with('#')) {
-        return Ok(Document::default());
-    }
-    serde_saphyr::from_str(text)
 }
 
 /// The domain in lower case, if it can be one.

@@ -13,18 +13,18 @@ const CONTEXT: usize = 3;
 
 /// The changes from `before` to `after`, without what the server keeps itself; empty if there are none.
 pub fn objects(before: &Object, after: &Object, coloured: bool) -> String {
-    unified(&portable::yaml(before), &portable::yaml(after), coloured)
+    unified(&portable::yaml(before), &portable::yaml(after), "  ", coloured)
 }
 
-/// A unified diff, two spaces in.
-pub fn unified(before: &str, after: &str, coloured: bool) -> String {
+/// A unified diff with `indent` before each line.
+pub fn unified(before: &str, after: &str, indent: &str, coloured: bool) -> String {
     let diff = TextDiff::from_lines(before, after);
     let mut out = String::new();
     for hunk in diff.unified_diff().context_radius(CONTEXT).iter_hunks() {
-        out.push_str(&format!("  {}\n", paint(&hunk.header().to_string(), Colour::Cyan, coloured)));
+        out.push_str(&format!("{indent}{}\n", paint(&hunk.header().to_string(), Colour::Cyan, coloured)));
         for change in hunk.iter_changes() {
             let line = plain(change.value().trim_end_matches('\n'));
-            out.push_str("  ");
+            out.push_str(indent);
             out.push_str(&match change.tag() {
                 ChangeTag::Equal => format!(" {line}"),
                 ChangeTag::Delete => paint(&format!("-{line}"), Colour::Red, coloured),
@@ -47,15 +47,15 @@ mod tests {
         let before = "a\nb\nc\nd\ne\nf\ng\nh\n";
         let after = "a\nb\nc\nd\nE\nf\ng\nh\n";
         assert_eq!(
-            unified(before, after, false),
+            unified(before, after, "  ", false),
             "  @@ -2,7 +2,7 @@\n   b\n   c\n   d\n  -e\n  +E\n   f\n   g\n   h\n"
         );
-        assert_eq!(unified(before, before, false), "");
+        assert_eq!(unified(before, before, "", false), "");
     }
 
     #[test]
     fn colours_mark_what_comes_and_goes() {
-        let text = unified("a\n", "b\n", true);
+        let text = unified("a\n", "b\n", "", true);
         assert!(text.contains("\u{1b}[31m-a\u{1b}[0m\n") && text.contains("\u{1b}[32m+b\u{1b}[0m\n"), "{text:?}");
     }
 

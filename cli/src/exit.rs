@@ -2,22 +2,22 @@
 
 use tonic::Code;
 
-use crate::{UsageError, connect, rpc};
+use crate::{UsageError, connect, output, rpc};
 
 /// The text below the program's help.
 pub const HELP: &str = "\
 Exit codes:
-  0  everything that was asked for is done
-  1  something failed or was refused
-  2  the arguments, the environment or config.yaml ask for what can't be
-  3  there is no such resource
-  4  not logged in, or the Session or token is not accepted
-  5  not allowed
-  6  a conflict: the resource exists already, or somebody else changed it
-  7  the server can't be reached or has no leader; trying later may help
-  8  `apply --wait`: the change was made but isn't in effect everywhere yet
+  0  Success
+  1  The command failed or was refused; `diff` found differences
+  2  The arguments, the environment or config.yaml are invalid
+  3  The resource does not exist
+  4  You are not logged in, or the Session or token is invalid
+  5  Permission denied
+  6  Conflict: the resource already exists, or somebody else changed it
+  7  The server is unreachable or has no leader; try again later
+  8  --wait timed out: the change was made but is not in effect everywhere yet
 
-Results go to stdout, everything else to stderr. NO_COLOR=1 switches colours off.";
+Results go to stdout, and everything else goes to stderr. NO_COLOR=1 turns colours off.";
 
 /// See [`HELP`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,13 +41,13 @@ pub enum Exit {
     Timeout = 8,
 }
 
-/// An error with its own exit code that isn't an answer of the server.
+/// An error with its own exit code that doesn't come from the server.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct Error {
     /// The code.
     pub exit: Exit,
-    /// What to say.
+    /// The message.
     pub text: String,
 }
 
@@ -55,6 +55,43 @@ impl Error {
     /// An error with this message.
     pub fn new(exit: Exit, text: impl Into<String>) -> Self {
         Self { exit, text: text.into() }
+    }
+}
+
+/// `diff` found differences. The exit code is 1, and no message is printed.
+#[derive(Debug, thiserror::Error)]
+#[error("there are differences")]
+pub struct Differences;
+
+/// The failures of a command that continues with its other resources.
+#[derive(Debug, Default)]
+pub struct Failures(Vec<Exit>);
+
+impl Failures {
+    /// Prints the error and keeps its exit code.
+    pub fn report(&mut self, error: &anyhow::Error) {
+        output::error(&format!("{error:#}"));
+        self.0.push(of(error));
+    }
+
+    /// The number of failures.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether nothing failed.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The result of the command.
+    ///
+    /// # Errors
+    /// `summary`, if anything failed. The exit code is that of the failures, or 1 if they differ.
+    pub fn finish(self, summary: &str) -> anyhow::Result<()> {
+        let Some(first) = self.0.first() else { return Ok(()) };
+        let exit = if self.0.iter().all(|exit| exit == first) { *first } else { Exit::Failed };
+        Err(Error::new(exit, summary).into())
     }
 }
 

@@ -13,10 +13,11 @@ use crate::UsageError;
 /// Where a value comes from.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Source {
-    /// The value; others on this machine can see it while the command runs, so better use --file
+    /// The value. Other users of this machine can see it while the command runs, so prefer --file
     #[arg(long, allow_hyphen_values = true)]
     pub value: Option<String>,
-    /// A file with the value, or `-` for stdin; only a byte-order mark of text is dropped
+    /// Read the value from this file, or from stdin for `-`. It is stored unchanged, except for the byte-order mark of
+    /// a text
     #[arg(short, long, value_name = "PATH|-", value_hint = clap::ValueHint::FilePath)]
     pub file: Option<PathBuf>,
 }

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "a command reads the clock; nothing here decides about access")]
 
 mod client;
+mod columns;
 mod commands;
 mod config;
 mod connect;
@@ -14,6 +15,7 @@ mod input;
 mod jsonpath;
 mod kinds;
 mod lockout;
+mod manifests;
 mod names;
 mod output;
 mod pages;
@@ -25,7 +27,10 @@ mod selector;
 mod session;
 mod signal_logout;
 mod state;
+mod table;
+mod targets;
 mod time;
+mod tips;
 
 use std::{process::ExitCode, sync::OnceLock};
 
@@ -63,6 +68,7 @@ pub fn octelium() -> ExitCode {
 fn finish(result: anyhow::Result<()>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.is::<exit::Differences>() => ExitCode::FAILURE,
         Err(mut error) => {
             let text = format!("{error:#}");
             if let Some(error) = error.downcast_mut::<rpc::Error>() {

@@ -10,15 +10,15 @@ pub const ALLOWED: &str = "allow-lockout";
 /// The reason of the server's refusal, see [`rpc::Error::reason`].
 const REASON: &str = "LOCKOUT";
 
-/// For commands that have no --yes of their own.
+/// `--force` and `--yes`
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct Force {
-    /// Make the change also where it would shut you out; asks first
+    /// Make the change even if it locks you out of the API. Asks for confirmation
     #[arg(long)]
     force: bool,
-    /// With --force: don't ask; needed where nobody could answer
-    #[arg(short, long, requires = "force")]
-    yes: bool,
+    /// Do not ask for confirmation. Without a terminal, this is the only way to confirm
+    #[arg(short, long)]
+    pub yes: bool,
 }
 
 impl Force {
@@ -52,7 +52,7 @@ pub fn is_intended(error: &anyhow::Error, forced: Option<Forced>) -> anyhow::Res
         let text = format!("{}; nobody can be asked: give --yes beside --force", error.message());
         return Err(exit::Error::new(Exit::Denied, text).into());
     }
-    if prompt::confirmed(&format!("{}.\nShut yourself out?", error.message()))? {
+    if prompt::confirmed(&format!("{}.\nLock yourself out?", error.message()))? {
         return Ok(true);
     }
     Err(exit::Error::new(Exit::Failed, "nothing was changed").into())

@@ -1,22 +1,71 @@
-//! Looks up names of existing resources, for shell completion and for "did you mean" hints.
+//! Looks up resources by name, and their names for shell completion and "did you mean" hints.
 
 use std::{env, ffi::OsStr, time::Duration};
 
 use clap_complete::CompletionCandidate;
-use octelium_api::{Kind, meta::CommonListOptions, suggest::did_you_mean};
+use octelium_api::{Kind, Object, meta::CommonListOptions, name, suggest::did_you_mean};
 use tonic::Code;
 
 use crate::{
     config::{self, ClusterFlags, Home, Settings},
-    exit::{self, Exit},
+    exit::{self, Exit, Failures},
     kinds, output, pages, rpc,
     session::Cluster,
+    targets::Id,
 };
 
 /// The longest that a lookup may take.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most names that are looked up.
 const NAMES_MAX: u32 = 1_000;
+
+/// Gets a resource to print it. A Service is also found by its host name: `prod` is the host of `default.prod`.
+///
+/// # Errors
+/// An [`rpc::Error`].
+pub async fn get(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Object> {
+    let found = cluster.core(async |core| kinds::get(core, kind, name).await).await;
+    match (found, kind, name::split_service(name)) {
+        (Err(error), Kind::Service, (host, name::DEFAULT_NAMESPACE)) if exit::of(&error) == Exit::NotFound => {
+            let name = format!("default.{host}");
+            cluster.core(async |core| kinds::get(core, kind, &name).await).await.map_err(|_| error)
+        }
+        (found, ..) => found,
+    }
+}
+
+/// As [`get`], with a hint if the resource is missing and a similar name exists.
+///
+/// # Errors
+/// An [`rpc::Error`].
+pub async fn find(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Object> {
+    match get(cluster, kind, name).await {
+        Ok(object) => Ok(object),
+        Err(error) => Err(with_hint(cluster, kind, name, error).await),
+    }
+}
+
+/// Gets those of `ids` that are of this kind. Missing and forbidden resources are reported to `failures`.
+///
+/// # Errors
+/// Any other [`rpc::Error`].
+pub async fn find_all(
+    cluster: &mut Cluster,
+    kind: Kind,
+    ids: &[Id],
+    failures: &mut Failures,
+) -> anyhow::Result<Vec<Object>> {
+    let mut found = Vec::new();
+    for (_, name) in ids.iter().filter(|(of, _)| *of == kind) {
+        match find(cluster, kind, name).await {
+            Err(error) if matches!(exit::of(&error), Exit::NotFound | Exit::Denied) => {
+                failures.report(&error.context(format!("{kind} {name}")));
+            }
+            object => found.push(object?),
+        }
+    }
+    Ok(found)
+}
 
 /// Adds a "did you mean" hint to a "not found" error.
 pub async fn with_hint(cluster: &mut Cluster, kind: Kind, name: &str, error: anyhow::Error) -> anyhow::Error {

@@ -1,4 +1,4 @@
-//! What people and programs read: results on stdout, everything else on stderr.
+//! Writes results to stdout and everything else to stderr.
 
 use std::{
     borrow::Cow,
@@ -8,19 +8,15 @@ use std::{
 };
 
 use clap::ValueEnum;
-use comfy_table::{ContentArrangement, Table, presets};
-use octelium_api::{Object, manifest};
-use serde_json::Value;
+use octelium_api::{API_VERSION, Object, manifest};
+use serde_json::{Value, json};
 
-/// Tables aren't squeezed into fewer columns than these.
-const WIDTH_MIN: u16 = 40;
-
-/// A form for programs.
+/// An output format for programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// One JSON document.
+    /// One JSON document
     Json,
-    /// One YAML document.
+    /// One YAML document
     #[value(alias = "yml")]
     Yaml,
 }
@@ -66,7 +62,7 @@ pub fn result(text: &str) -> io::Result<()> {
     part(text).map(|_| ())
 }
 
-/// Writes a part of a result. Whether anybody still reads.
+/// Writes a part of a result. Returns whether stdout still has a reader.
 ///
 /// # Errors
 /// If stdout can't be written for another reason.
@@ -79,29 +75,29 @@ pub fn part(text: &str) -> io::Result<bool> {
     }
 }
 
-/// From now on nothing goes to stderr: a shell that completes a line shows it in the midst of that.
+/// Turns stderr off. During completion, a shell would show it in the middle of the command line.
 pub fn hush() {
     HUSHED.store(true, Ordering::Relaxed);
 }
 
 static HUSHED: AtomicBool = AtomicBool::new(false);
 
-/// Tells of a failure.
+/// Prints an error.
 pub fn error(text: &str) {
     tell("error", text, Colour::Red);
 }
 
-/// Tells of something that may surprise.
+/// Prints a warning.
 pub fn warning(text: &str) {
     tell("warning", text, Colour::Yellow);
 }
 
-/// Tells of something that is good to know.
+/// Prints a note.
 pub fn note(text: &str) {
     tell("note", text, Colour::Cyan);
 }
 
-/// Tells of what is wrong at a place, in the form that editors read: `file:line:column: what`.
+/// Prints an error with its position, in the form that editors read: `file:line:column: message`.
 pub fn diagnostic(text: &str) {
     writeln!(io::stderr(), "{}", plain(text)).ok();
 }
@@ -111,11 +107,11 @@ fn tell(label: &str, text: &str, colour: Colour) {
         return;
     }
     let coloured = io::stderr().is_terminal() && colours_wanted();
-    // There is nowhere left to tell of a stderr that can't be written.
+    // A failure to write to stderr can't be reported anywhere.
     writeln!(io::stderr(), "{}: {}", paint(label, colour, coloured), plain(text)).ok();
 }
 
-/// `text` without characters that steer a terminal, which could come from anybody who may name a resource.
+/// `text` with its control characters escaped. Anybody who may name a resource could use them to control a terminal.
 pub fn plain(text: &str) -> Cow<'_, str> {
     let steers = |c: char| (c.is_control() && c != '\n' && c != '\t') || is_bidi_override(c);
     if !text.contains(steers) {
@@ -131,7 +127,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     }))
 }
 
-/// Text of any content: as it is for programs, and for terminals without what steers them.
+/// Arbitrary text: unchanged in a pipe, and with its control characters escaped in a terminal.
 pub fn any(text: &str) -> Cow<'_, str> {
     if io::stdout().is_terminal() { plain(text) } else { Cow::Borrowed(text) }
 }
@@ -161,7 +157,12 @@ pub fn object(object: &Object) -> Value {
     manifest::to_json(&without_secrets(object))
 }
 
-/// A resource in `format`, its members in declared order as far as the format has one; never with secret data.
+/// Resources of any kinds as one document, never with secret data.
+pub fn list<'a>(objects: impl Iterator<Item = &'a Object>) -> Value {
+    json!({ "apiVersion": API_VERSION, "kind": "List", "items": objects.map(object).collect::<Vec<_>>() })
+}
+
+/// A resource in `format`, its fields in declared order as far as the format has one; never with secret data.
 ///
 /// # Errors
 /// See [`document`].
@@ -183,25 +184,10 @@ pub fn without_secrets(object: &Object) -> Object {
     object
 }
 
-/// Lines without boxes, which may go on for ever: cells with two blanks between them.
+/// One line of an endless list: the cells, separated by two spaces.
 pub fn line(cells: &[String]) -> String {
     let cells: Vec<_> = cells.iter().map(|cell| plain(&cell.replace('\n', ",")).into_owned()).collect();
     format!("{}\n", cells.join("  ").trim_end())
-}
-
-/// A boxed table.
-pub fn table(columns: &[&str], rows: Vec<Vec<String>>) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::UTF8_FULL_CONDENSED);
-    // Some terminals say that they have no width, into which nothing fits.
-    if io::stdout().is_terminal() && table.width().is_some_and(|width| width >= WIDTH_MIN) {
-        table.set_content_arrangement(ContentArrangement::Dynamic);
-    }
-    table.set_header(columns.iter().map(|column| column.to_uppercase()));
-    for row in rows {
-        table.add_row(row.iter().map(|cell| plain(cell).into_owned()));
-    }
-    format!("{}\n", table.trim_fmt())
 }
 
 #[cfg(test)]
@@ -215,16 +201,6 @@ mod tests {
         assert_eq!(plain("naïve ✓\n\tx"), "naïve ✓\n\tx");
         assert_eq!(plain("a\u{1b}[31mb\r\u{7}\u{9b}"), "a\\u{1b}[31mb\\u{d}\\u{7}\\u{9b}");
         assert_eq!(plain("a\u{202e}b"), "a\\u{202e}b");
-    }
-
-    #[test]
-    fn tables_are_boxed_with_upper_case_headers() {
-        let text = table(&["Name", "Expires In"], vec![vec!["ann".into(), "5m10s".into()]]);
-        let lines: Vec<_> = text.lines().collect();
-        assert_eq!(lines.len(), 5, "{text}");
-        assert!(lines[0].starts_with('┌') && lines[4].starts_with('└'), "{text}");
-        assert!(lines[1].contains("NAME") && lines[1].contains("EXPIRES IN"), "{text}");
-        assert!(lines[3].contains("ann") && lines[3].contains("5m10s"), "{text}");
     }
 
     #[test]

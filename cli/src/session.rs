@@ -189,6 +189,11 @@ impl Cluster {
         token.context("there is no access token")
     }
 
+    /// How the cluster is reached.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
     /// The cluster's domain.
     pub fn domain(&self) -> &str {
         &self.settings.domain

@@ -35,24 +35,24 @@ const RENEW_EVERY: Duration = Duration::from_secs(10);
 #[command(next_help_heading = None::<&str>)]
 #[command(group = clap::ArgGroup::new("purpose").required(true).multiple(true))]
 pub struct Arguments {
-    /// Serve the upstream of this Service, which names your User in `upstream.user`; repeatable
+    /// Serve the upstream of this Service. Its `upstream.user` must be your User. Repeatable
     #[arg(long, value_name = "SERVICE", value_delimiter = ',', value_parser = full_name, group = "purpose")]
     pub(super) serve: Vec<String>,
 
-    /// Serve all upstreams that name your User, later ones too
+    /// Serve every upstream that names your User, including those added later
     #[arg(long, group = "purpose")]
     pub(super) serve_all: bool,
 
-    /// Listen at PORT of localhost, or of ADDRESS, and forward to the Service as your User; repeatable
+    /// Listen on PORT of localhost or ADDRESS, and forward to the Service as your User. Repeatable
     #[arg(short, long, value_name = "SERVICE:[ADDRESS:]PORT", value_delimiter = ',', group = "purpose")]
     pub(super) publish: Vec<Published>,
 
-    /// How packets travel
+    /// The transport for the packets of the tunnel
     #[arg(long, env = "OCTELIUM_TRANSPORT", default_value = "auto")]
     pub(super) transport: Transport,
 
-    /// Log in with this authentication token whenever there is no Session, or `-` to read it from stdin; default:
-    /// OCTELIUM_AUTH_TOKEN, authTokenFile. Others on this machine can see a TOKEN that is given here
+    /// Log in with this authentication token whenever there is no Session. `-` reads it from stdin, which hides it from
+    /// other users of this machine. Default: OCTELIUM_AUTH_TOKEN, then authTokenFile
     #[arg(long, value_name = "TOKEN|-", allow_hyphen_values = true)]
     auth_token: Option<String>,
 }
@@ -60,11 +60,11 @@ pub struct Arguments {
 /// How packets travel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Transport {
-    /// By WireGuard while UDP passes, otherwise over TLS
+    /// WireGuard if UDP gets through, otherwise TLS
     Auto,
-    /// By WireGuard alone
+    /// WireGuard only
     Udp,
-    /// Over TLS alone, on the API's connection
+    /// TLS only, on the connection to the API
     Tls,
 }
 

@@ -1,263 +1,175 @@
-//! `apply`: brings resources to the state that manifests describe, all of them as one change or none.
+//! `apply`: creates and updates resources from manifests. Either all of them change or none does.
 
 pub mod check;
-mod prune;
+pub(super) mod prune;
 pub(super) mod report;
-mod sources;
+mod selection;
 pub(super) mod wait;
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant, SystemTime},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use clap::ValueEnum;
 use octelium_api::{
-    Kind,
+    Object,
     control::{ApplyRequest, ApplyResponse, Change, change},
-    manifest::{self, Document, Limits},
+    manifest::Document,
     status::FieldViolation,
 };
 use prost::Message;
 
 use crate::{
-    UsageError, kinds,
-    lockout::Forced,
+    lockout::{self, Forced},
+    manifests::DOCUMENTS_MAX,
     output::{self, Format},
     progress::Progress,
     rpc::{self, change_of},
-    selector::Selector,
     session::Cluster,
     time::parse_span,
 };
 use check::located;
-use report::Target;
+use report::{Report, Target};
+pub use selection::Selection;
 
-/// The most changes in one request to the server.
-const DOCUMENTS_MAX: usize = 100_000;
 /// The largest changes in one request, in bytes, with some room for the message around them.
 const CHANGES_BYTES_MAX: usize = 120 << 20;
 /// From this size on the server may need several changes for it.
 const ONE_CHANGE_BYTES: usize = 4 << 20;
-/// How often a request is repeated if its answer was lost.
+/// How often a request is repeated if its response was lost.
 const ASKED_AGAIN_MAX: usize = 5;
 /// The shortest time after which a failed request is repeated. One that failed sooner was already retried by [`Cluster`].
 const LOST_AFTER: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 30;
 /// From this number on, progress is shown.
 const DOCUMENTS_MANY: usize = 20;
-/// The annotation with the owner of a resource.
-const OWNER: &str = "octelium-owner";
-/// The longest value of an annotation, in bytes.
-const OWNER_BYTES_MAX: usize = 63;
 
 /// What to apply, and how.
 #[derive(Debug, clap::Args)]
-#[command(group(clap::ArgGroup::new("asks").args(["prune", "force"]).multiple(true)))]
 pub struct Arguments {
-    /// A file, a directory (all .yaml, .yml and .json files in it), or `-` for stdin
-    #[arg(value_name = "FILE|DIR|-")]
-    path: PathBuf,
-    /// Check everything and show what would change, but change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Print the results in this form
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    #[command(flatten)]
+    pub selection: Selection,
+    #[command(flatten)]
+    dry_run: DryRun,
+    /// Print the results in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
-    /// Also delete, in the same change, what was applied before and is in no manifest any more: what has the owner of
-    /// --owner or the labels of --selector, one of which must be given
-    #[arg(long)]
-    prune: bool,
-    /// With --prune: only delete, among the applied kinds, what has such labels: key=value, key!=value, key or !key
-    #[arg(short = 'l', long, requires = "prune", value_name = "LABELS")]
-    selector: Option<Selector>,
-    /// Annotate what is applied with `octelium-owner: NAME`, by which --prune knows it again
-    #[arg(long, value_name = "NAME")]
-    owner: Option<String>,
-    /// Make the change also where it would shut you out; asks first
-    #[arg(long)]
-    force: bool,
-    /// Also apply resources that Kubernetes owns; they no longer follow their objects then
-    #[arg(long)]
-    take_over: bool,
-    /// With --prune or --force: don't ask; needed where nobody could answer
-    #[arg(short, long, requires = "asks")]
-    yes: bool,
-    /// Apply only manifests of this kind; repeatable
-    #[arg(long, value_name = "KIND", value_parser = kinds::parse)]
-    include: Vec<Kind>,
-    /// Leave manifests of this kind out; repeatable
-    #[arg(long, value_name = "KIND", value_parser = kinds::parse)]
-    exclude: Vec<Kind>,
-    /// Apply Secrets too where --include doesn't name them; else they are applied anyway
-    #[arg(long)]
-    include_secret: bool,
-    /// Wait until requests are decided by what was applied, and its containers are ready; exit code 8 if that takes longer
+    #[command(flatten)]
+    lockout: lockout::Force,
+    /// Wait until the change is in effect and its containers are ready. Exits with 8 after TIMEOUT (default: 60s)
     #[arg(long, value_name = "TIMEOUT", value_parser = parse_span)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "60s")]
     wait: Option<Duration>,
 }
 
-impl Arguments {
-    /// Whether manifests of this kind are applied.
-    fn takes(&self, kind: Kind) -> bool {
-        let included =
-            self.include.is_empty() || self.include.contains(&kind) || (kind == Kind::Secret && self.include_secret);
-        included && !self.exclude.contains(&kind)
-    }
+/// `--dry-run`
+#[derive(Debug, clap::Args)]
+pub struct DryRun {
+    /// Validate the change on the server and print it, but don't make it. MODE is as for kubectl: `client` and `server`
+    /// are the same here, and `none` makes the change
+    #[arg(long, value_enum, value_name = "MODE", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "server")]
+    dry_run: Option<Mode>,
+}
 
-    /// The owner of the applied resources, if one is given.
-    ///
-    /// # Errors
-    /// If it can't be the value of an annotation, or is missing with --prune.
-    fn owner(&self) -> Result<Option<String>, UsageError> {
-        let Some(owner) = &self.owner else {
-            // With --selector, --prune needs no owner.
-            if !self.prune || self.selector.is_some() {
-                return Ok(None);
-            }
-            let text = "--prune must know what it may delete: give --owner NAME, the same each time, or --selector \
-                        key=value";
-            return Err(UsageError(text.to_owned()));
-        };
-        match owner.len() {
-            1..=OWNER_BYTES_MAX if !owner.chars().any(char::is_control) => Ok(Some(owner.clone())),
-            length => Err(UsageError(format!(
-                "--owner `{owner}` ({length} bytes) can't be an owner: expected 1 to {OWNER_BYTES_MAX} bytes"
-            ))),
-        }
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Mode {
+    Client,
+    Server,
+    None,
+}
+
+impl DryRun {
+    /// Whether nothing may be changed.
+    pub fn is_set(&self) -> bool {
+        matches!(self.dry_run, Some(Mode::Client | Mode::Server))
     }
 }
 
-/// Reads all manifests and validates them as far as possible without a server.
+/// Applies the documents as one change and prints the results.
 ///
 /// # Errors
-/// If any of them has an error. All errors are printed.
-pub fn read(arguments: &Arguments) -> anyhow::Result<Vec<Document>> {
-    let owner = arguments.owner()?;
-    if arguments.selector.as_ref().is_some_and(|selector| !selector.asks_for_a_label()) {
-        return Err(
-            UsageError("--prune needs a selector that asks for a label, such as key=value or key".into()).into()
-        );
-    }
-    let limits =
-        Limits { bytes_max: 128 << 20, documents_max: DOCUMENTS_MAX, nodes_max: 20_000_000, ..Limits::default() };
-    let sources = sources::read(&arguments.path, limits.bytes_max)?;
-    // Before the work of reading them.
-    let marks: usize =
-        sources.iter().map(|source| source.text.lines().filter(|line| line.starts_with("---")).count()).sum();
-    if marks > DOCUMENTS_MAX + sources.len() {
-        bail!("some {marks} manifests are too many: at most {DOCUMENTS_MAX} are applied at once; nothing was sent");
-    }
-    let mut errors = Vec::new();
-    let mut documents = Vec::new();
-    for source in sources {
-        match manifest::parse(&source.name, &source.text, &limits) {
-            Ok(read) => documents.extend(read),
-            Err(found) => errors.extend(found.iter().map(ToString::to_string)),
-        }
-    }
-    for document in &documents {
-        for note in &document.notes {
-            output::note(&format!("{}: {}", note.at, note.text));
-        }
-    }
-    let found = documents.len();
-    documents.retain(|document| arguments.takes(document.object.kind()));
-    if documents.len() < found {
-        output::note(&format!("{} left out by --include or --exclude", count(found - documents.len(), "manifest")));
-    }
-    if let Some(owner) = owner {
-        for document in &mut documents {
-            document.object.metadata_mut().annotations.insert(OWNER.to_owned(), owner.clone());
-        }
-    }
-    errors.extend(check::errors(&documents, SystemTime::now()));
-    if documents.len() > DOCUMENTS_MAX {
-        errors.push(format!("{} resources are too many: at most {DOCUMENTS_MAX} are applied at once", documents.len()));
-    }
-    if errors.is_empty() {
-        return Ok(documents);
-    }
-    for error in &errors {
-        output::diagnostic(error);
-    }
-    bail!("{}; nothing was sent", count(errors.len(), "error"))
-}
-
-/// Sends the documents as one change and prints the results.
-///
-/// # Errors
-/// If the server refuses; nothing is changed then. If it can't be reached.
+/// If the server is unreachable or refuses the change. Nothing is changed if it refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Document>) -> anyhow::Result<()> {
-    if documents.is_empty() && arguments.prune {
-        let text =
-            "no manifest describes anything, so that --prune would delete everything; if that is meant, use `delete`";
-        return Err(UsageError(text.into()).into());
-    }
+    let dry_run = arguments.dry_run.is_set();
     if documents.is_empty() {
-        return Ok(output::result(&report::nothing(arguments.dry_run, arguments.out)?)?);
+        return Ok(output::result(&report::nothing(dry_run, arguments.out)?)?);
     }
-    cluster.force(arguments.force.then_some(Forced { yes: arguments.yes, dry_run: arguments.dry_run }));
-    cluster.authenticated().await?;
-    let mut targets: Vec<_> = documents.iter().map(Target::from).collect();
-    let mut changes: Vec<_> = documents.iter().map(put).collect();
-    if arguments.prune {
-        let pruned = prune::find(cluster, arguments, &documents).await?;
-        if documents.len() + pruned.len() > DOCUMENTS_MAX {
-            bail!("{} and {} to delete are too many at once", count(documents.len(), "resource"), pruned.len());
-        }
-        prune::agree(arguments, &pruned)?;
-        targets.extend(pruned.iter().map(Target::from));
-        changes.extend(pruned.iter().map(prune::change));
+    cluster.force(arguments.lockout.forced().map(|forced| Forced { dry_run, ..forced }));
+    let pruned = prune::find(cluster, &arguments.selection, &documents).await?;
+    if !dry_run && !arguments.lockout.yes {
+        prune::confirm(&pruned)?;
     }
-    let bytes = changes.iter().map(Message::encoded_len).sum::<usize>();
-    if bytes > CHANGES_BYTES_MAX {
-        bail!(
-            "{} MiB are too much: at most {} are applied at once; nothing was sent",
-            bytes >> 20,
-            CHANGES_BYTES_MAX >> 20
-        );
-    }
-    let mut request = ApplyRequest {
-        // Repeated attempts at an unavailable server have one effect.
-        request_id: uuid::Uuid::new_v4().to_string(),
-        dry_run: arguments.dry_run,
-        changes,
-        take_over: arguments.take_over,
-        // The server adds some hundred bytes to each.
-        may_divide: bytes + 512 * targets.len() > ONE_CHANGE_BYTES,
-        ..ApplyRequest::default()
-    };
-    let progress = (targets.len() >= DOCUMENTS_MANY)
-        .then(|| Progress::start(format!("applying {}", count(targets.len(), "resource"))));
-    let answer = send(cluster, &mut request).await;
-    drop(progress);
-    let answer = match answer {
-        Ok(answer) => answer,
-        Err(error) => return Err(explain(error, &documents, &targets, request.may_divide)),
-    };
-    let index = answer.index;
-    for result in &answer.results {
-        for warning in &result.warnings {
-            output::warning(&format!("{} {}: {warning}", result.kind, result.name));
-        }
-    }
-    let report = report::Report::new(targets, answer, arguments.dry_run)
-        .context("the change was accepted, but the server's answer makes no sense")?;
-    let text = match arguments.out {
+    let report = change(cluster, &arguments.selection, &documents, &pruned, dry_run).await?;
+    output::result(&match arguments.out {
         Some(format) => report.document(format)?,
         None => report.text(output::coloured()),
-    };
-    output::result(&text)?;
+    })?;
     match arguments.wait {
         // Waits even if nothing was changed: an earlier change may not be in effect everywhere yet.
-        Some(timeout) if !arguments.dry_run => wait::until(cluster, index, &documents, timeout).await,
+        Some(timeout) if !dry_run => wait::until(cluster, report.index, &documents, timeout).await,
         _ => Ok(()),
     }
 }
 
-/// Sends the change. If the answer is lost, the request is repeated: the server recognises it by its id.
+/// Writes `documents` and deletes `pruned` in one request.
+///
+/// # Errors
+/// If the request is too large, or see [`submit`].
+pub async fn change(
+    cluster: &mut Cluster,
+    selection: &Selection,
+    documents: &[Document],
+    pruned: &[Object],
+    dry_run: bool,
+) -> anyhow::Result<Report> {
+    if documents.len() + pruned.len() > DOCUMENTS_MAX {
+        bail!("{} and {} to delete are too many at once", count(documents.len(), "resource"), pruned.len());
+    }
+    let targets: Vec<_> = documents.iter().map(Target::from).chain(pruned.iter().map(Target::from)).collect();
+    let changes: Vec<_> = documents.iter().map(put).chain(pruned.iter().map(prune::change)).collect();
+    let bytes = changes.iter().map(Message::encoded_len).sum::<usize>();
+    if bytes > CHANGES_BYTES_MAX {
+        bail!("{} MiB are too much: the limit is {} MiB; nothing was sent", bytes >> 20, CHANGES_BYTES_MAX >> 20);
+    }
+    let request = ApplyRequest {
+        dry_run,
+        changes,
+        take_over: selection.take_over,
+        // The server adds a few hundred bytes to each resource.
+        may_divide: bytes + 512 * targets.len() > ONE_CHANGE_BYTES,
+        ..ApplyRequest::default()
+    };
+    submit(cluster, request, documents, targets).await
+}
+
+/// Sends the request and prints the server's warnings. `targets` has one entry for each change, and `documents` are the
+/// manifests of the first changes.
+///
+/// # Errors
+/// If the server is unreachable or refuses the change. Violations are printed with their positions.
+pub async fn submit(
+    cluster: &mut Cluster,
+    mut request: ApplyRequest,
+    documents: &[Document],
+    targets: Vec<Target>,
+) -> anyhow::Result<Report> {
+    cluster.authenticated().await?;
+    // With an id, a request takes effect once, however often it is retried.
+    request.request_id = uuid::Uuid::new_v4().to_string();
+    let progress = (targets.len() >= DOCUMENTS_MANY)
+        .then(|| Progress::start(format!("sending {}", count(targets.len(), "resource"))));
+    let response = send(cluster, &mut request).await;
+    drop(progress);
+    let response = response.map_err(|error| explain(error, documents, &targets, request.may_divide))?;
+    for result in &response.results {
+        for warning in &result.warnings {
+            output::warning(&format!("{} {}: {warning}", result.kind, result.name));
+        }
+    }
+    Report::new(targets, response, request.dry_run).context("the change was accepted, but the response is invalid")
+}
+
+/// Sends the change. If the response is lost, the request is repeated: the server recognises it by its id.
 async fn send(cluster: &mut Cluster, request: &mut ApplyRequest) -> anyhow::Result<ApplyResponse> {
     let mut asked = 0;
     // If the server divides the change, a repeated request would fail for resources that the first one deleted.
@@ -275,7 +187,7 @@ async fn send(cluster: &mut Cluster, request: &mut ApplyRequest) -> anyhow::Resu
         };
         match answer {
             Err(error) if may_repeat && is_lost(&error) && began.elapsed() >= LOST_AFTER && asked < ASKED_AGAIN_MAX => {
-                output::note("the answer got lost; asking for it again");
+                output::note("the response was lost; sending the request again");
                 asked += 1;
             }
             // The cluster itself changes Services while their containers start. Nothing of this request took effect.
@@ -311,11 +223,11 @@ fn explain(mut error: anyhow::Error, documents: &[Document], targets: &[Target],
     if rpc_error.is_unsent() {
         error.context("nothing was sent")
     } else if may_divide && rpc_error.code() == tonic::Code::Aborted {
-        error.context("apply it again for the rest")
+        error.context("run the command again for the rest")
     } else if rpc_error.is_settled() {
         error.context("refused; nothing was changed")
     } else {
-        error.context("no answer tells whether the change took effect; it is safe to apply it again")
+        error.context("the change may or may not have taken effect; it is safe to run the command again")
     }
 }
 
@@ -337,6 +249,8 @@ pub fn count(number: usize, what: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use octelium_api::manifest::{self, Limits};
+
     use super::*;
 
     const TWO: &str = "\
@@ -393,30 +307,16 @@ spec:
     }
 
     #[test]
-    fn kinds_are_chosen_by_any_of_their_names() {
-        let takes = |line: &str, kind| parse(line).unwrap().takes(kind);
-        assert!(takes("x", Kind::Secret) && takes("x --include-secret", Kind::Secret));
-        assert!(takes("x --include svc --include Policy", Kind::Policy));
-        assert!(!takes("x --include svc", Kind::Secret) && takes("x --include svc --include-secret", Kind::Secret));
-        assert!(!takes("x --exclude user", Kind::User) && takes("x --exclude user", Kind::Group));
-        assert!(parse("x --include Pod").is_err());
-    }
-
-    #[test]
-    fn what_is_pruned_belongs_to_somebody() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().display().to_string();
-        let owner = |line: &str| parse(line).unwrap().owner();
-        assert_eq!(owner(&path).unwrap(), None);
-        let error = owner(&format!("{path} --prune")).unwrap_err().to_string();
-        assert!(error.contains("--owner NAME") && error.contains("--selector"), "{error}");
-        assert_eq!(owner("- --owner team-a").unwrap().as_deref(), Some("team-a"));
-        assert_eq!(owner("- --prune --owner team-a").unwrap().as_deref(), Some("team-a"));
-        assert_eq!(owner("- --prune -l team=a").unwrap(), None);
-        assert!(owner("- --prune").is_err());
-        assert!(owner(&format!("- --owner {}", "x".repeat(64))).is_err());
-        assert!(parse("x -l team=a").is_err(), "a selector chooses what to prune");
-        assert!(parse("x --yes").is_err() && parse("x --yes --prune").is_ok(), "nothing else is asked");
+    fn a_dry_run_takes_the_values_of_kubectl() {
+        for (line, expected) in [
+            ("x", false),
+            ("--dry-run x", true),
+            ("x --dry-run=client", true),
+            ("x --dry-run=server", true),
+            ("x --dry-run=none", false),
+        ] {
+            assert_eq!(parse(line).unwrap().dry_run.is_set(), expected, "{line}");
+        }
     }
 
     #[test]

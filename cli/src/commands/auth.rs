@@ -11,7 +11,7 @@ use crate::{
     session::Cluster,
 };
 
-/// What to do.
+/// The subcommand.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -20,18 +20,18 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Register this machine as a Device of the Session's User
+    /// Register this machine as a Device of your User
     #[command(visible_alias = "dev")]
     Device(Device),
-    /// Pass an Authenticator now, as a second factor of this Session
+    /// Authenticate this Session with a second factor
     #[command(visible_alias = "authn")]
     Authenticator {
-        /// Its name
+        /// The name of the Authenticator
         name: String,
     },
     /// Create an Authenticator
     Create(Create),
-    /// Show the Authenticators
+    /// List your Authenticators
     Get(Get),
     /// Delete an Authenticator
     #[command(visible_aliases = ["del", "rm"])]
@@ -46,7 +46,7 @@ struct Device {
 
 #[derive(Debug, Subcommand)]
 enum DeviceCommand {
-    /// Register this machine; also without this word
+    /// Register this machine. This is the default
     Register,
 }
 
@@ -61,14 +61,14 @@ enum CreateCommand {
     /// Create an Authenticator
     #[command(visible_alias = "authn")]
     Authenticator {
-        /// What it is
+        /// The type of the Authenticator
         #[arg(long, value_enum)]
         r#type: Factor,
-        /// What people call it
+        /// A name for people to read
         #[arg(long, default_value = "", hide_default_value = true)]
         display_name: String,
-        /// Print it instead of a sentence
-        #[arg(short, long, visible_alias = "output", value_enum)]
+        /// Print the Authenticator in this format
+        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
         out: Option<Format>,
     },
 }
@@ -87,13 +87,13 @@ struct Get {
 
 #[derive(Debug, Subcommand)]
 enum GetCommand {
-    /// Show the Authenticators, or one of them
+    /// List your Authenticators, or print one
     #[command(visible_aliases = ["authn", "authen", "authenticators"])]
     Authenticator {
-        /// One Authenticator's name
+        /// The name of an Authenticator
         name: Option<String>,
-        /// Output form; default: a table, or YAML with NAME
-        #[arg(short, long, visible_alias = "output", value_enum)]
+        /// Output format. Default: a table, or YAML for a single Authenticator
+        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
         out: Option<Format>,
     },
 }
@@ -109,12 +109,12 @@ enum DeleteCommand {
     /// Delete an Authenticator
     #[command(visible_aliases = ["authn", "authen"])]
     Authenticator {
-        /// Its name
+        /// The name of the Authenticator
         name: String,
     },
 }
 
-/// Does it.
+/// Runs the subcommand.
 ///
 /// # Errors
 /// If there is no Session of our own, or the server refuses.

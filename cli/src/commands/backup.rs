@@ -19,12 +19,12 @@ use crate::{
 /// Where to write it.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// The file to write; only you may read it
+    /// The file to write. It gets mode 0600
     #[arg(value_hint = clap::ValueHint::FilePath)]
     file: PathBuf,
     #[command(flatten)]
     passphrase: Passphrase,
-    /// Replace the file if it is there
+    /// Overwrite an existing file
     #[arg(long)]
     force: bool,
 }

@@ -10,12 +10,12 @@ use super::apply::wait;
 use crate::{
     output::{self, Format},
     session::Cluster,
-    time,
+    table, targets, time,
 };
 
 const COLUMNS: [&str; 7] = ["Service", "Entries", "Bytes", "Hits", "Revalidations", "Misses", "Bypasses"];
 
-/// What to do.
+/// The subcommand.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -24,35 +24,37 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Drop stored responses of a Service on all nodes: all of them, or those that match every given flag
+    /// Remove a Service's cached responses on all nodes. With flags, remove only those that match every flag
     Purge {
-        /// The Service's name
+        /// The name of the Service
+        #[arg(value_parser = targets::service_name)]
         service: String,
-        /// Those of this path, with any query; `/a/*` for all that begin with `/a/`
+        /// Only responses for this path, with any query. `/a/*` matches every path that starts with `/a/`
         #[arg(long, value_parser = NonEmptyStringValueParser::new())]
         path: Option<String>,
-        /// Those with this tag in `Cache-Tag` or `Surrogate-Key`
+        /// Only responses with this tag in `Cache-Tag` or `Surrogate-Key`
         #[arg(long, value_parser = NonEmptyStringValueParser::new())]
         tag: Option<String>,
-        /// Those for which the plugin's `key` made this text
+        /// Only responses for which the plugin's `key` returned this text
         #[arg(long, value_parser = NonEmptyStringValueParser::new())]
         key: Option<String>,
-        /// Wait until no node that can be reached serves them; exit code 8 if that takes longer
+        /// Wait until no reachable node serves the responses. Exits with 8 after TIMEOUT (default: 60s)
         #[arg(long, value_name = "TIMEOUT", value_parser = time::parse_span)]
         #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "60s")]
         wait: Option<Duration>,
     },
-    /// Show what the caches of all nodes hold, and how requests were answered since the nodes started
+    /// Show the size of the caches, and their hits and misses since the nodes started
     Stats {
-        /// Of this Service alone
+        /// Only this Service
+        #[arg(value_parser = targets::service_name)]
         service: Option<String>,
-        /// A form for programs
-        #[arg(short, long, value_enum, value_name = "FORMAT")]
+        /// Print the result in this format
+        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
         out: Option<Format>,
     },
 }
 
-/// Does it.
+/// Runs the subcommand.
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
@@ -73,14 +75,14 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
             if stats.silent_nodes > 0 {
                 let all = stats.nodes + stats.silent_nodes;
                 output::warning(&format!(
-                    "these are the figures of {} of {all} nodes: the rest didn't answer",
+                    "these are the figures of {} of {all} nodes: the others did not respond",
                     stats.nodes
                 ));
             }
             Ok(output::result(&match out {
                 Some(format) => output::document(&document(&stats), *format)?,
                 None if stats.services.is_empty() => "No request has used the cache\n".to_owned(),
-                None => output::table(&COLUMNS, stats.services.iter().map(cells).collect()),
+                None => table::text(&COLUMNS, stats.services.iter().map(cells).collect()),
             })?)
         }
     }

@@ -15,7 +15,7 @@ use crate::{
     output::{self, Format, plain},
     prompt,
     session::Cluster,
-    time,
+    table, time,
 };
 
 /// `--watch` asks this often.
@@ -24,7 +24,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 const PREFIX_MIN: usize = 4;
 const COLUMNS: [&str; 10] = ["Node", "Address", "Role", "Health", "Gossip", "Log", "Lag", "Applied", "Version", "Up"];
 
-/// What to do.
+/// The subcommand.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -33,24 +33,24 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show the nodes: who leads, votes and follows, how far each is, and how it is
+    /// List the nodes with their role, health and position in the log
     Status {
-        /// A form for programs
-        #[arg(short, long, value_enum, value_name = "FORMAT")]
+        /// Print the result in this format
+        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
         out: Option<Format>,
-        /// Show them again whenever something changes
+        /// Print the list again whenever it changes
         #[arg(short, long)]
         watch: bool,
     },
-    /// Have other nodes lead and vote in a node's place, before it is stopped or removed
+    /// Hand over the leadership and vote of a node before you stop or remove it
     Drain(NodeArguments),
-    /// End what `drain` began
+    /// Undo `drain`
     Undrain(NodeArguments),
-    /// Take a node out of the cluster for good: it can come back only as a new one
+    /// Remove a node permanently. It can join again only as a new node
     Remove {
         #[command(flatten)]
         which: NodeArguments,
-        /// Don't ask where the id is shortened
+        /// Do not ask for confirmation if the id is abbreviated
         #[arg(short, long)]
         yes: bool,
     },
@@ -58,8 +58,7 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct NodeArguments {
-    /// The node's id, its address or the host in that, the name of its Gateway, or at least 4 characters that only its id begins
-    /// with
+    /// The node's id, address, host or Gateway name, or a unique prefix of its id with at least 4 characters
     node: String,
 }
 
@@ -70,7 +69,7 @@ impl Arguments {
     }
 }
 
-/// Does it.
+/// Runs the subcommand.
 ///
 /// # Errors
 /// If there is no such node, or the server refuses.
@@ -109,7 +108,7 @@ async fn drain(cluster: &mut Cluster, which: &NodeArguments, is_drained: bool) -
         true => format!(
             "Node {id} drained: others lead and vote in its place where they can; it serves until it is stopped\n"
         ),
-        false => format!("Node {id} is drained no more\n"),
+        false => format!("Node {id} undrained\n"),
     };
     Ok(output::result(&text)?)
 }
@@ -142,7 +141,7 @@ fn choose(nodes: Vec<Node>, wanted: &str) -> Result<(Node, bool), UsageError> {
         0 => Err(UsageError(format!("there is no node `{shown}`; the nodes are {}", list(&others)))),
         1 if is_whole || wanted.len() >= PREFIX_MIN => Ok((found.remove(0), is_whole)),
         1 => Err(UsageError(format!(
-            "`{shown}` is too short to name a node, at least {PREFIX_MIN} characters of its id are needed; it begins that of {}",
+            "`{shown}` is too short: an id needs at least {PREFIX_MIN} characters; it matches {}",
             list(&found)
         ))),
         _ => Err(UsageError(format!("`{shown}` can be any of {} nodes: {}", found.len(), list(&found)))),
@@ -159,12 +158,12 @@ fn agree(node: &Node, which: &NodeArguments) -> anyhow::Result<()> {
     let called = called(node);
     if !prompt::possible() {
         let text = format!(
-            "`{}` is the node {called}, and nobody can be asked: give its whole id, or --yes",
+            "`{}` is the node {called}, and there is no terminal to confirm it: pass its full id, or --yes",
             plain(&which.node)
         );
         return Err(UsageError(text).into());
     }
-    if prompt::confirmed(&format!("Take the node {called} out of the cluster for good?"))? {
+    if prompt::confirmed(&format!("Remove the node {called} from the cluster permanently?"))? {
         return Ok(());
     }
     Err(exit::Error::new(Exit::Failed, "nothing was changed").into())
@@ -196,7 +195,7 @@ fn shown(nodes: &Nodes, out: Option<Format>) -> anyhow::Result<String> {
     match out {
         Some(format) => output::document(&document(nodes), format),
         None => {
-            let table = output::table(&COLUMNS, nodes.nodes.iter().map(cells).collect());
+            let table = table::text(&COLUMNS, nodes.nodes.iter().map(cells).collect());
             Ok(if nodes.warning.is_empty() { table } else { format!("{}\n{table}", plain(&nodes.warning)) })
         }
     }

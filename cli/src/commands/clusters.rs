@@ -9,11 +9,11 @@ use serde_json::json;
 
 use crate::{
     UsageError,
-    config::{self, ClusterEntry, Document, Home},
+    config::{self, ClusterEntry, Document, Home, has_comments},
     exit::{self, Exit},
     files::PrivateFile,
     output::{self, Format, plain},
-    state,
+    state, table,
 };
 
 /// What to do with them.
@@ -25,45 +25,45 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show the whole file
+    /// Print the whole file
     View {
-        /// Output form
-        #[arg(short, long, visible_alias = "output", value_enum, default_value = "yaml")]
+        /// Output format
+        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT", default_value = "yaml")]
         out: Format,
     },
     /// List the clusters
     GetClusters {
-        /// Output form; default: a table
-        #[arg(short, long, visible_alias = "output", value_enum)]
+        /// Print the result in this format
+        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
         out: Option<Format>,
     },
-    /// Add a cluster, or change what is known of it
+    /// Add or change a cluster, using --domain, --address and --ca-file
     SetCluster(SetCluster),
-    /// Choose the cluster that is meant where nothing else says so
+    /// Select the default cluster
     UseCluster {
-        /// Its name or domain
+        /// The name or domain of the cluster
         name: String,
     },
-    /// Forget a cluster and its stored Session
+    /// Remove a cluster and its stored Session from this machine
     DeleteCluster {
-        /// Its name or domain
+        /// The name or domain of the cluster
         name: String,
     },
-    /// Show the name of the chosen cluster
+    /// Print the name of the default cluster
     Current,
 }
 
 /// One cluster. The root's --domain, --address and --ca-file say the rest.
 #[derive(Debug, clap::Args)]
 struct SetCluster {
-    /// What to call it; without --domain also its domain
+    /// The name of the cluster. Without --domain, this is also its domain
     name: String,
-    /// A file with an authentication token for it, which only you may read
+    /// A file (mode 0600) with an authentication token for the cluster
     #[arg(long, value_name = "PATH", value_hint = clap::ValueHint::FilePath)]
     auth_token_file: Option<PathBuf>,
 }
 
-/// Does it, without any cluster.
+/// Runs the subcommand. It calls no cluster.
 ///
 /// # Errors
 /// If the file can't be read or written, or there is no such cluster.
@@ -78,10 +78,7 @@ pub async fn run(flags: &config::ClusterFlags, arguments: &Arguments) -> anyhow:
         Command::GetClusters { out } => list(&document, *out)?,
         Command::Current => {
             let current = document.current().ok_or_else(|| {
-                exit::Error::new(
-                    Exit::NotFound,
-                    "no cluster is chosen; `octeliumctl config use-cluster NAME` does that",
-                )
+                exit::Error::new(Exit::NotFound, "no cluster is chosen; run `octeliumctl config use-cluster NAME`")
             })?;
             warn_of_environment(current);
             let name = document.clusters.iter().find(|cluster| is_current(&document, cluster));
@@ -93,11 +90,11 @@ pub async fn run(flags: &config::ClusterFlags, arguments: &Arguments) -> anyhow:
             format!("Cluster {} {word}\n", plain(&name))
         }
         Command::UseCluster { name } => {
-            let domain = document.clusters[find(&document, name)?].domain.clone();
+            let domain = document.clusters[find_or_suggest(&document, name)?].domain.clone();
             warn_of_environment(&domain);
             document.current_domain = Some(domain);
             save(&home, &path, &document)?;
-            format!("Cluster {} is chosen\n", plain(name))
+            format!("Cluster {} is now the default\n", plain(name))
         }
         Command::DeleteCluster { name } => {
             let cluster = document.clusters.remove(find(&document, name)?);
@@ -106,10 +103,10 @@ pub async fn run(flags: &config::ClusterFlags, arguments: &Arguments) -> anyhow:
             if document.current_domain.as_deref().is_some_and(|current| current.eq_ignore_ascii_case(&cluster.domain)) {
                 document.current_domain = None;
                 let now = document.current().map_or("none", |domain| domain);
-                output::note(&format!("it was the chosen cluster; now {} is", plain(now)));
+                output::note(&format!("it was the default cluster; the default is now {}", plain(now)));
             }
             save(&home, &path, &document)?;
-            format!("Cluster {} is forgotten\n", plain(cluster.name()))
+            format!("Cluster {} removed\n", plain(cluster.name()))
         }
     };
     Ok(output::result(&text)?)
@@ -118,7 +115,7 @@ pub async fn run(flags: &config::ClusterFlags, arguments: &Arguments) -> anyhow:
 /// Other commands go by the environment first.
 fn warn_of_environment(chosen: &str) {
     if let Some(domain) = config::variable("OCTELIUM_DOMAIN").filter(|domain| !domain.eq_ignore_ascii_case(chosen)) {
-        output::warning(&format!("OCTELIUM_DOMAIN is {} and comes first", plain(&domain)));
+        output::warning(&format!("OCTELIUM_DOMAIN is {} and overrides config.yaml", plain(&domain)));
     }
 }
 
@@ -130,10 +127,15 @@ fn is_current(document: &Document, cluster: &ClusterEntry) -> bool {
 fn find(document: &Document, name: &str) -> Result<usize, exit::Error> {
     let clusters = &document.clusters;
     let by_name = clusters.iter().position(|cluster| cluster.name() == name);
-    by_name.or_else(|| clusters.iter().position(|cluster| cluster.domain.eq_ignore_ascii_case(name))).ok_or_else(|| {
-        let hint = did_you_mean(name, clusters.iter().flat_map(|cluster| [cluster.name(), cluster.domain.as_str()]));
-        exit::Error::new(Exit::NotFound, format!("there is no cluster `{name}` in config.yaml{hint}"))
-    })
+    by_name
+        .or_else(|| clusters.iter().position(|cluster| cluster.domain.eq_ignore_ascii_case(name)))
+        .ok_or_else(|| exit::Error::new(Exit::NotFound, format!("there is no cluster `{name}` in config.yaml")))
+}
+
+/// As [`find`], with a hint if a similar name exists.
+fn find_or_suggest(document: &Document, name: &str) -> Result<usize, exit::Error> {
+    let known = document.clusters.iter().flat_map(|cluster| [cluster.name(), cluster.domain.as_str()]);
+    find(document, name).map_err(|error| exit::Error::new(error.exit, error.text + &did_you_mean(name, known)))
 }
 
 fn list(document: &Document, out: Option<Format>) -> anyhow::Result<String> {
@@ -160,7 +162,7 @@ fn list(document: &Document, out: Option<Format>) -> anyhow::Result<String> {
             path(&cluster.ca_file),
         ]
     };
-    Ok(output::table(&["Current", "Name", "Domain", "Address", "CA File"], document.clusters.iter().map(row).collect()))
+    Ok(table::text(&["Current", "Name", "Domain", "Address", "CA File"], document.clusters.iter().map(row).collect()))
 }
 
 /// Forgets the Session at `domain`, if one is stored. Only `logout` ends it.
@@ -171,7 +173,7 @@ async fn forget_session(home: &Path, domain: &str) -> anyhow::Result<()> {
     }
     state::lock(&home).await?.set(&domain, None)?;
     output::note(&format!(
-        "its Session is forgotten too, but goes on at {domain} until it expires; `octeliumctl logout` beforehand ends it"
+        "its stored Session is removed too, but stays valid at {domain} until it expires; only `octeliumctl logout` ends a Session"
     ));
     Ok(())
 }
@@ -200,19 +202,15 @@ pub fn remember(given: &config::ClusterFlags, domain: &str) -> anyhow::Result<()
         return Ok(());
     }
     if has_comments(&path) {
-        output::note("config.yaml has comments and stays as it is; `octeliumctl config set-cluster` adds the cluster");
+        output::note("config.yaml has comments and is not changed; `octeliumctl config set-cluster` adds the cluster");
         return Ok(());
     }
     if let Some(current) = document.current().filter(|current| !current.eq_ignore_ascii_case(domain)) {
         output::note(&format!(
-            "{current} stays the chosen cluster; `octeliumctl config use-cluster {domain}` changes that"
+            "{current} is still the default cluster; `octeliumctl config use-cluster {domain}` changes that"
         ));
     }
     save(&home, &path, &document)
-}
-
-fn has_comments(path: &Path) -> bool {
-    std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|line| line.trim_start().starts_with('#')))
 }
 
 /// Adds or changes the entry. Its name, and what was done.
@@ -233,7 +231,7 @@ fn set_cluster(
     if let Some(other) = same_domain.filter(|at| Some(*at) != known) {
         let other = document.clusters[other].name();
         return Err(
-            exit::Error::new(Exit::Conflict, format!("the cluster `{other}` has the domain {domain} already")).into()
+            exit::Error::new(Exit::Conflict, format!("the cluster `{other}` already has the domain {domain}")).into()
         );
     }
     if let Some(address) = given(&flags.address) {
@@ -264,6 +262,7 @@ fn set_cluster(
 
 /// Replaces the file as a whole.
 fn save(home: &Path, path: &Path, document: &Document) -> anyhow::Result<()> {
+    config::check(document, home).map_err(UsageError)?;
     if has_comments(path) {
         output::note("the comments in config.yaml are not kept");
     }
@@ -302,7 +301,7 @@ mod tests {
         for (name, at) in [("x.org", Some(0)), ("X.org", Some(0)), ("prod", Some(1)), ("y.org", Some(1)), ("z", None)] {
             assert_eq!(find(&document, name).ok(), at, "{name}");
         }
-        assert!(find(&document, "prd").unwrap_err().text.ends_with("did you mean `prod`?"));
+        assert!(find_or_suggest(&document, "prd").unwrap_err().text.ends_with("did you mean `prod`?"));
     }
 
     #[test]

@@ -1,8 +1,9 @@
-//! `create`: what is created by a command rather than by a manifest.
+//! `create`: creates a resource without a manifest.
 
 pub mod config;
 mod credential;
 pub mod secret;
+mod user;
 
 use clap::Subcommand;
 use octelium_api::{Object, core, meta::Metadata};
@@ -15,6 +16,7 @@ use crate::{
 
 /// What to create.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "To create resources from manifests, run `octeliumctl apply -f FILE`.")]
 pub struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -22,6 +24,12 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Create a User
+    #[command(visible_alias = "usr")]
+    User(user::UserArguments),
+    /// Create a Group
+    #[command(visible_alias = "grp")]
+    Group(user::GroupArguments),
     /// Create a Namespace
     #[command(visible_alias = "ns")]
     Namespace(Namespace),
@@ -38,10 +46,10 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct Namespace {
-    /// Its name
+    /// The name of the Namespace
     name: String,
-    /// Print the Namespace instead of a sentence
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print the Namespace in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 
@@ -60,6 +68,8 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
             let created = cluster.core(async |core| core.create_namespace(namespace.clone()).await).await;
             tell(&created.map_err(perhaps_done)?.into(), arguments.out)
         }
+        Command::User(arguments) => user::user(cluster, arguments).await,
+        Command::Group(arguments) => user::group(cluster, arguments).await,
         Command::Secret(arguments) => secret::run(cluster, arguments).await,
         Command::Config(arguments) => config::run(cluster, arguments).await,
         Command::Credential(arguments) => credential::run(cluster, arguments).await,
@@ -70,7 +80,7 @@ fn named(name: &str) -> Metadata {
     Metadata { name: name.to_owned(), ..Default::default() }
 }
 
-/// Says that `object` was created, or shows it in the form asked for.
+/// Reports that `object` was created, or prints it in the requested format.
 fn tell(object: &Object, out: Option<Format>) -> anyhow::Result<()> {
     let text = match out {
         Some(format) => output::resource(object, format)?,

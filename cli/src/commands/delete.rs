@@ -1,55 +1,123 @@
-//! `delete`: deletes resources by name.
+//! `delete`: deletes resources by name, or those that manifests describe.
 
-use clap_complete::{ArgValueCandidates, ArgValueCompleter};
-use octelium_api::Kind;
+use std::{collections::BTreeSet, path::PathBuf};
 
+use anyhow::bail;
+use octelium_api::{
+    Kind,
+    control::{ApplyRequest, Change},
+};
+
+use super::apply::{self, count, prune, report::Target};
 use crate::{
     UsageError,
-    exit::{self, Exit},
+    exit::{self, Exit, Failures},
     kinds::{self, full_name},
-    lockout, names,
+    lockout::{self, Forced},
+    manifests::{self, DotFiles},
     output::{self, plain},
+    pages,
     rpc::perhaps_done,
     session::Cluster,
+    targets::{Id, Words},
 };
 
 /// What to delete.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("first", |first| first.required(false).required_unless_present("filename")))]
 pub struct Arguments {
-    /// The kind, e.g. service, user, policy
-    #[arg(value_parser = kinds::parse, add = ArgValueCandidates::new(kinds::candidates))]
-    kind: Kind,
-    /// Names; a Service without a Namespace is in `default`
-    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(names::complete))]
-    names: Vec<String>,
+    #[command(flatten)]
+    words: Words,
+    /// Delete the resources that this file, directory or `-` (stdin) describes, as one change. Repeatable
+    #[arg(short, long, value_name = "FILE|DIR|-", conflicts_with = "first", value_hint = clap::ValueHint::AnyPath)]
+    filename: Vec<PathBuf>,
+    /// Succeed even if a resource doesn't exist
+    #[arg(long)]
+    ignore_not_found: bool,
+    #[command(flatten)]
+    dry_run: apply::DryRun,
     #[command(flatten)]
     lockout: lockout::Force,
 }
 
-/// Deletes one after the other; one that can't be deleted doesn't keep the others.
+/// Deletes the resources. A missing resource doesn't stop the others from being deleted.
 ///
 /// # Errors
-/// If any couldn't be deleted.
+/// If any resource wasn't deleted.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let kind = arguments.kind;
-    if kind == Kind::ClusterConfig || kind.is_read_only() {
+    let from_manifests = !arguments.filename.is_empty();
+    let ids = if from_manifests { described(arguments)? } else { arguments.words.named()? };
+    if let Some((kind, _)) = ids.iter().find(|(kind, _)| *kind == Kind::ClusterConfig || kind.is_read_only()) {
         return Err(UsageError(format!("a {kind} cannot be deleted")).into());
     }
-    cluster.force(arguments.lockout.forced());
-    let mut failures = Vec::new();
-    for name in &arguments.names {
-        let name = full_name(kind, name);
-        match cluster.core(async |core| kinds::delete(core, kind, &name).await).await {
-            Ok(()) => output::result(&format!("{kind} {} deleted\n", plain(&name)))?,
-            Err(error) => {
-                let error = names::with_hint(cluster, kind, &name, perhaps_done(error)).await;
-                failures.push(exit::of(&error));
-                output::error(&format!("{kind} {name}: {error:#}"));
-            }
+    let dry_run = arguments.dry_run.is_set();
+    cluster.force(arguments.lockout.forced().map(|forced| Forced { dry_run, ..forced }));
+    let mut failures = Failures::default();
+    if from_manifests || dry_run {
+        together(cluster, arguments, &ids, &mut failures).await?;
+    } else {
+        one_by_one(cluster, arguments, &ids, &mut failures).await?;
+    }
+    let summary = format!("{} of {} not deleted", failures.len(), ids.len());
+    failures.finish(&summary)
+}
+
+/// The resources in the manifests. They only have to be readable: an expired Credential can be deleted, for example.
+fn described(arguments: &Arguments) -> anyhow::Result<Vec<Id>> {
+    let read = manifests::read(&arguments.filename, DotFiles::Skip, &arguments.words.namespace)?;
+    manifests::reject(&read.errors)?;
+    if let Some(path) = read.empty.first() {
+        bail!("{path} contains no manifests; nothing was deleted");
+    }
+    let id = |object: &octelium_api::Object| (object.kind(), full_name(object.kind(), object.name()));
+    let mut ids: Vec<_> = read.documents.iter().map(|document| id(&document.object)).collect();
+    if ids.iter().any(|(kind, _)| *kind == Kind::ClusterConfig) {
+        output::note("the ClusterConfig cannot be deleted and is skipped");
+        ids.retain(|(kind, _)| *kind != Kind::ClusterConfig);
+    }
+    Ok(ids)
+}
+
+async fn one_by_one(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    ids: &[Id],
+    failures: &mut Failures,
+) -> anyhow::Result<()> {
+    for (kind, name) in ids {
+        match cluster.core(async |core| kinds::delete(core, *kind, name).await).await {
+            Ok(()) => output::result(&format!("{kind} {} deleted\n", plain(name)))?,
+            Err(error) if arguments.ignore_not_found && exit::of(&error) == Exit::NotFound => {}
+            // No "did you mean": a similar name is another resource, and a deletion can't be undone.
+            Err(error) => failures.report(&perhaps_done(error).context(format!("{kind} {name}"))),
         }
     }
-    let Some(first) = failures.first() else { return Ok(()) };
-    // Different reasons have no code in common.
-    let exit = if failures.iter().all(|exit| exit == first) { *first } else { Exit::Failed };
-    Err(exit::Error::new(exit, format!("{} of {} not deleted", failures.len(), arguments.names.len())).into())
+    Ok(())
+}
+
+/// Deletes the existing resources as one change, so that their order and their references to each other don't matter.
+async fn together(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    ids: &[Id],
+    failures: &mut Failures,
+) -> anyhow::Result<()> {
+    let mut missing: BTreeSet<_> = ids.iter().cloned().collect();
+    let kinds: Vec<_> = ids.iter().map(|(kind, _)| *kind).collect::<BTreeSet<_>>().into_iter().collect();
+    let stored = pages::every(cluster, &kinds, |_| ()).await?.into_iter().filter_map(|(_, objects)| objects).flatten();
+    let found: Vec<_> = stored.filter(|object| missing.remove(&(object.kind(), object.name().to_owned()))).collect();
+    for (kind, name) in missing.iter().filter(|_| !arguments.ignore_not_found) {
+        failures.report(&exit::Error::new(Exit::NotFound, format!("{kind} {name}: not found")).into());
+    }
+    if found.is_empty() {
+        return Ok(());
+    }
+    let dry_run = arguments.dry_run.is_set();
+    // The user named the resources, so they are deleted in whatever version they have by now.
+    let changes = found.iter().map(|object| Change { expected_version: String::new(), ..prune::change(object) });
+    let request = ApplyRequest { dry_run, changes: changes.collect(), ..ApplyRequest::default() };
+    let report = apply::submit(cluster, request, &[], found.iter().map(Target::from).collect())
+        .await
+        .map_err(|error| error.context(format!("cannot delete {}", count(found.len(), "resource"))))?;
+    Ok(output::result(&report.lines(output::coloured()))?)
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use clap_complete::{ArgValueCandidates, ArgValueCompleter};
+use clap::ArgAction;
 use octelium_api::{
     Kind, Object,
     control::{ApplyRequest, ApplyResponse, Change, change, result::Operation},
@@ -31,6 +31,7 @@ use crate::{
     portable, prompt,
     rpc::{self, change_of},
     session::Cluster,
+    targets::Words,
 };
 
 /// The editor if neither VISUAL nor EDITOR is set.
@@ -40,13 +41,10 @@ const INTERRUPTS_OVER: Duration = Duration::from_millis(20);
 
 /// What to edit.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("rest", |rest| rest.action(ArgAction::Set).num_args(1)))]
 pub struct Arguments {
-    /// The kind, e.g. service, user, policy, clusterconfig
-    #[arg(value_parser = kinds::parse, add = ArgValueCandidates::new(kinds::candidates))]
-    kind: Kind,
-    /// Its name; the ClusterConfig needs none
-    #[arg(add = ArgValueCompleter::new(names::complete))]
-    name: Option<String>,
+    #[command(flatten)]
+    words: Words,
     #[command(flatten)]
     lockout: lockout::Force,
 }
@@ -56,18 +54,9 @@ pub struct Arguments {
 /// # Errors
 /// If there is no such resource or no editor, somebody else changed it meanwhile, or the server refuses. The text stays.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let kind = arguments.kind;
-    let name = match &arguments.name {
-        Some(_) if kind == Kind::ClusterConfig => {
-            return Err(UsageError("there is one ClusterConfig only; leave NAME out".into()).into());
-        }
-        None if kind != Kind::ClusterConfig => {
-            return Err(UsageError(format!("expected the name of a {kind}, found none")).into());
-        }
-        name => name.as_deref().map(|name| full_name(kind, name)).unwrap_or_default(),
-    };
+    let (kind, name) = arguments.words.one()?;
     if kind.is_read_only() {
-        return Err(UsageError(format!("a {kind} can't be edited: it is changed by the cluster alone")).into());
+        return Err(UsageError(format!("a {kind} can't be edited: only the cluster changes it")).into());
     }
     let editor = editor()?;
     cluster.force(arguments.lockout.forced());
@@ -97,14 +86,14 @@ async fn edit(cluster: &mut Cluster, editor: &str, before: &Object, file: &mut D
         let changed = text != offered;
         body = text::body(&text, &header).to_owned();
         match (changed, errors.is_empty()) {
-            _ if body.trim().is_empty() => return Ok(format!("{called} is as it was: the text is empty\n")),
+            _ if body.trim().is_empty() => return Ok(format!("{called} is unchanged: the text is empty\n")),
             // An error, so that the file is kept: the user may still want the text.
             _ if text::is_all_comments(&body) => {
                 return Err(
-                    exit::Error::new(Exit::Failed, format!("{called} is as it was: the text is all comments")).into()
+                    exit::Error::new(Exit::Failed, format!("{called} is unchanged: the text is all comments")).into()
                 );
             }
-            (false, true) => return Ok(format!("{called} is as it was\n")),
+            (false, true) => return Ok(format!("{called} is unchanged\n")),
             // The errors weren't corrected. Opening the editor again could go on for ever if it isn't interactive.
             (false, false) => return Err(exit::Error::new(Exit::Failed, text::list(&errors)).into()),
             (true, _) => {}
@@ -204,9 +193,9 @@ fn text_errors(error: &mut anyhow::Error, document: &Document) -> Option<Vec<tex
 }
 
 fn report(called: &str, answer: ApplyResponse, kind: Kind) -> anyhow::Result<String> {
-    let Some(result) = answer.results.into_iter().next() else { bail!("the server answered without a result") };
+    let Some(result) = answer.results.into_iter().next() else { bail!("the response has no result") };
     if result.operation() == Operation::Unchanged {
-        return Ok(format!("{called} is as it was\n"));
+        return Ok(format!("{called} is unchanged\n"));
     }
     let changes = match (kind.decode(&result.before), kind.decode(&result.after)) {
         (Ok(before), Ok(after)) if !result.before.is_empty() => diff::objects(&before, &after, output::coloured()),
@@ -297,9 +286,9 @@ impl Draft {
         // Fails only where the file is gone already.
         self.file.keep().ok();
         let exit = exit::of(&error);
-        let mut text = format!("{error:#}\nWhat you wrote is in {}", self.path.display());
+        let mut text = format!("{error:#}\nYour text is in {}", self.path.display());
         if self.holds_data {
-            text.push_str("\nIt may hold secret data: remove it once you don't need it any more");
+            text.push_str("\nIt may contain secret data, so remove it when you are done");
         }
         exit::Error::new(exit, text).into()
     }

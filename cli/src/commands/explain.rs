@@ -1,6 +1,7 @@
-//! `explain`: what a kind's members mean, from the model that this program was built with.
+//! `explain`: documents the fields of a kind, from the model that this program was built with.
 
-use comfy_table::Table;
+use std::io;
+
 use octelium_api::explain::{EnumValue, Explanation, Member, explain};
 use serde_json::{Map, Value, json};
 
@@ -16,14 +17,14 @@ const NOT_SUPPORTED: &str = "not supported yet by this version";
 /// What to explain, and how.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// A kind, or one of its members, e.g. service.spec.config.upstream
-    #[arg(value_name = "KIND[.MEMBER…]")]
+    /// A kind or one of its fields, such as service.spec.config.upstream
+    #[arg(value_name = "KIND[.FIELD…]")]
     path: String,
-    /// Show the members' members too, down to the last
+    /// List the names and types of all nested fields
     #[arg(short, long)]
     recursive: bool,
-    /// Output form; default: text
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print the result in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 
@@ -36,8 +37,8 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let text = match arguments.out {
         Some(format) => output::document(&value(&explanation, arguments.recursive), format)?,
         None => {
-            // The table knows how wide the terminal is.
-            let columns = Table::new().width().map_or(COLUMNS_MAX, usize::from).clamp(40, COLUMNS_MAX);
+            let terminal = rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0);
+            let columns = terminal.map_or(COLUMNS_MAX, |size| usize::from(size.ws_col)).clamp(40, COLUMNS_MAX);
             text(&explanation, arguments.recursive, columns, output::coloured())
         }
     };
@@ -73,7 +74,7 @@ fn text(explanation: &Explanation, recursive: bool, columns: usize, coloured: bo
         wrap(&mut out, text, 6, columns);
     }
     if !explanation.members.is_empty() {
-        out.push_str("\nMEMBERS\n");
+        out.push_str("\nFIELDS\n");
     }
     if recursive {
         tree(&mut out, explanation, 2, coloured);
@@ -196,7 +197,7 @@ mod tests {
     fn a_member_is_shown_with_its_members() {
         let text = shown("svc.spec.config.upstream", false);
         assert!(text.starts_with("Service.spec.config.upstream <object>\n  Where requests go."), "{text}");
-        assert!(text.contains("\nMEMBERS\n  user <string>\n      Name of"), "{text}");
+        assert!(text.contains("\nFIELDS\n  user <string>\n      Name of"), "{text}");
         assert!(text.contains("  url <string>\n      Scheme, host and port"), "{text}");
         assert!(text.contains("Only one of url, loadbalance, container."), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= COLUMNS_MAX), "{text}");
@@ -238,8 +239,8 @@ mod tests {
     #[test]
     fn slips_are_told() {
         let error = |path: &str| find(path).unwrap_err().to_string();
-        assert!(error("pod").starts_with("`pod`: no such kind; there are service, "), "{}", error("pod"));
-        assert_eq!(error("svc.spec.isPublc"), "Service.spec has no member `isPublc`; did you mean `isPublic`?");
+        assert!(error("pod").starts_with("`pod`: no such kind; the kinds are service, "), "{}", error("pod"));
+        assert!(error("svc.spec.isPublc").ends_with("`isPublc`; did you mean `isPublic`?"));
     }
 
     #[test]

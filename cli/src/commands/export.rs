@@ -1,36 +1,47 @@
-//! `export`: resources as manifests that `apply` takes back, and that then change nothing.
+//! `export`: writes resources as manifests. Applying them again changes nothing.
 
 use std::{
+    ffi::OsStr,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
 use anyhow::Context;
+use clap::ValueEnum;
 use clap_complete::ArgValueCandidates;
 use octelium_api::{Kind, Object, kubernetes};
 
 use super::apply::check;
-use crate::{UsageError, files::PrivateFile, kinds, output, pages, portable, progress::Progress, session::Cluster};
+use crate::{
+    UsageError,
+    files::PrivateFile,
+    kinds,
+    output::{self, Format},
+    pages, portable,
+    progress::Progress,
+    session::Cluster,
+};
 
-/// In the order in which `apply` of other tools needs them. What the cluster or its users make themselves is left out.
+/// The exported kinds, in the order that other tools need to apply them.
 const EXPORTED: [Kind; 10] = Kind::WRITTEN;
 
 /// What to write, and where.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Only these kinds; default: all that manifests describe
+    /// Export only these kinds. Default: all kinds that manifests describe
     #[arg(value_parser = kinds::parse, value_name = "KIND", add = ArgValueCandidates::new(kinds::candidates))]
     kinds: Vec<Kind>,
-    /// A file, or a directory for a file of each kind; default: stdout
-    #[arg(short, long, visible_alias = "output", value_name = "FILE|DIR", value_hint = clap::ValueHint::AnyPath)]
+    /// `yaml` (the default) or `json` prints that format to stdout. Anything else is a file, or a directory with one
+    /// file for each kind
+    #[arg(short, long, visible_alias = "output", value_name = "FORMAT|FILE|DIR", value_hint = clap::ValueHint::AnyPath)]
     out: Option<PathBuf>,
-    /// Also what the system itself made, which `apply` takes back only unchanged
+    /// Include system resources. `apply` accepts them only unchanged
     #[arg(long)]
     include_system: bool,
-    /// Also what Kubernetes owns, which `apply` takes back only with --take-over
+    /// Include resources that Kubernetes owns. `apply` accepts them only with --take-over
     #[arg(long)]
     include_kubernetes: bool,
-    /// Replace files that are there
+    /// Overwrite existing files
     #[arg(long)]
     force: bool,
 }
@@ -59,41 +70,67 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         objects.retain(|object| arguments.include_kubernetes || kubernetes::owner(object).is_none());
         if objects.len() < all {
             let owned = super::apply::count(all - objects.len(), "resource");
-            output::note(&format!("{kind}: {owned} that Kubernetes owns left out; see --include-kubernetes"));
+            output::note(&format!("{kind}: skipped {owned} that Kubernetes owns; see --include-kubernetes"));
         }
         objects.retain(|object| is_wanted(object, arguments.include_system));
         if !objects.is_empty() {
             exported += objects.len();
-            files.push((kind, objects.iter().map(document).collect::<Vec<_>>().join("---\n")));
+            files.push((kind, objects));
         }
     }
     drop(progress);
-    let Some(path) = &arguments.out else {
-        let texts: Vec<_> = files.into_iter().map(|(_, text)| text).collect();
-        return Ok(output::result(&texts.join("---\n"))?);
-    };
+    let all = || files.iter().flat_map(|(_, objects)| objects);
+    let path = arguments.out.as_deref().unwrap_or(Path::new("yaml"));
+    if let Some(format) = format(path.as_os_str()) {
+        if arguments.out.is_some() && path.exists() {
+            output::note(&format!(
+                "-o {0} is a format; to write to the path of that name, pass -o ./{0}",
+                path.display()
+            ));
+        }
+        return Ok(output::result(&match format {
+            Format::Yaml => yaml(all()),
+            Format::Json => {
+                output::document(&output::list(all().map(portable::object).collect::<Vec<_>>().iter()), format)?
+            }
+        })?);
+    }
     let mut stale = Vec::new();
-    let written = if path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+    let written = if is_directory(path) {
         std::fs::create_dir_all(path).with_context(|| path.display().to_string())?;
         let is_written = |kind: &Kind| files.iter().any(|(written, _)| written == kind);
         stale.extend(EXPORTED.into_iter().filter(|kind| chosen(kind) && !is_written(kind)));
-        let named = |(kind, text): (Kind, String)| (path.join(file_name(kind)), text);
-        files.into_iter().map(named).collect()
+        files.iter().map(|(kind, objects)| (path.join(file_name(*kind)), yaml(objects.iter()))).collect()
     } else {
-        vec![(path.clone(), files.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("---\n"))]
+        vec![(path.to_owned(), yaml(all()))]
     };
     write(&written, arguments.force)?;
     for file in stale.into_iter().map(|kind| path.join(file_name(kind))).filter(|file| file.exists()) {
         output::warning(&format!(
-            "{} was not written now and may be of an earlier export: there is nothing of its kind to export any more, \
-             and `apply` of the directory would bring back what it describes",
+            "{} was not overwritten, because there is no resource of its kind; applying the directory would create the \
+             resources in it again",
             file.display()
         ));
     }
     Ok(output::result(&format!("{} written to {}\n", super::apply::count(exported, "resource"), path.display()))?)
 }
 
-/// Whether `apply` would take it back; what it wouldn't is said.
+/// The format that the value of `-o` names, if it is exactly the name of one.
+fn format(value: &OsStr) -> Option<Format> {
+    Format::from_str(value.to_str()?, false).ok()
+}
+
+/// Whether `-o` names a directory: one that exists, a path with a trailing slash, or a new one such as `./yaml`.
+fn is_directory(path: &Path) -> bool {
+    let is_named_like_a_format = path.file_name().and_then(format).is_some() && !path.exists();
+    path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/") || is_named_like_a_format
+}
+
+fn yaml<'a>(objects: impl Iterator<Item = &'a Object>) -> String {
+    objects.map(document).collect::<Vec<_>>().join("---\n")
+}
+
+/// Whether `apply` would accept the resource. If not, a warning is printed.
 fn is_wanted(object: &Object, include_system: bool) -> bool {
     let (kind, name) = (object.kind(), object.name());
     let is_system = object.metadata().is_some_and(|metadata| metadata.is_system) && kind != Kind::ClusterConfig;
@@ -101,9 +138,9 @@ fn is_wanted(object: &Object, include_system: bool) -> bool {
         return include_system;
     }
     match check::violations(&portable::object(object), SystemTime::now()).next() {
-        // A Credential that expired, for example, can't be made again.
+        // A Credential that expired, for example, can't be created again.
         Some(violation) => {
-            output::warning(&format!("{kind} {name} is left out, since `apply` would refuse it: {violation}"));
+            output::warning(&format!("{kind} {name} is skipped, because `apply` would reject it: {violation}"));
             false
         }
         None => true,
@@ -113,7 +150,7 @@ fn is_wanted(object: &Object, include_system: bool) -> bool {
 /// The manifest of one resource.
 fn document(object: &Object) -> String {
     let comment = if object.kind().has_data() {
-        "# Its data is not exported. As long as there is none here, `apply` keeps what is stored.\n"
+        "# Its data is not exported. If this manifest has no data, `apply` keeps the stored data.\n"
     } else {
         ""
     };
@@ -124,7 +161,7 @@ fn file_name(kind: Kind) -> String {
     format!("{}.yaml", kind.name().to_ascii_lowercase())
 }
 
-/// Writes all files, none of them before all can be.
+/// Writes all files or none.
 fn write(files: &[(PathBuf, String)], force: bool) -> anyhow::Result<()> {
     let begin = |(path, text): &(PathBuf, String)| {
         let mut file = PrivateFile::begin(Path::new(path), force)?;

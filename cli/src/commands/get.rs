@@ -1,10 +1,10 @@
-//! `get`: shows one resource, or lists those of a kind, once or as they change.
+//! `get`: prints or lists resources, once or as they change.
 
 mod form;
 mod watch;
 
 use clap::builder::RangedU64ValueParser;
-use clap_complete::{ArgValueCandidates, ArgValueCompleter};
+use clap_complete::ArgValueCandidates;
 use octelium_api::{
     Kind,
     meta::{
@@ -18,115 +18,155 @@ use octelium_api::{
 
 use crate::{
     UsageError,
-    kinds::{self, Page, full_name},
+    columns::Site,
+    exit::{self, Exit, Failures},
+    kinds::Page,
     names, output, pages,
     selector::Selector,
     session::Cluster,
+    targets::{Targets, Words},
 };
-use form::Out;
+use form::{Form, Out};
 
-/// What to show, and how.
+/// The examples below the help.
+const EXAMPLES: &str = "\
+Examples:
+  octeliumctl get service                 List the Services
+  octeliumctl get service orders          Print one Service as YAML
+  octeliumctl get svc/orders user/ann     List these resources
+  octeliumctl get user,group              List two kinds
+  octeliumctl get all                     List every kind that manifests describe";
+
+/// What to print, and how.
 #[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// The kind, e.g. service, user, policy, clusterconfig
-    #[arg(value_parser = kinds::parse, add = ArgValueCandidates::new(kinds::candidates))]
-    kind: Kind,
-    /// One resource's name; a Service without a Namespace is in `default`
-    #[arg(add = ArgValueCompleter::new(names::complete))]
-    name: Option<String>,
-    /// Output form: name, wide, json, yaml or jsonpath=EXPRESSION; default: a table, or YAML with NAME
-    #[arg(short, long, visible_alias = "output", value_parser = form::parse, add = ArgValueCandidates::new(form::candidates))]
+    #[command(flatten)]
+    words: Words,
+    /// Output format: name, wide, json, yaml or jsonpath=EXPRESSION. Default: a table, or YAML for a single resource
+    #[arg(short, long, visible_alias = "output", value_name = "FORMAT", value_parser = form::parse)]
+    #[arg(add = ArgValueCandidates::new(form::candidates))]
     out: Option<Out>,
-    /// One page, from 1; default: all
+    /// Omit the header of a table
+    #[arg(long)]
+    no_headers: bool,
+    /// List the Services of all Namespaces. This is the default
+    #[arg(short = 'A', long, conflicts_with = "namespace")]
+    all_namespaces: bool,
+    /// List only this page. The first page is 1
     #[arg(long, value_parser = RangedU64ValueParser::<u32>::new().range(1..=u64::from(pages::PAGE_MAX) + 1))]
-    #[arg(conflicts_with_all = ["name", "selector", "watch"])]
+    #[arg(conflicts_with_all = ["selector", "watch"])]
     page: Option<u32>,
-    /// Resources on a page; 0: what the server sees fit
-    #[arg(long, default_value = "0", conflicts_with = "name", hide_default_value = true)]
+    /// The number of resources on a page. By default the server chooses it
+    #[arg(long, value_name = "N", default_value = "0", hide_default_value = true)]
     items_per_page: u32,
-    /// Order by name; default: by creation
-    #[arg(long, conflicts_with = "name")]
+    /// Sort by name instead of by creation time
+    #[arg(long)]
     order_by_name: bool,
     /// Reverse the order
-    #[arg(long, conflicts_with = "name")]
+    #[arg(long)]
     order_reverse: bool,
-    /// Services of this Namespace
-    #[arg(long, conflicts_with = "name")]
-    namespace: Option<String>,
-    /// Sessions, Credentials, Devices and Authenticators of this User
-    #[arg(long, conflicts_with = "name")]
+    /// List only the Sessions, Credentials, Devices or Authenticators of this User
+    #[arg(long)]
     user: Option<String>,
-    /// Only those with such labels: key=value, key!=value, key or !key, with commas between
-    #[arg(short = 'l', long, conflicts_with = "name", value_name = "LABELS")]
+    /// Filter by labels: key=value, key!=value, key or !key, separated by commas
+    #[arg(short = 'l', long, value_name = "LABELS")]
     selector: Option<Selector>,
-    /// Show what changes, until Ctrl-C
+    /// Print each change until you press Ctrl-C
     #[arg(short, long)]
     watch: bool,
 }
 
 impl Arguments {
-    /// Whether it goes on until somebody ends it.
+    /// Whether the command runs until it is interrupted.
     pub fn watches(&self) -> bool {
         self.watch
     }
+
+    /// The resources to print, if the flags apply to them.
+    fn targets(&self) -> Result<Targets, UsageError> {
+        let targets = self.words.targets()?;
+        let kinds = targets.kinds();
+        let is_owned =
+            |kind: &&Kind| matches!(kind, Kind::Session | Kind::Credential | Kind::Device | Kind::Authenticator);
+        if let (Some(_), Some(kind)) = (&self.user, kinds.iter().find(|kind| !is_owned(kind))) {
+            return Err(UsageError(format!("--user does not apply to kind {kind}")));
+        }
+        if kinds.len() > 1 && (self.watch || self.page.is_some()) {
+            return Err(UsageError("--watch and --page take a single kind".into()));
+        }
+        let list_flags = [
+            ("--page", self.page.is_some()),
+            ("--items-per-page", self.items_per_page > 0),
+            ("--order-by-name", self.order_by_name),
+            ("--order-reverse", self.order_reverse),
+            ("--user", self.user.is_some()),
+            ("--selector", self.selector.is_some()),
+        ];
+        let has_names = matches!(targets, Targets::Named(_)) && kinds != [Kind::ClusterConfig];
+        match list_flags.iter().find(|(_, is_given)| *is_given && has_names) {
+            Some((flag, _)) => Err(UsageError(format!("{flag} applies to a list; omit the name"))),
+            None => Ok(targets),
+        }
+    }
 }
 
-/// Shows what was asked for.
+/// Prints the resources. If one of several is missing or forbidden, the others are still printed.
 ///
 /// # Errors
-/// If there is no such resource, or an [`rpc::Error`](crate::rpc::Error).
+/// If a resource doesn't exist, or an [`rpc::Error`](crate::rpc::Error).
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let kind = arguments.kind;
-    reference(arguments)?;
-    if kind == Kind::ClusterConfig && arguments.name.is_some() {
-        return Err(UsageError("there is one ClusterConfig only; leave NAME out".into()).into());
-    }
+    let targets = arguments.targets()?;
+    let kinds = targets.kinds();
+    let site = Site::from(cluster.settings());
+    let form = Form { out: arguments.out.as_ref(), headers: !arguments.no_headers, site: &site };
     if arguments.watch {
-        return watch::run(cluster, arguments).await;
+        return watch::run(cluster, arguments, &targets, &form).await;
     }
-    if kind == Kind::ClusterConfig || arguments.name.is_some() {
-        let name = arguments.name.as_deref().map(|name| full_name(kind, name)).unwrap_or_default();
-        return match cluster.core(async |core| kinds::get(core, kind, &name).await).await {
-            Ok(object) => Ok(output::result(&form::one(&object, arguments.out.as_ref())?)?),
-            Err(error) => Err(names::with_hint(cluster, kind, &name, error).await),
+    if let Targets::Named(ids) = &targets
+        && let [(kind, name)] = ids.as_slice()
+    {
+        return Ok(output::result(&form.one(&names::find(cluster, *kind, name).await?)?)?);
+    }
+    let mut failures = Failures::default();
+    let mut lists = Vec::new();
+    for kind in kinds.iter().copied() {
+        let page = match &targets {
+            Targets::Named(ids) => Page::of(names::find_all(cluster, kind, ids, &mut failures).await?),
+            Targets::Kinds(_) => match list(cluster, arguments, kind).await {
+                Err(error) if kinds.len() > 1 && exit::of(&error) == Exit::Denied => {
+                    failures.report(&error.context(kind));
+                    continue;
+                }
+                page => page?,
+            },
         };
+        lists.push((kind, page));
     }
-    let page = list(cluster, arguments).await?;
-    Ok(output::result(&form::many(kind, &page, arguments.out.as_ref())?)?)
+    if failures.is_empty() || lists.iter().any(|(_, page)| !page.items.is_empty()) {
+        output::result(&form.lists(&lists, kinds.len() > 1)?)?;
+    }
+    failures.finish("the output is incomplete")
 }
 
-/// The page asked for, or all of them without what the selector leaves out.
-async fn list(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Page> {
-    let reference = reference(arguments)?;
+/// The requested page, or all resources that match the selector.
+async fn list(cluster: &mut Cluster, arguments: &Arguments, kind: Kind) -> anyhow::Result<Page> {
+    let parent = if kind == Kind::Service { &arguments.words.namespace.name } else { &arguments.user };
+    let reference = parent.clone().map(|name| ObjectReference { name, ..Default::default() });
     let common = CommonListOptions {
         items_per_page: arguments.items_per_page,
         order_by: order(arguments),
         ..Default::default()
     };
     if let Some(page) = arguments.page {
-        let common = CommonListOptions { page: page - 1, ..common };
-        return pages::fetch(cluster, arguments.kind, common, reference).await;
+        return pages::fetch(cluster, kind, CommonListOptions { page: page - 1, ..common }, reference).await;
     }
-    let mut all = pages::all(cluster, arguments.kind, common, reference).await?;
+    let mut all = pages::all(cluster, kind, common, reference).await?;
     if let Some(selector) = &arguments.selector {
         all.items.retain(|object| selector.matches(object));
         all.meta.total_count = u32::try_from(all.items.len())?;
     }
     Ok(all)
-}
-
-/// The resource that the list's resources must belong to.
-fn reference(arguments: &Arguments) -> Result<Option<ObjectReference>, UsageError> {
-    let kind = arguments.kind;
-    if arguments.namespace.is_some() && kind != Kind::Service {
-        return Err(UsageError(format!("--namespace does not apply to kind {kind}")));
-    }
-    let owned = matches!(kind, Kind::Session | Kind::Credential | Kind::Device | Kind::Authenticator);
-    if arguments.user.is_some() && !owned {
-        return Err(UsageError(format!("--user does not apply to kind {kind}")));
-    }
-    let name = arguments.namespace.clone().or_else(|| arguments.user.clone());
-    Ok(name.map(|name| ObjectReference { name, ..Default::default() }))
 }
 
 fn order(arguments: &Arguments) -> Option<OrderBy> {
@@ -151,8 +191,10 @@ mod tests {
         get: Arguments,
     }
 
-    fn parse(line: &str) -> Result<Arguments, clap::Error> {
-        Line::try_parse_from(["get"].into_iter().chain(line.split_whitespace())).map(|line| line.get)
+    fn parse(line: &str) -> anyhow::Result<Arguments> {
+        let arguments = Line::try_parse_from(["get"].into_iter().chain(line.split_whitespace()))?.get;
+        arguments.targets()?;
+        Ok(arguments)
     }
 
     #[test]
@@ -166,13 +208,11 @@ mod tests {
 
     #[test]
     fn filters_belong_to_kinds() {
-        let named = |line: &str| reference(&parse(line).unwrap()).map(|found| found.map(|found| found.name));
-        assert_eq!(named("svc --namespace prod").unwrap().as_deref(), Some("prod"));
-        for kind in ["sess", "cred", "dev", "authn"] {
-            assert_eq!(named(&format!("{kind} --user ann")).unwrap().as_deref(), Some("ann"));
+        for line in ["svc --namespace prod", "svc -A", "sess --user ann", "cred,dev,authn --user ann"] {
+            assert!(parse(line).is_ok(), "{line}");
         }
-        assert!(named("svc --user ann").is_err());
-        assert!(named("user --namespace prod").is_err());
+        assert!(parse("svc --user ann").is_err());
+        assert!(parse("user --namespace prod").is_err());
     }
 
     #[test]
@@ -185,7 +225,10 @@ mod tests {
             "svc -l Team=x",
             "svc --page 1 -l team=red",
             "svc api -l team=red",
+            "svc/api -l team=red",
             "svc --page 1 --watch",
+            "all --watch",
+            "svc -A -n prod",
             "svc -o jsonpath=",
         ] {
             assert!(parse(line).is_err(), "{line}");

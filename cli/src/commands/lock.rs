@@ -1,14 +1,13 @@
-//! `lock` and `unlock`: suspends somebody or something at once, whatever its spec says, and ends that.
+//! `lock` and `unlock`: suspend a resource immediately, regardless of its spec, and lift the suspension.
 
-use clap_complete::{ArgValueCandidates, ArgValueCompleter};
+use clap::ArgAction;
 use octelium_api::{Kind, control::SetLockRequest, meta::ObjectReference};
 
 use crate::{
-    UsageError,
-    kinds::{self, full_name},
-    names,
+    UsageError, names,
     output::{self, plain},
     session::Cluster,
+    targets::Words,
 };
 
 /// What can be suspended.
@@ -16,30 +15,24 @@ const LOCKABLE: [Kind; 5] = [Kind::User, Kind::Session, Kind::Credential, Kind::
 
 /// What to suspend.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("namespace", |namespace| namespace.hide(true)))]
+#[command(mut_arg("first", |first| first.help("The kind: user, session, credential, device or identityprovider")))]
+#[command(mut_arg("rest", |rest| rest.action(ArgAction::Set).num_args(1).help("The name of the resource")))]
 pub struct Arguments {
-    /// The kind: user, session, credential, device or identityprovider
-    #[arg(value_parser = kinds::parse, add = ArgValueCandidates::new(candidates))]
-    kind: Kind,
-    /// Its name
-    #[arg(add = ArgValueCompleter::new(names::complete))]
-    name: String,
+    #[command(flatten)]
+    words: Words,
 }
 
-fn candidates() -> Vec<clap_complete::CompletionCandidate> {
-    LOCKABLE.iter().map(|kind| kind.name().to_ascii_lowercase().into()).collect()
-}
-
-/// Suspends it, or ends that.
+/// Locks or unlocks the resource.
 ///
 /// # Errors
 /// If there is no such resource, it can't be suspended, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments, is_locked: bool) -> anyhow::Result<()> {
-    let kind = arguments.kind;
+    let (kind, name) = arguments.words.one()?;
     if !LOCKABLE.contains(&kind) {
         let lockable: Vec<_> = LOCKABLE.iter().map(|kind| kind.name()).collect();
         return Err(UsageError(format!("a {kind} can't be locked; expected one of {}", lockable.join(", "))).into());
     }
-    let name = full_name(kind, &arguments.name);
     let request = SetLockRequest {
         kind: kind.name().to_owned(),
         r#ref: Some(ObjectReference { kind: kind.name().to_owned(), name: name.clone(), ..Default::default() }),
@@ -50,7 +43,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, is_locked: bool) 
         Err(error) => return Err(names::with_hint(cluster, kind, &name, error).await),
     };
     let word = match (is_locked, answer.index) {
-        (true, 0) => "is locked already",
+        (true, 0) => "is already locked",
         (true, _) => "locked",
         (false, 0) => "is not locked",
         (false, _) => "unlocked",

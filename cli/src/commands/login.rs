@@ -19,20 +19,20 @@ const TOKEN_BYTES_MAX: u64 = 64 << 10;
 /// How to log in.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// An authentication token, or `-` to read it from stdin; default: OCTELIUM_AUTH_TOKEN, authTokenFile. Others on
-    /// this machine can see a TOKEN that is given here while the command runs, so better use `-`
+    /// The authentication token. `-` reads it from stdin, which hides it from other users of this machine. Default:
+    /// OCTELIUM_AUTH_TOKEN, then authTokenFile
     #[arg(long, value_name = "TOKEN|-", allow_hyphen_values = true, conflicts_with_all = ["web", "assertion"])]
     auth_token: Option<String>,
 
-    /// Log in with a browser (the server has no such log-in yet)
+    /// Log in with a browser. The server does not support this yet
     #[arg(long, conflicts_with = "assertion")]
     web: bool,
 
-    /// Log in with an assertion of another identity provider (the server has no such log-in yet)
+    /// Log in with an assertion from an identity provider. The server does not support this yet
     #[arg(long, value_name = "SPEC")]
     assertion: Option<String>,
 
-    /// Narrow the Session to this, e.g. `api:core` or `service:my-api`; repeatable
+    /// Restrict the Session to this scope, such as `api:core` or `service:my-api`. Repeatable
     #[arg(long, value_name = "SCOPE")]
     scope: Vec<String>,
 }
@@ -44,7 +44,7 @@ pub struct Arguments {
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments, given: &ClusterFlags) -> anyhow::Result<()> {
     cluster.needs_own_session()?;
     if arguments.web {
-        return Err(UsageError("the server has no log-in with a browser; use --auth-token".into()).into());
+        return Err(UsageError("the server does not support login with a browser; use --auth-token".into()).into());
     }
     if arguments.assertion.is_some() {
         return Err(UsageError(NO_ASSERTIONS.into()).into());
@@ -58,8 +58,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, given: &ClusterFl
                 return Err(UsageError(format!("OCTELIUM_AUTH_ASSERTION: {NO_ASSERTIONS}")).into());
             }
             None => {
-                let text = "the server has no log-in with a browser; give --auth-token TOKEN, or - to read it from \
-                            stdin";
+                let text = "there is no authentication token: pass --auth-token TOKEN, or - to read it from stdin";
                 return Err(UsageError(text.into()).into());
             }
         },
@@ -90,7 +89,7 @@ pub fn read_token() -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     io::stdin().lock().take(TOKEN_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > TOKEN_BYTES_MAX {
-        bail!("what stdin holds is too long for a token");
+        bail!("the input on stdin is too long for a token");
     }
     Ok(text::decode(bytes).context("stdin")?.trim().to_owned())
 }

@@ -10,7 +10,12 @@ use octelium_api::control::{AccessLogFilter, ReadAccessLogRequest};
 use prost_types::Timestamp;
 use serde_json::Value;
 
-use crate::{output, rpc, session::Cluster, time};
+use crate::{
+    UsageError, output, rpc,
+    session::Cluster,
+    targets::{self, Namespace},
+    time,
+};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The rings whose positions are kept. Each start of a node makes one.
@@ -19,52 +24,64 @@ const RINGS_MAX: usize = 900;
 /// Which records, and in which form.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Go on printing new records until Ctrl-C
+    /// Keep printing new records until you press Ctrl-C
     #[arg(short, long)]
     pub follow: bool,
     #[command(flatten)]
     filter: Filter,
-    /// Begin with the last N records instead of all that the nodes have kept
+    /// Start with the last N records instead of all that the nodes keep
     #[arg(long, value_name = "N")]
     tail: Option<usize>,
-    /// A form for programs
-    #[arg(short, long, value_enum, value_name = "FORMAT")]
+    /// Print the records in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Form>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Form {
-    /// Whole records, one on each line.
+    /// Complete records, one per line
     Json,
 }
 
 /// The flags that select records, for `top` too.
 #[derive(Debug, clap::Args)]
 pub struct Filter {
-    /// Only requests to this Service; `default.octelium-api` for calls of the control API
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    /// Same as --service
+    #[arg(value_name = "SERVICE", conflicts_with = "service", value_parser = targets::service_name)]
+    target: Option<String>,
+    /// Only requests to this Service. Use `default.octelium-api` for calls to the control API
+    #[arg(long, value_name = "NAME", value_parser = targets::service_name)]
     service: Option<String>,
-    /// Only requests of this User
+    #[command(flatten)]
+    namespace: Namespace,
+    /// Only requests from this User
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
     /// Only requests that were not authenticated or not allowed
     #[arg(long, conflicts_with = "failed")]
     denied: bool,
-    /// Only allowed requests that a limit or plugin refused, or whose upstream failed
+    /// Only allowed requests that a limit or plugin rejected, or whose upstream failed
     #[arg(long)]
     failed: bool,
-    /// Only requests that ended within this time, like `30s` or `5m`
+    /// Only requests that finished within this time, such as `30s` or `5m`
     #[arg(long, value_name = "DURATION", value_parser = time::parse_span)]
     since: Option<Duration>,
 }
 
 impl Filter {
-    /// As the API takes it.
-    pub fn message(&self) -> AccessLogFilter {
-        let [service, user] =
-            [&self.service, &self.user].map(|name| name.as_deref().unwrap_or_default().to_lowercase());
+    /// The filter as the API takes it.
+    ///
+    /// # Errors
+    /// If `--namespace` is given without a Service, or the Service is in another Namespace.
+    pub fn message(&self) -> Result<AccessLogFilter, UsageError> {
+        let service = match (self.service.as_ref().or(self.target.as_ref()), &self.namespace.name) {
+            (Some(service), Some(_)) => self.namespace.service(service)?,
+            (None, Some(_)) => return Err(UsageError("--namespace needs the name of a Service".into())),
+            (service, None) => service.cloned().unwrap_or_default(),
+        };
+        let (service, user) = (service.to_lowercase(), self.user.as_deref().unwrap_or_default().to_lowercase());
         let since_milliseconds = self.since.map_or(0, |since| since.as_millis().try_into().unwrap_or(u64::MAX));
-        AccessLogFilter { service, user, denied: self.denied, failed: self.failed, since_milliseconds }
+        Ok(AccessLogFilter { service, user, denied: self.denied, failed: self.failed, since_milliseconds })
     }
 }
 
@@ -80,7 +97,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 }
 
 async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let request = ReadAccessLogRequest { filter: Some(arguments.filter.message()), positions: BTreeMap::new() };
+    let request = ReadAccessLogRequest { filter: Some(arguments.filter.message()?), positions: BTreeMap::new() };
     let mut reader = Reader { request, form: arguments.out, lines: Vec::new(), warnings: Vec::new() };
     reader.catch_up(cluster).await?;
     if reader.lines.is_empty() && !arguments.follow {

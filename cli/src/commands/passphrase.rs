@@ -16,8 +16,8 @@ const VARIABLE: &str = "OCTELIUM_BACKUP_PASSPHRASE";
 /// Where the passphrase comes from.
 #[derive(Debug, clap::Args)]
 pub struct Passphrase {
-    /// A file with the passphrase, which only you may read, or `-` for stdin; default: OCTELIUM_BACKUP_PASSPHRASE, or it
-    /// is asked for
+    /// Read the passphrase from this file (mode 0600), or from stdin for `-`. Default: OCTELIUM_BACKUP_PASSPHRASE, then
+    /// a prompt
     #[arg(long, value_name = "PATH|-", value_hint = clap::ValueHint::FilePath)]
     passphrase_file: Option<PathBuf>,
 }

@@ -12,12 +12,12 @@ use crate::{
     UsageError,
     output::{self, Format, plain},
     session::Cluster,
-    time,
+    table, targets, time,
 };
 
 const COLUMNS: [&str; 7] = ["Service", "Plugin", "Key", "Used", "Held", "Limit", "Back in"];
 
-/// What to do.
+/// The subcommand.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -26,23 +26,23 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show the counters of strict rate limits, the fullest first: USED was admitted within the last window, HELD is with nodes
-    /// for admissions to come
+    /// List the counters of strict rate limits, fullest first. USED counts the requests admitted in the last window.
+    /// HELD counts the tokens that nodes have reserved
     Get {
         #[command(flatten)]
         filter: CounterFilter,
-        /// So many at most
+        /// The maximum number of counters to list
         #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
-        /// A form for programs
-        #[arg(short, long, value_enum, value_name = "FORMAT")]
+        /// Print the result in this format
+        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
         out: Option<Format>,
     },
-    /// Forget what counters have admitted, so that their callers start afresh
+    /// Reset counters to zero
     Reset {
         #[command(flatten)]
         filter: CounterFilter,
-        /// All counters of all Services
+        /// Reset all counters of all Services
         #[arg(long, conflicts_with_all = ["service", "plugin", "key"])]
         all: bool,
     },
@@ -50,12 +50,13 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct CounterFilter {
-    /// Of this Service alone
+    /// Only the counters of this Service
+    #[arg(value_parser = targets::service_name)]
     service: Option<String>,
-    /// Of this plugin alone
+    /// Only the counters of this plugin
     #[arg(long, value_name = "NAME")]
     plugin: Option<String>,
-    /// Of this key alone, as `get` shows it
+    /// Only the counters with this key, as `ratelimit get` prints it
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
 }
@@ -67,7 +68,7 @@ impl CounterFilter {
     }
 }
 
-/// Does it.
+/// Runs the subcommand.
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
@@ -80,7 +81,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
                 return Ok(output::result(&output::document(&document(&found), *format)?)?);
             }
             if found.is_partial {
-                output::warning("there are too many counters to look at them all: these are the fullest");
+                output::warning("there are too many counters to check them all; these are the fullest that were found");
             }
             if found.unnamed > 0 && filter.selector() != RateLimitSelector::default() {
                 output::warning(&unknown(found.unnamed));
@@ -88,7 +89,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
             let left = found.total.saturating_sub(found.rate_limits.len() as u64);
             output::result(&match found.rate_limits.as_slice() {
                 [] => "No counter is in use\n".to_owned(),
-                some => output::table(&COLUMNS, some.iter().map(cells).collect()),
+                some => table::text(&COLUMNS, some.iter().map(cells).collect()),
             })?;
             if left > 0 {
                 output::note(&format!("{left} more are less full; --limit shows more"));
@@ -98,7 +99,9 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         Command::Reset { filter, all } => {
             let selector = filter.selector();
             if selector == RateLimitSelector::default() && !all {
-                return Err(UsageError("say which counters: a Service, --plugin, --key, or --all".to_owned()).into());
+                return Err(
+                    UsageError("select the counters with a Service, --plugin, --key or --all".to_owned()).into()
+                );
             }
             let request = ResetRateLimitsRequest { selector: Some(selector), all: *all };
             let done = cluster.control(async |control| control.reset_rate_limits(request.clone()).await).await?;
@@ -118,9 +121,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 fn unknown(counters: u64) -> String {
     let (some, are) =
         if counters == 1 { ("1 counter".to_owned(), "is") } else { (format!("{counters} counters"), "are") };
-    format!(
-        "{some} can't be told apart now and {are} left out: a node that knows them doesn't answer, or was started anew"
-    )
+    format!("{some} cannot be identified and {are} skipped: a node that knows them is unreachable or was restarted")
 }
 
 fn cells(counter: &RateLimit) -> Vec<String> {

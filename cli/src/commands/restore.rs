@@ -47,21 +47,22 @@ const ONE_CHANGE_BYTES: u64 = 6 << 20;
 /// What to restore, and how.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// A file that `backup` wrote
+    /// A file written by `backup`. Up to 12 MiB are restored as one change. A larger restore takes several changes and
+    /// can be repeated if it fails
     #[arg(value_hint = clap::ValueHint::FilePath)]
     file: PathBuf,
     #[command(flatten)]
     passphrase: Passphrase,
-    /// Check everything and show what would change, but change nothing
+    /// Validate the backup and print the changes, but don't make them
     #[arg(long)]
     dry_run: bool,
-    /// Also delete what the backup doesn't have; system resources and Sessions stay
+    /// Also delete the resources that are not in the backup, except for system resources and Sessions
     #[arg(long)]
     prune: bool,
-    /// Make the change also where it would shut you out; asks first
+    /// Make the change even if it locks you out of the API. Asks for confirmation
     #[arg(long)]
     force: bool,
-    /// Don't ask; needed where nobody could answer
+    /// Do not ask for confirmation. Required without a terminal
     #[arg(short, long)]
     yes: bool,
 }
@@ -79,7 +80,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     }
     let bytes = bytes.len();
     if !arguments.yes && !arguments.dry_run && !prompt::possible() {
-        let text = "restoring changes the whole configuration and nobody can be asked: give --yes";
+        let text = "restoring changes the whole configuration, and there is no terminal to confirm it: pass --yes";
         return Err(UsageError(text.into()).into());
     }
     let passphrases = arguments.passphrase.candidates()?;
@@ -175,9 +176,9 @@ fn changes(checked: &RestoreBackupResponse) -> anyhow::Result<String> {
 
 /// What is asked before anything is changed.
 fn question(checked: &RestoreBackupResponse, path: &Path, domain: &str, prune: bool) -> String {
-    let pruned = if prune { ", and delete what it doesn't have" } else { "" };
+    let pruned = if prune { ", and delete the resources that are not in it" } else { "" };
     let what = format!("{}{}", counts(checked), origin(checked));
-    format!("Overwrite the configuration of {domain} with what {} says{pruned} ({what})?", path.display())
+    format!("Overwrite the configuration of {domain} with {}{pruned} ({what})?", path.display())
 }
 
 /// Warns of a backup that was made elsewhere.
@@ -275,7 +276,7 @@ mod tests {
         let checked =
             RestoreBackupResponse { updated: 3, deleted: 1, domain: "x.org".into(), created_at, ..Default::default() };
         let asked = question(&checked, Path::new("a.backup"), "x.org", true);
-        let begin = "Overwrite the configuration of x.org with what a.backup says, and delete what it doesn't have \
+        let begin = "Overwrite the configuration of x.org with a.backup, and delete the resources that are not in it \
                      (3 updated, 1 deleted from a backup of x.org made at 2023-11-14T22:13:20Z, ";
         assert!(asked.starts_with(begin) && asked.ends_with(" ago)?"), "{asked}");
         assert_eq!(foreign(&checked, "X.org"), None);

@@ -16,7 +16,7 @@ use crate::{
     session::Cluster,
 };
 
-/// What to do.
+/// The subcommand.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -25,27 +25,27 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// End a Session: its requests are refused and its open streams are cut
+    /// End a Session. Its requests are rejected and its open streams are closed
     Revoke(SessionArguments),
     /// Suspend a Session until it is unlocked
     Lock(SessionArguments),
-    /// End a suspension
+    /// Lift a suspension
     Unlock(SessionArguments),
 }
 
 #[derive(Debug, clap::Args)]
 struct SessionArguments {
-    /// The Session's name
+    /// The name of the Session
     name: String,
-    /// Wait until every node that can be reached goes by it, and say how long that took
+    /// Wait until every reachable node enforces the change, and print how long that took
     #[arg(long)]
     wait: bool,
-    /// With --wait: at most so many seconds
+    /// The longest time that --wait waits
     #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
 }
 
-/// Does it.
+/// Runs the subcommand.
 ///
 /// # Errors
 /// If there is no such Session, the server refuses, or the wait takes too long.
@@ -53,7 +53,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     let (which, done, effect) = match &arguments.command {
         Command::Revoke(which) => (which, "revoked", "refused"),
         Command::Lock(which) => (which, "locked", "refused"),
-        Command::Unlock(which) => (which, "unlocked", "let pass"),
+        Command::Unlock(which) => (which, "unlocked", "accepted"),
     };
     let began = Instant::now();
     let index = match &arguments.command {
@@ -67,16 +67,13 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     }
     wait::until(cluster, index, &[], Duration::from_secs(which.timeout)).await?;
     let took = began.elapsed().as_millis();
-    Ok(output::result(&format!("Session {name} {done}; {effect} by every node that can be reached after {took} ms\n"))?)
+    Ok(output::result(&format!("Session {name} {done}; {effect} by every reachable node after {took} ms\n"))?)
 }
 
 /// The log index of the change.
 async fn revoke(cluster: &mut Cluster, name: &str) -> anyhow::Result<u64> {
-    let session = cluster.core(async |core| kinds::get(core, Kind::Session, name).await).await;
-    let session = match session {
-        Ok(session) => session,
-        Err(error) => return Err(names::with_hint(cluster, Kind::Session, name, error).await),
-    };
+    // No "did you mean": a similar name is somebody else's Session.
+    let session = cluster.core(async |core| kinds::get(core, Kind::Session, name).await).await?;
     let change = Change {
         kind: Kind::Session.name().to_owned(),
         change: Some(change::Change::Delete(session.reference())),

@@ -25,11 +25,11 @@ const WARNINGS_SHOWN: usize = 3;
 pub struct Arguments {
     #[command(flatten)]
     filter: Filter,
-    /// Print all rows once, as it does without a terminal
+    /// Print all rows once and exit. This is the default without a terminal
     #[arg(long)]
     once: bool,
-    /// A form for programs, printed once
-    #[arg(short, long, value_enum, value_name = "FORMAT")]
+    /// Print the result once, in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 
@@ -60,7 +60,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 }
 
 async fn fetch(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Summary> {
-    let request = SummarizeAccessLogRequest { filter: Some(arguments.filter.message()) };
+    let request = SummarizeAccessLogRequest { filter: Some(arguments.filter.message()?) };
     cluster.control(async |control| control.summarize_access_log(request.clone()).await).await
 }
 

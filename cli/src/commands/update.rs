@@ -25,7 +25,7 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Replace what a Secret holds
+    /// Replace the value of a Secret
     #[command(visible_aliases = ["sec", "secrets"])]
     Secret(SecretArguments),
     /// Replace the data of a Config
@@ -41,41 +41,41 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct SecretArguments {
-    /// Its name
+    /// The name of the resource
     #[arg(add = ArgValueCompleter::new(names::complete))]
     name: String,
     #[command(flatten)]
     content: secret::Content,
-    /// Print the Secret, without its value, instead of a sentence
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print the Secret in this format, without its value
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 
 #[derive(Debug, clap::Args)]
 struct ConfigArguments {
-    /// Its name
+    /// The name of the resource
     #[arg(add = ArgValueCompleter::new(names::complete))]
     name: String,
     #[command(flatten)]
     source: input::Source,
-    /// Print the Config, without its data, instead of a sentence
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print the Config in this format, without its data
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 
 #[derive(Debug, clap::Args)]
 struct Decision {
-    /// Its name
+    /// The name of the resource
     #[arg(add = ArgValueCompleter::new(names::complete))]
     name: String,
-    /// It may be used
+    /// Allow its use
     #[arg(long, conflicts_with = "reject")]
     approve: bool,
-    /// It may not be used
+    /// Forbid its use
     #[arg(long)]
     reject: bool,
-    /// Print it instead of a sentence
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print the resource in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 

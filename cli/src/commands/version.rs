@@ -11,10 +11,10 @@ use crate::{
 /// What `version` is asked.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Output form
-    #[arg(short, long, visible_alias = "output", value_enum, default_value = "yaml")]
+    /// Output format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT", default_value = "yaml")]
     out: Format,
-    /// Look for a newer release (this program asks nobody for releases, so it always fails)
+    /// Check for a newer release. This always fails, because the program contacts no release server
     #[arg(long)]
     check: bool,
 }

@@ -19,8 +19,8 @@ const ENDS_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// How to show it.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Output form; default: a few lines
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print the result in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 
@@ -49,8 +49,8 @@ fn ending(status: &GetStatusResponse, now: SystemTime) -> Option<String> {
     let name = &session.credential_ref.as_ref()?.name;
     (left < ENDS_SOON).then(|| {
         format!(
-            "the Credential {0} ends in {1}, and your Session with it: give it a later spec.expiresAt by `octeliumctl edit credential {0}`, \
-             then a new token by `octeliumctl create credential {0} --rotate`",
+            "the Credential {0} expires in {1}, and your Session with it: set a later spec.expiresAt with `octeliumctl edit credential {0}`, \
+             then create a new token with `octeliumctl create credential {0} --rotate`",
             plain(name),
             time::span(left)
         )

@@ -55,10 +55,7 @@ fn nodes_are_drained_and_removed_by_any_of_their_names() {
         assert!(run.out.starts_with("Node 00000000000000a1 drained: others lead"), "{}{}", run.out, run.err);
     }
     assert!(server.run(&["cluster", "status"]).out.contains("drained"));
-    assert_eq!(
-        server.run(&["cluster", "undrain", "00000000000000a1"]).out,
-        "Node 00000000000000a1 is drained no more\n"
-    );
+    assert_eq!(server.run(&["cluster", "undrain", "00000000000000a1"]).out, "Node 00000000000000a1 undrained\n");
     let run = server.run(&["cluster", "remove", "node-b.example:7443"]);
     assert!(run.out.starts_with("Node 00000000000000b2 removed"), "{}", run.err);
     for id in ["00000000000000b3", "c0ffee0000000000"] {
@@ -75,8 +72,8 @@ fn a_shortened_id_removes_nothing_unasked() {
         ("00000000000000b", "can be any of 2 nodes: 00000000000000b2 (node-b.example:7443, ok), 00000000000000b3"),
         ("x", "there is no node `x`; the nodes are 00000000000000a1"),
         ("", "there is no node ``"),
-        ("c0f", "at least 4 characters of its id are needed; it begins that of c0ffee0000000000 (10.0.0.4:7443, ok)"),
-        ("c0ff", "is the node c0ffee0000000000 (10.0.0.4:7443, ok), and nobody can be asked"),
+        ("c0f", "an id needs at least 4 characters; it matches c0ffee0000000000 (10.0.0.4:7443, ok)"),
+        ("c0ff", "is the node c0ffee0000000000 (10.0.0.4:7443, ok), and there is no terminal"),
     ] {
         let run = server.run(&["cluster", "remove", name]);
         assert_eq!((run.code, run.err.contains(expected)), (2, true), "{}", run.err);

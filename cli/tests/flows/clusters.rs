@@ -14,7 +14,7 @@ fn clusters_are_added_chosen_and_forgotten() {
     assert_eq!((run.code, run.out.as_str()), (0, "Cluster prod added\n"), "{}", run.err);
     let run = server.run(&["config", "get-clusters"]);
     assert!(run.out.contains("prod.example") && run.out.contains("10.0.0.1:8443"), "{}", run.out);
-    assert_eq!(server.run(&["config", "use-cluster", "prod"]).out, "Cluster prod is chosen\n");
+    assert_eq!(server.run(&["config", "use-cluster", "prod"]).out, "Cluster prod is now the default\n");
     assert_eq!(server.run(&["config", "current"]).out, "prod\n");
     let run = server.run(&["config", "set-cluster", "prod", "--ca-file", "ca.pem"]);
     assert_eq!(run.out, "Cluster prod changed\n", "{}", run.err);
@@ -24,8 +24,8 @@ fn clusters_are_added_chosen_and_forgotten() {
     assert_eq!(value["clusters"][1]["isCurrent"], Value::Bool(true));
 
     let run = server.run(&["config", "delete-cluster", "prod"]);
-    assert_eq!(run.out, "Cluster prod is forgotten\n");
-    assert!(run.err.contains(&format!("it was the chosen cluster; now {DOMAIN} is")), "{}", run.err);
+    assert_eq!(run.out, "Cluster prod removed\n");
+    assert!(run.err.contains(&format!("it was the default cluster; the default is now {DOMAIN}")), "{}", run.err);
     assert_eq!(server.run(&["config", "current"]).out, format!("{DOMAIN}\n"), "it is the only one");
     assert_eq!(server.run(&["get", "svc"]).code, 4);
     assert_eq!(server.run(&["config", "use-cluster", DOMAIN]).code, 0);
@@ -43,6 +43,7 @@ fn mistakes_leave_the_file_alone() {
         (&["config", "set-cluster", "no domain"], 2),
         (&["config", "set-cluster", "other", "--domain", DOMAIN], 6),
         (&["config", "set-cluster", "other.example", "--address", "a b:1"], 2),
+        (&["config", "set-cluster", "“prod”", "--domain", "other.example"], 2),
         (&["config", "frobnicate"], 2),
     ] {
         let run = server.run(arguments);
@@ -57,8 +58,12 @@ fn a_forgotten_cluster_leaves_no_session() {
     let server = Server::start();
     crate::log_in(&server);
     let run = server.run(&["config", "delete-cluster", DOMAIN]);
-    assert_eq!(run.out, format!("Cluster {DOMAIN} is forgotten\n"), "{}", run.err);
-    assert!(run.err.contains("its Session is forgotten too") && run.err.contains("octeliumctl logout"), "{}", run.err);
+    assert_eq!(run.out, format!("Cluster {DOMAIN} removed\n"), "{}", run.err);
+    assert!(
+        run.err.contains("its stored Session is removed too") && run.err.contains("octeliumctl logout"),
+        "{}",
+        run.err
+    );
     server.configure("");
     assert_eq!(server.run(&["get", "svc"]).code, 4);
     let run = server.run(&["config", "delete-cluster", DOMAIN]);

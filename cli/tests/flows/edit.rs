@@ -40,7 +40,7 @@ fn start() -> Server {
 
 /// The file that is named at the end of an error, and its text.
 fn kept(error: &str) -> String {
-    let path = error.rsplit("What you wrote is in ").next().unwrap().lines().next().unwrap();
+    let path = error.rsplit("Your text is in ").next().unwrap().lines().next().unwrap();
     fs::read_to_string(Path::new(path)).unwrap()
 }
 
@@ -105,11 +105,11 @@ fn an_interrupt_is_for_the_editor() {
 #[test]
 fn no_change_and_no_text_change_nothing() {
     let server = start();
-    assert_eq!(edit(&server, "true\n").out, "Service api.default is as it was\n");
-    assert_eq!(edit(&server, ": > \"$1\"\n").out, "Service api.default is as it was: the text is empty\n");
+    assert_eq!(edit(&server, "true\n").out, "Service api.default is unchanged\n");
+    assert_eq!(edit(&server, ": > \"$1\"\n").out, "Service api.default is unchanged: the text is empty\n");
     let run = edit(&server, "exit 3\n");
     assert_eq!((run.code, run.err.contains("ended with")), (1, true), "{}", run.err);
-    assert!(!run.err.contains("What you wrote is in"), "nothing was written: {}", run.err);
+    assert!(!run.err.contains("Your text is in"), "nothing was written: {}", run.err);
     assert_eq!(left(&server), 0);
     let run = edit(&server, "sed -i 's/8080/8081/' \"$1\"; exit 3\n");
     assert!(kept(&run.err).contains("port: 8081"), "{}", run.err);
@@ -185,6 +185,6 @@ fn data_that_is_not_shown_stays() {
     let temporary = server.home().display().to_string();
     let script = editor(&server, "printf 'data: {value: x}\\n' >> \"$1\"; exit 3\n");
     let run = server.run_with(&["edit", "secret", "key"], &[("VISUAL", &script), ("TMPDIR", &temporary)], b"");
-    assert!(run.err.contains("It may hold secret data: remove it"), "{}", run.err);
+    assert!(run.err.contains("It may contain secret data, so remove it"), "{}", run.err);
     assert!(kept(&run.err).contains("octeliumctl update secret key --file -"));
 }

@@ -63,9 +63,35 @@ fn files_are_written_once() {
     let run = server.run(&["export", "user", "group", "svc", "-o", &directory, "--force"]);
     assert_eq!(run.code, 0, "{}", run.err);
     for kind in ["group", "service"] {
-        assert!(run.err.contains(&format!("warning: {directory}/{kind}.yaml was not written now")), "{}", run.err);
+        assert!(run.err.contains(&format!("warning: {directory}/{kind}.yaml was not overwritten")), "{}", run.err);
     }
     assert_eq!(run.err.lines().count(), 2, "{}", run.err);
+}
+
+#[test]
+fn yaml_and_json_are_formats_that_apply_reads() {
+    let server = start();
+    assert_eq!(server.run(&["export", "-o", "yaml"]).out, server.run(&["export"]).out);
+    let json = server.run(&["export", "-o", "json"]).out;
+    let value: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert_eq!((value["kind"].as_str(), value["items"].as_array().unwrap().len()), (Some("List"), 5));
+    assert!(!json.contains("hunter2") && !json.contains("resourceVersion"), "{json}");
+    assert!(!server.home().join("yaml").exists() && !server.home().join("json").exists());
+    let run = server.run_with(&["apply", "-f", "-"], &[], json.as_bytes());
+    assert!(run.out.ends_with("no changes (5 unchanged)\n"), "{run:?}");
+
+    let line = 1 + json.lines().position(|line| line.contains("\"port\"")).unwrap();
+    let run = server.run_with(&["apply", "-f", "-"], &[], json.replace("\"port\"", "\"prot\"").as_bytes());
+    assert!(run.err.contains(&format!("stdin:{line}:")), "{run:?}");
+}
+
+#[test]
+fn a_path_that_is_named_like_a_format_is_a_directory() {
+    let server = start();
+    assert_eq!(server.run(&["export", "-o", "./yaml"]).code, 0);
+    assert!(server.home().join("yaml/service.yaml").exists());
+    let run = server.run(&["export", "-o", "yaml"]);
+    assert!(run.out.contains("kind: Service") && run.err.contains("-o ./yaml"), "{run:?}");
 }
 
 #[test]
@@ -87,7 +113,7 @@ fn nothing_to_export_is_an_empty_text() {
     server.put(credential.into());
     let run = server.run(&["export", "cred"]);
     assert_eq!((run.code, run.out.as_str()), (0, ""));
-    assert!(run.err.contains("warning: Credential old is left out"), "{}", run.err);
+    assert!(run.err.contains("warning: Credential old is skipped"), "{}", run.err);
 }
 
 #[test]

@@ -8,11 +8,15 @@ mod backup;
 mod cluster;
 mod clusters;
 mod completion;
+mod config_file;
 mod edit;
 mod export;
+mod input;
+mod kubectl;
 mod prune;
 mod rate_limit;
 mod server;
+mod tables;
 #[cfg(unix)]
 mod text;
 mod update;
@@ -70,7 +74,7 @@ fn a_session_serves_from_login_to_logout() {
     let value: Value = serde_json::from_str(&run.out).unwrap();
     assert_eq!((&value["kind"], &value["spec"]["port"]), (&json!("Service"), &json!(8081)));
     let run = server.run(&["get", "service"]);
-    assert!(run.out.contains("NAME") && run.out.contains("api.default") && run.out.contains("8081"), "{}", run.out);
+    assert!(run.out.contains("NAME") && run.out.contains("https://api.local.test.example:"), "{}", run.out);
 
     let run = server.run(&["rm", "svc", "api"]);
     assert_eq!((run.code, run.out.as_str()), (0, "Service api.default deleted\n"));
@@ -146,7 +150,7 @@ fn wrong_arguments_exit_with_two() {
         &["apply"],
         &["apply", "-", "--prune"],
         &["apply", ".", "--prune"],
-        &["apply", "-", "--yes"],
+        &["apply", "-", "-l", "team=red"],
         &["apply", "-", "--prune", "-l", "!team"],
         &["version", "--logout"],
         &["config", "view", "--logout"],
@@ -259,7 +263,7 @@ fn a_usage_line_leaves_out_what_the_environment_gives() {
     let server = Server::start();
     let run = server.run_with(&["apply"], &[("OCTELIUM_DOMAIN", "a.com")], b"");
     assert_eq!(run.code, 2);
-    assert!(run.err.contains("Usage: octeliumctl apply <FILE|DIR|->"), "{}", run.err);
+    assert!(run.err.contains("Usage: octeliumctl apply <FILE|DIR|->") && !run.err.contains("--domain"), "{}", run.err);
 }
 
 #[test]
@@ -507,7 +511,7 @@ fn what_is_locked_is_told_once() {
     log_in(&server);
     server.put(core::User { metadata: Some(named("ann")), ..Default::default() }.into());
     assert_eq!(server.run(&["lock", "user", "ann"]).out, "User ann locked\n");
-    assert_eq!(server.run(&["lock", "user", "ann"]).out, "User ann is locked already\n");
+    assert_eq!(server.run(&["lock", "user", "ann"]).out, "User ann is already locked\n");
     assert_eq!(server.run(&["unlock", "user", "ann"]).out, "User ann unlocked\n");
     assert_eq!(server.run(&["unlock", "user", "ann"]).out, "User ann is not locked\n");
     let run = server.run(&["lock", "user", "anne"]);
@@ -525,7 +529,7 @@ fn a_session_is_ended_and_the_wait_is_told() {
     assert_eq!(run.out, "Session ann-1 unlocked\n", "{}", run.err);
     let run = server.run(&["session", "revoke", "ann-1", "--wait"]);
     assert!(
-        run.out.starts_with("Session ann-1 revoked; refused by every node that can be reached after "),
+        run.out.starts_with("Session ann-1 revoked; refused by every reachable node after "),
         "{}{}",
         run.out,
         run.err

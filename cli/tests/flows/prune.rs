@@ -45,7 +45,7 @@ fn what_a_directory_no_longer_describes_goes() {
     let run = apply(&[]);
     assert_eq!((run.code, run.out.as_str()), (2, ""), "{}", run.err);
     assert!(run.err.contains("warning: Group two would be deleted\n"), "{}", run.err);
-    assert!(run.err.contains("nobody can be asked: give --yes; nothing was changed"), "{}", run.err);
+    assert!(run.err.contains("no terminal to confirm it: pass --yes; nothing was changed"), "{}", run.err);
     let run = apply(&["--exclude", "svc", "-o", "json", "--yes"]);
     let value: Value = serde_json::from_str(&run.out).unwrap();
     assert_eq!((&value["results"][1]["name"], &value["results"][1]["operation"]), (&json!("two"), &json!("deleted")));
@@ -80,10 +80,11 @@ fn an_empty_directory_deletes_nothing() {
     let (server, directory) = start();
     manifest(&server, "team-a/1.yaml", "# nothing yet\n");
     let run = server.run(&["apply", &directory, "--prune"]);
-    assert_eq!((run.code, run.err.contains("give --owner NAME")), (2, true), "its name is nobody's: {}", run.err);
+    assert_eq!((run.code, run.err.contains("needs --owner NAME")), (2, true), "its name is nobody's: {}", run.err);
     let run = server.run(&["apply", &directory, "--prune", "--owner", "team-a"]);
     assert_eq!((run.code, run.err.contains("would delete everything")), (2, true), "{}", run.err);
-    assert_eq!(server.run(&["apply", &directory]).out, "no changes\n");
+    let run = server.run(&["apply", &directory, "--prune", "--owner", "team-a", "--allow-empty", "--yes"]);
+    assert_eq!((run.code, run.err.contains("would delete everything")), (2, true), "{}", run.err);
 }
 
 #[test]
@@ -95,7 +96,7 @@ fn kinds_are_left_out_and_that_is_said() {
     );
     let run = server.run_with(&["apply", "-", "--include", "Group", "--include-secret"], &[], text.as_bytes());
     assert!(run.out.ends_with("2 created\n"), "{}{}", run.out, run.err);
-    assert!(run.err.contains("1 manifest left out"), "{}", run.err);
+    assert!(run.err.contains("1 manifest skipped"), "{}", run.err);
     let run = server.run_with(&["apply", "-", "--exclude", "group", "--exclude", "sec"], &[], text.as_bytes());
     assert!(run.out.contains("Service api.default created\n1 created\n"), "{}{}", run.out, run.err);
     let run = server.run_with(&["apply", "-", "--include", "Grop"], &[], text.as_bytes());

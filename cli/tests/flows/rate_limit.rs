@@ -48,11 +48,11 @@ fn counters_are_shown_to_people_and_programs() {
 fn counters_are_reset_when_it_is_said_which() {
     let server = server();
     let run = server.run(&["ratelimit", "reset"]);
-    assert!(run.code == 2 && run.err.contains("say which counters"), "{run:?}");
+    assert!(run.code == 2 && run.err.contains("select the counters"), "{run:?}");
     assert_eq!(server.run(&["ratelimit", "reset", "api.default", "--all"]).code, 2);
     let reset = server.run(&["ratelimit", "reset", "api.default", "--key", "user:alice"]);
     assert_eq!(reset.out, "1 counter reset\n");
-    assert!(reset.err.contains("1 counter can't be told apart now"), "{}", reset.err);
+    assert!(reset.err.contains("1 counter cannot be identified"), "{}", reset.err);
     assert_eq!(
         server.run(&["ratelimit", "reset", "api.default", "--key", "user:alice"]).out,
         "No counter was in use\n"

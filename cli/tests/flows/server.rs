@@ -146,6 +146,7 @@ impl Server {
     pub fn spawn(&self, arguments: &[&str], environment: &[(&str, &str)]) -> Child {
         Command::new(env!("CARGO_BIN_EXE_octeliumctl"))
             .args(arguments)
+            .current_dir(self.home())
             .env_clear()
             .env("OCTELIUM_HOME", self.home())
             .env("PATH", "/usr/bin:/bin")

@@ -37,10 +37,10 @@ fn each_change_is_a_line_until_it_is_interrupted() {
     log_in(&server);
     put(&server, "ann");
     let (child, mut out) = watch(&server, &["get", "users", "--watch"]);
-    assert!(line(&mut out).starts_with("EVENT  NAME  GROUPS"));
-    assert!(line(&mut out).starts_with("ADDED  ann"));
+    assert!(line(&mut out).starts_with("EVENT     NAME   GROUPS"));
+    assert!(line(&mut out).starts_with("ADDED     ann    -"));
     assert_eq!(server.run(&["delete", "user", "ann"]).code, 0);
-    assert!(line(&mut out).starts_with("DELETED  ann"));
+    assert!(line(&mut out).starts_with("DELETED   ann    -"));
     assert_eq!(interrupt(child), 0);
 }
 

@@ -7,11 +7,15 @@ use std::{
     process::Stdio,
 };
 
+use serde_json::json;
 use tokio::{io::AsyncWriteExt, process::Command};
 
 use crate::support::{
     cluster::{Cluster, DOMAIN},
+    http::get,
+    manifest::service,
     soon,
+    upstream::Upstream,
 };
 
 const MANIFEST: &str = "
@@ -130,6 +134,26 @@ async fn what_is_applied_is_there_and_what_is_pruned_is_gone() {
 }
 
 #[tokio::test]
+async fn manifests_are_compared_applied_and_deleted_as_with_kubectl() {
+    let cluster = Cluster::start().await;
+    let Some(shell) = shell(&cluster).await else { return };
+    let file = shell.path("all.yaml");
+    assert_eq!(shell.run(&["diff", "-f", &file]).await.code, 1);
+    shell.run(&["apply", "-f", &file]).await.ok();
+    assert_eq!(shell.run(&["diff", "-f", &file]).await.ok(), "");
+
+    let table = shell.run(&["get", "svc", "--no-headers"]).await.ok();
+    assert!(table.contains(&format!("https://api.{DOMAIN}:{} ", cluster.https.port())), "{table}");
+    for name in table.lines().filter_map(|row| row.split(' ').next()).chain(["octelium-api"]) {
+        shell.run(&["get", "svc", name]).await.ok();
+    }
+
+    // The Group and the Secret are in use by resources that follow them in the file.
+    assert_eq!(shell.run(&["delete", "-f", &file]).await.ok().lines().count(), 4);
+    assert_eq!(shell.run(&["get", "group/staff"]).await.code, 3);
+}
+
+#[tokio::test]
 async fn a_backup_brings_back_what_was_deleted() {
     let cluster = Cluster::start().await;
     let Some(shell) = shell(&cluster).await else { return };
@@ -146,6 +170,24 @@ async fn a_backup_brings_back_what_was_deleted() {
     assert_eq!(shell.run(&["get", "svc", "api"]).await.code, 3);
     shell.run_with(&["restore", &file, "--yes"], &environment, "").await.ok();
     assert_eq!(shell.run(&["get", "svc", "api", "-o", "name"]).await.ok().trim(), "api.default");
+}
+
+#[tokio::test]
+async fn a_restore_into_a_new_cluster_names_the_access_tokens_that_are_lost() {
+    let (old, new, upstream) = (Cluster::start().await, Cluster::start().await, Upstream::ok().await);
+    let (Some(at_old), Some(at_new)) = (shell(&old).await, shell(&new).await) else { return };
+    old.api.apply(&[service("svc", &upstream.url(), json!({}))]).await;
+    let call = get("svc", "/").token(&old.api.caller("alice").await);
+    let (file, environment) = (at_old.path("saved"), [("OCTELIUM_BACKUP_PASSPHRASE", "correct horse battery")]);
+    at_old.run_with(&["backup", &file], &environment, "").await.ok();
+
+    let plan = at_new.run_with(&["restore", &file, "--dry-run"], &environment, "").await.ok();
+    assert!(plan.contains("Service svc.default would be created"), "{plan}");
+    assert_eq!(new.call(&call).await.status, 404);
+    let restored = at_new.run_with(&["restore", &file, "--yes"], &environment, "").await;
+    assert!(restored.errors.contains("Credential `alice-key` isn't valid here: generate a new one"), "{restored:?}");
+    assert_eq!(new.call(&call).await.short(), (401, "UNAUTHENTICATED"));
+    assert_eq!(new.call(&get("svc", "/").token(&new.api.caller("alice").await)).await.short(), (200, ""));
 }
 
 #[tokio::test]

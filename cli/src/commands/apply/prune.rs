@@ -1,4 +1,4 @@
-//! What an apply deletes: resources of the same owner or with the same labels that no manifest describes any more.
+//! `--prune`: finds the resources with the same owner or labels that are in no manifest.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use octelium_api::{
     manifest::Document,
 };
 
-use super::{Arguments, OWNER, count};
+use super::{Selection, count, selection::OWNER};
 use crate::{
     UsageError,
     exit::{self, Exit},
@@ -20,7 +20,7 @@ use crate::{
     session::Cluster,
 };
 
-/// What manifests make, and what may therefore go when they do.
+/// The kinds that manifests create.
 const PRUNABLE: [Kind; 9] = [
     Kind::Service,
     Kind::Credential,
@@ -33,29 +33,33 @@ const PRUNABLE: [Kind; 9] = [
     Kind::Config,
 ];
 
-/// The resources to delete.
+/// The resources to delete. Without `--prune` there are none.
 ///
 /// # Errors
-/// If any kind can't be listed: half a prune is none.
-pub async fn find(cluster: &mut Cluster, arguments: &Arguments, documents: &[Document]) -> anyhow::Result<Vec<Object>> {
-    let owner = arguments.owner()?;
+/// If any kind can't be listed.
+pub async fn find(cluster: &mut Cluster, selection: &Selection, documents: &[Document]) -> anyhow::Result<Vec<Object>> {
+    if !selection.prune {
+        return Ok(Vec::new());
+    }
+    let owner = selection.owner()?;
     let described: BTreeSet<_> =
         documents.iter().map(|document| id(document.object.kind(), document.object.name())).collect();
     let progress = Progress::start("looking for what to delete".to_owned());
     let mut found = Vec::new();
-    // Labels are anybody's, so they choose among the kinds that are applied; an owner's resources are all its own.
+    // Anybody can use a label, so labels select only among the applied kinds. An owner selects among all kinds.
     let is_applied = |kind| documents.iter().any(|document| document.object.kind() == kind);
     let kinds: Vec<Kind> =
-        PRUNABLE.into_iter().filter(|kind| arguments.takes(*kind) && (owner.is_some() || is_applied(*kind))).collect();
+        PRUNABLE.into_iter().filter(|kind| selection.takes(*kind) && (owner.is_some() || is_applied(*kind))).collect();
     let say = |kind: Kind| progress.say(format!("looking for what to delete: {kind}"));
     for (kind, objects) in pages::every(cluster, &kinds, say).await? {
         let Some(mut objects) = objects else { continue };
         objects.retain(|object| {
             !described.contains(&id(kind, object.name()))
                 && !object.metadata().is_some_and(|metadata| metadata.is_system)
+                && selection.namespace.includes(kind, object.name())
                 && kubernetes::owner(object).is_none()
                 && owner.as_deref().is_none_or(|owner| is_owned(object, owner))
-                && arguments.selector.as_ref().is_none_or(|selector| selector.matches(object))
+                && selection.selector.as_ref().is_none_or(|selector| selector.matches(object))
         });
         found.extend(objects);
     }
@@ -70,12 +74,12 @@ fn is_owned(object: &Object, owner: &str) -> bool {
     object.metadata().and_then(|metadata| metadata.annotations.get(OWNER)).is_some_and(|found| found == owner)
 }
 
-/// Deletes exactly what was found: if somebody changes it meanwhile, nothing of the whole change is made.
+/// Deletes the version that was found. If somebody changes the resource in the meantime, the whole change fails.
 pub fn change(object: &Object) -> Change {
     Change {
         kind: object.kind().name().to_owned(),
         change: Some(change::Change::Delete(octelium_api::meta::ObjectReference {
-            // The version is asked for beside it.
+            // The version goes into `expected_version`.
             resource_version: String::new(),
             ..object.reference()
         })),
@@ -83,12 +87,12 @@ pub fn change(object: &Object) -> Change {
     }
 }
 
-/// Asks whoever is there before anything is deleted; who isn't there must have said so beforehand.
+/// Asks for confirmation before anything is deleted.
 ///
 /// # Errors
-/// If the answer is no, or nobody could give one.
-pub fn agree(arguments: &Arguments, pruned: &[Object]) -> anyhow::Result<()> {
-    if pruned.is_empty() || arguments.dry_run || arguments.yes {
+/// If the user declines, or there is no terminal.
+pub fn confirm(pruned: &[Object]) -> anyhow::Result<()> {
+    if pruned.is_empty() {
         return Ok(());
     }
     for object in pruned {
@@ -96,7 +100,9 @@ pub fn agree(arguments: &Arguments, pruned: &[Object]) -> anyhow::Result<()> {
     }
     if !prompt::possible() {
         let resources = count(pruned.len(), "resource");
-        let text = format!("{resources} would be deleted and nobody can be asked: give --yes; nothing was changed");
+        let text = format!(
+            "{resources} would be deleted, and there is no terminal to confirm it: pass --yes; nothing was changed"
+        );
         return Err(UsageError(text).into());
     }
     match prompt::confirmed(&format!("Delete {}?", count(pruned.len(), "resource")))? {

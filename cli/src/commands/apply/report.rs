@@ -1,4 +1,4 @@
-//! What became of each resource, for people and for programs.
+//! The result of a change for each resource, as text or as a document.
 
 use anyhow::{Context, bail};
 use octelium_api::{
@@ -11,12 +11,14 @@ use serde_json::{Value, json};
 use crate::{
     diff,
     output::{self, Colour, Format, paint, plain},
+    portable,
 };
 
-/// What the server answered, beside where it was asked for.
+/// The server's results, together with the positions of their manifests.
 pub struct Report {
     dry_run: bool,
-    index: u64,
+    /// The log index of the change.
+    pub index: u64,
     lines: Vec<Line>,
 }
 
@@ -25,9 +27,9 @@ pub struct Report {
 pub struct Target {
     /// Its kind.
     pub kind: Kind,
-    /// Its name, as far as it is known before the server answers.
+    /// Its name, as far as it is known before the server responds.
     pub name: String,
-    /// Where it is described; what is to be deleted stands nowhere.
+    /// The position of its manifest. A resource to delete has none.
     pub at: Option<String>,
 }
 
@@ -44,7 +46,7 @@ impl From<&Object> for Target {
     }
 }
 
-/// One resource and what became of it.
+/// One resource and its result.
 struct Line {
     target: Target,
     operation: Operation,
@@ -53,7 +55,7 @@ struct Line {
 }
 
 impl Report {
-    /// Matches the answer with what was asked for.
+    /// Matches the results with the requested changes.
     ///
     /// # Errors
     /// If the two don't fit.
@@ -102,7 +104,22 @@ impl Report {
         text
     }
 
-    /// The same as one document.
+    /// A diff for each resource that differs, from the cluster's state to the manifest. Empty if nothing differs.
+    pub fn differences(&self, coloured: bool) -> String {
+        let yaml = |object: &Option<Object>| object.as_ref().map(portable::yaml).unwrap_or_default();
+        let mut text = String::new();
+        for line in self.lines.iter().filter(|line| line.operation != Operation::Unchanged) {
+            let name = format!("{}/{}", line.target.kind.name().to_ascii_lowercase(), plain(&line.target.name));
+            text.push_str(&format!("--- cluster/{name}\n+++ manifest/{name}\n"));
+            match diff::unified(&yaml(&line.before), &yaml(&line.after), "", coloured) {
+                none if none.is_empty() && line.target.kind.has_data() => text.push_str("(new data)\n"),
+                changes => text.push_str(&changes),
+            }
+        }
+        text
+    }
+
+    /// The results as one document.
     ///
     /// # Errors
     /// If it can't be written in that form.
@@ -127,7 +144,7 @@ impl Report {
     }
 }
 
-/// What is said where there are no resources at all.
+/// The output if there are no resources.
 ///
 /// # Errors
 /// See [`Report::document`].
@@ -152,7 +169,7 @@ fn word(operation: Operation) -> (&'static str, Option<Colour>) {
     }
 }
 
-/// `2 created, 1 unchanged`, without what there is none of.
+/// `2 created, 1 unchanged`, without the counts that are zero.
 fn summary(operations: impl Iterator<Item = Operation>, dry_run: bool) -> String {
     let mut counts = [0; 5];
     for operation in operations {

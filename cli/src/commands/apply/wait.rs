@@ -72,7 +72,7 @@ async fn in_effect(cluster: &mut Cluster, index: u64, deadline: Instant, timeout
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             let text = format!(
-                "the change was made (index {index}), but after {} s the gateway still decides by index {reached}",
+                "the change was made (index {index}), but after {} s the gateway is still at index {reached}",
                 timeout.as_secs()
             );
             return Err(exit::Error::new(Exit::Timeout, text).into());

@@ -21,6 +21,7 @@ use crate::{
     prompt,
     rpc::perhaps_done,
     session::Cluster,
+    table,
 };
 
 const PAGES_MAX: u32 = 100;
@@ -81,7 +82,7 @@ pub async fn list(cluster: &mut Cluster, out: Option<Format>) -> anyhow::Result<
             output::document(&json!({ "kind": "AuthenticatorList", "items": items }), format)?
         }
         None if all.is_empty() => "no Authenticator found\n".to_owned(),
-        None => output::table(&["Name", "Display Name", "Type"], all.iter().map(row).collect()),
+        None => table::text(&["Name", "Display Name", "Type"], all.iter().map(row).collect()),
     };
     Ok(output::result(&text)?)
 }

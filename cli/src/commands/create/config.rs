@@ -14,12 +14,12 @@ const VALUE_BYTES_MAX: u64 = 3 << 20;
 /// The Config to create.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Its name
+    /// The name of the Config
     name: String,
     #[command(flatten)]
     source: input::Source,
-    /// Print the Config, without its data, instead of a sentence
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print the Config in this format, without its data
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 

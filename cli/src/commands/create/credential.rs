@@ -31,40 +31,40 @@ const NAME_BYTES_MAX: usize = 40;
 /// The Credential to create, or to give a new token.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Its name; default: <user>-<type>-<random>
+    /// The name of the Credential. Default: <user>-<type>-<random>
     #[arg(required_if_eq("rotate", "true"))]
     name: Option<String>,
-    /// The User it belongs to
+    /// The User that the Credential belongs to
     #[arg(long, required_unless_present = "rotate")]
     user: Option<String>,
-    /// What its token is for
+    /// The type of the token
     #[arg(long, value_enum, default_value = "auth-token")]
     r#type: Type,
-    /// The type of the Sessions it starts; default: client, and clientless for oauth2
+    /// The type of the Sessions that it starts. Default: clientless for oauth2, otherwise client
     #[arg(long, value_enum)]
     session_type: Option<SessionType>,
-    /// How long it is valid, e.g. 15minutes, 2hours, 30days, 1week, 3months
+    /// Expire after this time, such as 15minutes, 2hours, 30days, 1week or 3months
     #[arg(long, value_parser = parse_span, value_name = "SPAN")]
     expire_in: Option<Duration>,
-    /// It authenticates once
+    /// Allow only one login
     #[arg(long)]
     one_time: bool,
-    /// How often it authenticates; 0: without limit
+    /// The maximum number of logins. 0 means no limit
     #[arg(long, value_name = "N")]
     max_authn: Option<u32>,
-    /// A Policy of the Sessions it starts; repeatable, or a list with commas
+    /// Attach this Policy to the Sessions that it starts. Repeatable, or separated by commas
     #[arg(long, value_delimiter = ',', value_name = "POLICY")]
     policy: Vec<String>,
-    /// Only make a new token for the Credential NAME; the old one ends, but Sessions that it made go on unless
-    /// --end-sessions is given
+    /// Replace the token of the existing Credential NAME. Sessions of the old token stay valid unless you pass
+    /// --end-sessions
     #[arg(long, conflicts_with_all = ["user", "type", "session_type", "expire_in", "one_time", "max_authn", "policy"])]
     rotate: bool,
-    /// With --rotate: also end the Sessions that the old token made
+    /// With --rotate: also end the Sessions of the old token
     // What --user excludes can't be required beside it, so that it is excluded here too.
     #[arg(long, requires = "rotate", conflicts_with = "user")]
     end_sessions: bool,
-    /// Print only the token, in this form
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print only the token, in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 

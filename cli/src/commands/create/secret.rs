@@ -27,12 +27,12 @@ const VALUE_BYTES_MAX: u64 = 512 << 10;
 /// The Secret to create.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Its name
+    /// The name of the Secret
     name: String,
     #[command(flatten)]
     content: Content,
-    /// Print the Secret, without its value, instead of a sentence
-    #[arg(short, long, visible_alias = "output", value_enum)]
+    /// Print the Secret in this format, without its value
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
 }
 
@@ -41,7 +41,7 @@ pub struct Arguments {
 pub struct Content {
     #[command(flatten)]
     source: input::Source,
-    /// What the Secret holds; default: cert where --cert is given, else value
+    /// The type of the Secret. Default: cert with --cert, otherwise value
     #[arg(long, value_enum)]
     r#type: Option<Type>,
     /// A file with a PEM certificate chain

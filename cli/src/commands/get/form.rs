@@ -1,4 +1,4 @@
-//! The forms in which resources are shown.
+//! The output formats of `get`.
 
 use std::time::SystemTime;
 
@@ -7,12 +7,14 @@ use octelium_api::{API_VERSION, Kind, Object, suggest::did_you_mean};
 use serde_json::{Value, json};
 
 use crate::{
+    columns::{self, Site},
     jsonpath::Template,
-    kinds::{self, Page},
+    kinds::Page,
     output::{self, Format, plain},
+    table,
 };
 
-/// What `-o` says.
+/// The value of `-o`.
 #[derive(Debug, Clone)]
 pub enum Out {
     /// One document.
@@ -27,10 +29,10 @@ pub enum Out {
 
 const FORMS: [&str; 5] = ["name", "wide", "json", "yaml", "jsonpath=EXPRESSION"];
 
-/// Reads what `-o` says.
+/// Parses the value of `-o`.
 ///
 /// # Errors
-/// A sentence, if there is no such form or the expression can't be read.
+/// If there is no such format or the expression is invalid.
 pub fn parse(text: &str) -> Result<Out, String> {
     if let Some(expression) = text.strip_prefix("jsonpath=") {
         return Template::parse(expression).map(Out::Path);
@@ -47,23 +49,85 @@ pub fn parse(text: &str) -> Result<Out, String> {
     }
 }
 
-/// The forms, for shells that complete.
+/// The formats, for shell completion.
 pub fn candidates() -> Vec<CompletionCandidate> {
     ["name", "wide", "json", "yaml", "jsonpath="].into_iter().map(CompletionCandidate::new).collect()
 }
 
-/// One resource.
-///
-/// # Errors
-/// If it has no such form.
-pub fn one(object: &Object, out: Option<&Out>) -> anyhow::Result<String> {
-    match out {
-        Some(Out::Document(format)) => output::resource(object, *format),
-        None => Ok(output::resource(object, Format::Yaml)? + &upstream(object).unwrap_or_default()),
-        Some(Out::Name) => Ok(format!("{}\n", plain(object.name()))),
-        Some(Out::Wide) => Ok(table(object.kind(), std::slice::from_ref(object), true)),
-        Some(Out::Path(template)) => Ok(output::any(&template.render(&output::object(object))).into_owned()),
+/// How resources are printed.
+pub struct Form<'a> {
+    /// The value of `-o`.
+    pub out: Option<&'a Out>,
+    /// Whether tables have a header.
+    pub headers: bool,
+    /// The base of URLs.
+    pub site: &'a Site,
+}
+
+impl Form<'_> {
+    /// One resource.
+    ///
+    /// # Errors
+    /// If it can't be serialised.
+    pub fn one(&self, object: &Object) -> anyhow::Result<String> {
+        match self.out {
+            Some(Out::Document(format)) => output::resource(object, *format),
+            None => Ok(output::resource(object, Format::Yaml)? + &upstream(object).unwrap_or_default()),
+            Some(Out::Name) => Ok(format!("{}\n", plain(object.name()))),
+            Some(Out::Wide) => Ok(self.table(object.kind(), std::slice::from_ref(object), false)),
+            Some(Out::Path(template)) => Ok(output::any(&template.render(&output::object(object))).into_owned()),
+        }
     }
+
+    /// The resources of one kind, or of several if `is_mixed`. Names in a mixed list are written as `kind/name`.
+    ///
+    /// # Errors
+    /// If they can't be serialised.
+    pub fn lists(&self, lists: &[(Kind, Page)], is_mixed: bool) -> anyhow::Result<String> {
+        let objects = || lists.iter().flat_map(|(_, page)| &page.items);
+        let only = lists.first().filter(|_| !is_mixed);
+        let document = || match only {
+            Some((kind, page)) => list(*kind, page),
+            None => output::list(objects()),
+        };
+        let name = |object: &Object| format!("{}{}\n", prefix(object.kind(), is_mixed), plain(object.name()));
+        match self.out {
+            Some(Out::Document(format)) => output::document(&document(), *format),
+            Some(Out::Name) => Ok(objects().map(name).collect()),
+            Some(Out::Path(template)) => Ok(output::any(&template.render(&document())).into_owned()),
+            None | Some(Out::Wide) if self.headers && objects().next().is_none() => {
+                Ok(format!("no {} found\n", only.map_or("resources", |(kind, _)| kind.name())))
+            }
+            None | Some(Out::Wide) => {
+                let lists = lists.iter().filter(|(_, page)| !page.items.is_empty());
+                let tables: Vec<_> = lists.map(|(kind, page)| self.table(*kind, &page.items, is_mixed)).collect();
+                Ok(tables.join(if self.headers { "\n" } else { "" }))
+            }
+        }
+    }
+
+    /// Whether tables have the additional columns.
+    pub fn is_wide(&self) -> bool {
+        matches!(self.out, Some(Out::Wide))
+    }
+
+    fn table(&self, kind: Kind, objects: &[Object], is_mixed: bool) -> String {
+        if kind == Kind::Service {
+            self.site.note_port_forward();
+        }
+        let now = SystemTime::now();
+        let row = |object| {
+            let mut cells = columns::cells(object, self.is_wide(), self.site, now);
+            cells[0].insert_str(0, &prefix(kind, is_mixed));
+            cells
+        };
+        let text = table::text(&columns::of(kind, self.is_wide()), objects.iter().map(row).collect());
+        text.split_inclusive('\n').skip(usize::from(!self.headers)).collect()
+    }
+}
+
+fn prefix(kind: Kind, is_mixed: bool) -> String {
+    if is_mixed { format!("{}/", kind.name().to_ascii_lowercase()) } else { String::new() }
 }
 
 /// The column UPSTREAM of a Service with containers. It is a comment on one line, so that the output stays YAML.
@@ -71,40 +135,6 @@ fn upstream(object: &Object) -> Option<String> {
     let Object::Service(service) = object else { return None };
     let text = octelium_api::container::summary(service)?.text.replace(char::is_whitespace, " ");
     Some(format!("# UPSTREAM  {}\n", plain(&text)))
-}
-
-/// A list.
-///
-/// # Errors
-/// If it has no such form.
-pub fn many(kind: Kind, page: &Page, out: Option<&Out>) -> anyhow::Result<String> {
-    match out {
-        Some(Out::Document(format)) => output::document(&list(kind, page), *format),
-        Some(Out::Name) => Ok(page.items.iter().map(|object| format!("{}\n", plain(object.name()))).collect()),
-        Some(Out::Path(template)) => Ok(output::any(&template.render(&list(kind, page))).into_owned()),
-        None | Some(Out::Wide) if page.items.is_empty() => Ok(format!("no {kind} found\n")),
-        None => Ok(table(kind, &page.items, false)),
-        Some(Out::Wide) => Ok(table(kind, &page.items, true)),
-    }
-}
-
-fn table(kind: Kind, items: &[Object], wide: bool) -> String {
-    let now = SystemTime::now();
-    let rows = items.iter().map(|object| cells(object, wide, now)).collect();
-    let mut columns = kinds::columns(kind).to_vec();
-    if wide {
-        columns.extend(kinds::WIDE_COLUMNS);
-    }
-    output::table(&columns, rows)
-}
-
-/// The cells of a resource's row.
-pub fn cells(object: &Object, wide: bool, now: SystemTime) -> Vec<String> {
-    let mut cells = kinds::row(object, now);
-    if wide {
-        cells.extend(kinds::wide_cells(object));
-    }
-    cells
 }
 
 /// `<kind>List`, with `items` even where there are none.
@@ -144,6 +174,18 @@ mod tests {
 
     fn out(text: &str) -> Option<Out> {
         Some(parse(text).unwrap())
+    }
+
+    fn site() -> Site {
+        Site { domain: "x.org".to_owned(), address: ("10.0.0.1".to_owned(), 443) }
+    }
+
+    fn many(kind: Kind, page: &Page, out: Option<&Out>) -> anyhow::Result<String> {
+        Form { out, headers: true, site: &site() }.lists(&[(kind, Page::of(page.items.clone()))], false)
+    }
+
+    fn one(object: &Object, out: Option<&Out>) -> anyhow::Result<String> {
+        Form { out, headers: true, site: &site() }.one(object)
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `get --watch`: what there is, and then each change of it.
+//! `get --watch`: prints the resources, and then each change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,18 +7,20 @@ use std::{
 
 use octelium_api::{Kind, Object, control::WaitForChangeRequest};
 use serde_json::json;
-use tonic::Code;
 
 use super::{
     Arguments,
-    form::{self, Out},
+    form::{Form, Out},
     list,
 };
 use crate::{
-    kinds::{self, full_name},
+    columns,
+    exit::{self, Exit},
+    names,
     output::{self, Colour, Format, paint, plain},
-    rpc,
     session::Cluster,
+    table::{self, Layout},
+    targets::Targets,
 };
 
 /// What happened to a resource since it was shown last.
@@ -29,40 +31,69 @@ enum Event {
     Deleted,
 }
 
-/// What was shown last, by uid.
+impl Event {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Added => "ADDED",
+            Self::Changed => "CHANGED",
+            Self::Deleted => "DELETED",
+        }
+    }
+
+    fn colour(self) -> Colour {
+        match self {
+            Self::Added => Colour::Green,
+            Self::Changed => Colour::Yellow,
+            Self::Deleted => Colour::Red,
+        }
+    }
+}
+
+/// The resources as they were last printed, by uid.
 type Shown = BTreeMap<String, Object>;
 
-/// Shows changes until Ctrl-C, or until nobody reads them any more.
+/// Prints changes until Ctrl-C, or until stdout is closed. `targets` are of one kind.
 ///
 /// # Errors
-/// If the server refuses or can't be reached.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+/// If the server refuses or is unreachable.
+pub async fn run(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    targets: &Targets,
+    form: &Form<'_>,
+) -> anyhow::Result<()> {
     tokio::select! {
-        ended = follow(cluster, arguments) => ended,
+        ended = follow(cluster, arguments, targets, form) => ended,
         interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
     }
 }
 
-async fn follow(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    // The index comes first: what changes between it and the list is listed again, and then nothing is new.
-    let mut index = wait(cluster, arguments.kind, 0).await?;
+async fn follow(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    targets: &Targets,
+    form: &Form<'_>,
+) -> anyhow::Result<()> {
+    let kind = targets.kinds()[0];
+    // The index is read before the list, so that no change between the two is missed.
+    let mut index = wait(cluster, kind, 0).await?;
     let mut shown = Shown::new();
-    let mut first = true;
+    // Empty columns stay, because a later row may fill them.
+    let mut header = form.headers.then(|| table::header(&[vec!["Event"], columns::of(kind, form.is_wide())].concat()));
+    let mut layout = Layout::at_least(&[Event::Changed.word().len()]);
     loop {
-        let now = current(cluster, arguments).await?;
+        let now = current(cluster, arguments, targets).await?;
         let events = compare(&shown, &now);
-        if first && matches!(arguments.out, None | Some(Out::Wide)) && !output::part(&header(arguments))? {
+        let text = match form.out {
+            None | Some(Out::Wide) => rows(&events, header.take(), &mut layout, form),
+            Some(out) => events.iter().map(|(event, object)| text(*event, object, out)).collect::<Result<_, _>>()?,
+        };
+        if !output::part(&text)? {
             return Ok(());
-        }
-        first = false;
-        for (event, object) in &events {
-            if !output::part(&text(*event, object, arguments.out.as_ref())?)? {
-                return Ok(());
-            }
         }
         shown = now.into_iter().map(|object| (object.uid().to_owned(), object)).collect();
         loop {
-            let next = wait(cluster, arguments.kind, index).await?;
+            let next = wait(cluster, kind, index).await?;
             if next > index {
                 index = next;
                 break;
@@ -78,23 +109,23 @@ async fn wait(cluster: &mut Cluster, kind: Kind, after: u64) -> anyhow::Result<u
 }
 
 /// The resources that are watched, as they are now.
-async fn current(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Vec<Object>> {
-    let kind = arguments.kind;
-    if kind != Kind::ClusterConfig && arguments.name.is_none() {
-        return Ok(list(cluster, arguments).await?.items);
-    }
-    let name = arguments.name.as_deref().map(|name| full_name(kind, name)).unwrap_or_default();
-    match cluster.core(async |core| kinds::get(core, kind, &name).await).await {
-        Ok(object) => Ok(vec![object]),
-        // It may come yet, or come again.
-        Err(error) if error.downcast_ref::<rpc::Error>().is_some_and(|error| error.code() == Code::NotFound) => {
-            Ok(Vec::new())
+async fn current(cluster: &mut Cluster, arguments: &Arguments, targets: &Targets) -> anyhow::Result<Vec<Object>> {
+    let ids = match targets {
+        Targets::Kinds(kinds) => return Ok(list(cluster, arguments, kinds[0]).await?.items),
+        Targets::Named(ids) => ids,
+    };
+    let mut found = Vec::new();
+    for (kind, name) in ids {
+        match names::get(cluster, *kind, name).await {
+            // It may be created later.
+            Err(error) if exit::of(&error) == Exit::NotFound => {}
+            object => found.push(object?),
         }
-        Err(error) => Err(error),
     }
+    Ok(found)
 }
 
-/// What differs, in the order of `now`, what is gone last.
+/// The changes in the order of `now`, followed by the deletions.
 fn compare(shown: &Shown, now: &[Object]) -> Vec<(Event, Object)> {
     let come = now.iter().filter_map(|object| match shown.get(object.uid()) {
         None => Some((Event::Added, object.clone())),
@@ -107,33 +138,28 @@ fn compare(shown: &Shown, now: &[Object]) -> Vec<(Event, Object)> {
     come.chain(gone).collect()
 }
 
-fn header(arguments: &Arguments) -> String {
-    let mut cells = vec!["EVENT".to_owned()];
-    cells.extend(kinds::columns(arguments.kind).iter().map(|column| column.to_uppercase()));
-    if matches!(arguments.out, Some(Out::Wide)) {
-        cells.extend(kinds::WIDE_COLUMNS.iter().map(|column| column.to_uppercase()));
+/// The changes as rows of a table, below `header` if there is one.
+fn rows(events: &[(Event, Object)], header: Option<Vec<String>>, layout: &mut Layout, form: &Form<'_>) -> String {
+    let row = |(event, object): &(Event, Object)| {
+        [vec![event.word().to_owned()], columns::cells(object, form.is_wide(), form.site, SystemTime::now())].concat()
+    };
+    let mut lines = layout.lines(&header.into_iter().chain(events.iter().map(row)).collect::<Vec<_>>());
+    for (line, (event, _)) in lines.iter_mut().rev().zip(events.iter().rev()) {
+        line.replace_range(..event.word().len(), &paint(event.word(), event.colour(), output::coloured()));
     }
-    output::line(&cells)
+    lines.concat()
 }
 
-/// One change: a line, or a document of its own.
-fn text(event: Event, object: &Object, out: Option<&Out>) -> anyhow::Result<String> {
-    let (word, colour) = match event {
-        Event::Added => ("ADDED", Colour::Green),
-        Event::Changed => ("CHANGED", Colour::Yellow),
-        Event::Deleted => ("DELETED", Colour::Red),
-    };
+/// One change in a format for programs.
+fn text(event: Event, object: &Object, out: &Out) -> anyhow::Result<String> {
+    let word = event.word();
     let document = || json!({ "event": word, "object": output::object(object) });
     match out {
-        None | Some(Out::Wide) => {
-            let cells = form::cells(object, out.is_some(), SystemTime::now());
-            Ok(format!("{}  {}", paint(word, colour, output::coloured()), output::line(&cells)))
-        }
-        Some(Out::Name) => Ok(format!("{word} {}\n", plain(object.name()))),
+        Out::Name | Out::Wide => Ok(format!("{word} {}\n", plain(object.name()))),
         // On one line, so that programs know where it ends.
-        Some(Out::Document(Format::Json)) => Ok(format!("{}\n", document())),
-        Some(Out::Document(Format::Yaml)) => Ok(format!("---\n{}", output::document(&document(), Format::Yaml)?)),
-        Some(Out::Path(template)) => Ok(output::any(&template.render(&output::object(object))).into_owned()),
+        Out::Document(Format::Json) => Ok(format!("{}\n", document())),
+        Out::Document(Format::Yaml) => Ok(format!("---\n{}", output::document(&document(), Format::Yaml)?)),
+        Out::Path(template) => Ok(output::any(&template.render(&output::object(object))).into_owned()),
     }
 }
 
@@ -169,11 +195,10 @@ mod tests {
     #[test]
     fn a_change_is_one_document() {
         let object = user("ann", "1");
-        let json = text(Event::Added, &object, Some(&form::parse("json").unwrap())).unwrap();
+        let json = text(Event::Added, &object, &Out::Document(Format::Json)).unwrap();
         assert!(json.ends_with("}\n") && json.lines().count() == 1, "{json}");
-        let yaml = text(Event::Deleted, &object, Some(&form::parse("yaml").unwrap())).unwrap();
+        let yaml = text(Event::Deleted, &object, &Out::Document(Format::Yaml)).unwrap();
         assert!(yaml.starts_with("---\nevent: DELETED\n"), "{yaml}");
-        assert_eq!(text(Event::Changed, &object, Some(&form::parse("name").unwrap())).unwrap(), "CHANGED ann\n");
-        assert!(text(Event::Changed, &object, None).unwrap().starts_with("CHANGED  ann"));
+        assert_eq!(text(Event::Changed, &object, &Out::Name).unwrap(), "CHANGED ann\n");
     }
 }

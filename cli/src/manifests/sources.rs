@@ -1,4 +1,4 @@
-//! Which files are manifests, and their text.
+//! Finds the manifest files in a directory and reads their text.
 
 use std::{
     fs::{self, File},
@@ -8,42 +8,52 @@ use std::{
 
 use anyhow::{Context, bail};
 
-/// Deeper directories than this are taken for a mistake.
+/// The limit on nested directories.
 const DEPTH_MAX: usize = 64;
-/// So are more files, and more bytes in all of them.
+/// The limits on the number of files and on their total size.
 const FILES_MAX: usize = 10_000;
 const TOTAL_BYTES_MAX: usize = 256 << 20;
 
 /// The text of one manifest file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Source {
-    /// As it is called in errors.
+    /// Its name in error messages.
     pub name: String,
     /// Its content.
     pub text: String,
 }
 
-/// Reads a file, a directory, or stdin for `-`. No file may be larger than `bytes_max`.
+/// What happens to the files and folders in a directory whose names start with a dot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DotFiles {
+    /// They are skipped, because they usually belong to other tools: `.github`, `.gitlab-ci.yml`.
+    Skip,
+    /// They are read like the others.
+    Read,
+}
+
+/// The name of an argument in messages.
+pub fn name(path: &Path) -> String {
+    if path == Path::new("-") { "stdin".to_owned() } else { path.display().to_string() }
+}
+
+/// Reads a file, a directory, or stdin for `-`. Returns the texts and the skipped dot files.
 ///
 /// # Errors
-/// If any can't be read, is too large or isn't text; if a directory has no manifests.
-pub fn read(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<Source>> {
+/// If a file can't be read, is larger than `bytes_max` or isn't text.
+pub fn read(path: &Path, dot_files: DotFiles, bytes_max: usize) -> anyhow::Result<(Vec<Source>, Vec<PathBuf>)> {
+    let shown = || name(path);
     if path == Path::new("-") {
-        return Ok(vec![Source {
-            name: "stdin".to_owned(),
-            text: text(io::stdin().lock(), bytes_max).context("stdin")?,
-        }]);
+        let text = text(io::stdin().lock(), bytes_max).with_context(shown)?;
+        return Ok((vec![Source { name: shown(), text }], Vec::new()));
     }
-    let shown = || path.display().to_string();
     if !fs::metadata(path).with_context(shown)?.is_dir() {
-        return Ok(vec![file(path, bytes_max)?]);
+        return Ok((vec![file(path, bytes_max)?], Vec::new()));
     }
-    let mut paths = Vec::new();
     let root = path.canonicalize().with_context(shown)?;
-    find(path, &root, DEPTH_MAX, &mut paths)?;
-    if paths.is_empty() {
-        bail!("{} has no .yaml, .yml or .json files", shown());
-    }
+    let mut search = Search { root, dot_files, paths: Vec::new(), skipped: Vec::new() };
+    find(path, DEPTH_MAX, &mut search)?;
+    let Search { paths, skipped, .. } = search;
     let mut total = 0;
     let mut sources = Vec::with_capacity(paths.len());
     for path in paths {
@@ -54,11 +64,19 @@ pub fn read(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<Source>> {
         }
         sources.push(source);
     }
-    Ok(sources)
+    Ok((sources, skipped))
+}
+
+/// The state of a walk through the directory `root`.
+struct Search {
+    root: PathBuf,
+    dot_files: DotFiles,
+    paths: Vec<PathBuf>,
+    skipped: Vec<PathBuf>,
 }
 
 /// Collects the manifests below `directory` in the order of their names.
-fn find(directory: &Path, root: &Path, depth: usize, paths: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+fn find(directory: &Path, depth: usize, search: &mut Search) -> anyhow::Result<()> {
     let shown = || directory.display().to_string();
     if depth == 0 {
         bail!("{}: directories are nested deeper than {DEPTH_MAX}", shown());
@@ -68,17 +86,21 @@ fn find(directory: &Path, root: &Path, depth: usize, paths: &mut Vec<PathBuf>) -
     for entry in entries {
         let path = entry.path();
         let r#type = entry.file_type().with_context(|| path.display().to_string())?;
-        // Kubernetes mounts the files of a ConfigMap as links into such a directory: there they are a second time.
+        // Kubernetes mounts the files of a ConfigMap as links into such a directory. They would be read twice.
         if entry.file_name().as_encoded_bytes().starts_with(b"..") {
             continue;
         }
-        if r#type.is_dir() || r#type.is_symlink() && leads_below(&path, root)? {
-            find(&path, root, depth - 1, paths)?;
-        } else if is_manifest(&path) && (r#type.is_file() || leads_to_file(&path, root)?) {
-            if paths.len() == FILES_MAX {
-                bail!("{}: more than {FILES_MAX} manifests", root.display());
+        if search.dot_files == DotFiles::Skip && entry.file_name().as_encoded_bytes().starts_with(b".") {
+            if path.is_dir() || is_manifest(&path) {
+                search.skipped.push(path);
             }
-            paths.push(path);
+        } else if r#type.is_dir() || r#type.is_symlink() && leads_below(&path, &search.root)? {
+            find(&path, depth - 1, search)?;
+        } else if is_manifest(&path) && (r#type.is_file() || leads_to_file(&path, &search.root)?) {
+            if search.paths.len() == FILES_MAX {
+                bail!("{}: more than {FILES_MAX} manifests", search.root.display());
+            }
+            search.paths.push(path);
         }
     }
     Ok(())
@@ -128,12 +150,12 @@ fn file(path: &Path, bytes_max: usize) -> anyhow::Result<Source> {
     Ok(Source { name: shown(), text: text(file, bytes_max).with_context(shown)? })
 }
 
-/// The whole text; pipes don't tell their length beforehand.
+/// The whole text; the length of a pipe isn't known in advance.
 fn text(from: impl Read, bytes_max: usize) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     from.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > bytes_max {
-        bail!("a manifest has at most {bytes_max} bytes, and this one more");
+        bail!("the manifest is larger than {bytes_max} bytes");
     }
     Ok(octelium_api::text::decode(bytes)?)
 }
@@ -143,6 +165,10 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    fn read(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<Source>> {
+        Ok(super::read(path, DotFiles::Skip, bytes_max)?.0)
+    }
 
     fn names(directory: &Path) -> anyhow::Result<Vec<String>> {
         let sources = read(directory, 1_000)?;
@@ -197,7 +223,7 @@ mod tests {
     #[test]
     fn what_is_too_large_or_no_text_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        assert!(read(directory.path(), 10).unwrap_err().to_string().contains("no .yaml"));
+        assert_eq!(read(directory.path(), 10).unwrap(), []);
         let path = directory.path().join("a.yaml");
         fs::write(&path, "0123456789").unwrap();
         assert_eq!(read(&path, 10).unwrap()[0].text, "0123456789");

@@ -1,0 +1,307 @@
+//! The columns of each kind, and the cells of a resource.
+
+use std::{collections::BTreeSet, net::IpAddr, time::SystemTime};
+
+use octelium_api::{Kind, Object, config::upstream_urls, container, core, meta, name};
+
+use crate::{
+    config::Settings,
+    output,
+    time::{age, remaining},
+};
+
+const HTTPS_PORT: u16 = 443;
+
+/// The columns of a kind's table. The first one is the name that `get` accepts.
+pub fn of(kind: Kind, wide: bool) -> Vec<&'static str> {
+    let usual: &[&str] = match kind {
+        Kind::Service => &["Name", "Mode", "Access", "URL", "Age", "Upstream"],
+        Kind::User => &["Name", "Groups", "Type", "Age", "Email", "Disabled"],
+        Kind::Session => &["Name", "User", "Type", "Expires In", "Age", "State", "Connected"],
+        Kind::Credential => &["Name", "User", "Age", "Type", "Expires In"],
+        Kind::Policy => &["Name", "Rules", "Age", "Disabled"],
+        Kind::Device => &["Name", "User", "State", "Age", "OS Type"],
+        Kind::Authenticator => &["Name", "User", "Type", "Age", "Registered", "State", "Authentications"],
+        Kind::IdentityProvider => &["Name", "Type", "Age", "Disabled"],
+        Kind::Region => &["Name", "Ingress Addresses", "Age"],
+        Kind::Gateway => &["Name", "Region", "Node", "Age"],
+        Kind::Namespace | Kind::Group | Kind::Secret | Kind::Config | Kind::ClusterConfig => &["Name", "Age"],
+    };
+    let more: &[&str] = match kind {
+        _ if !wide => &[],
+        Kind::Service => &["Namespace", "Port", "Addresses", "TLS", "Display Name", "Labels", "UID"],
+        _ => &["Display Name", "Labels", "UID"],
+    };
+    [usual, more].concat()
+}
+
+/// The cells of a resource, one for each column of [`of`].
+pub fn cells(object: &Object, wide: bool, site: &Site, now: SystemTime) -> Vec<String> {
+    let mut cells = usual_cells(object, site, now);
+    if !wide {
+        return cells;
+    }
+    if let Object::Service(service) = object {
+        cells.extend(wide_service_cells(object.name(), service));
+    }
+    let metadata = object.metadata().cloned().unwrap_or_default();
+    let labels: Vec<_> = metadata.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    cells.extend([metadata.display_name, labels.join(","), metadata.uid]);
+    cells
+}
+
+/// The domain and port at which this program reaches the cluster. The URLs of Services are built from them.
+#[derive(Debug, Clone)]
+pub struct Site {
+    /// The cluster's domain.
+    pub domain: String,
+    /// `(host, port)`
+    pub address: (String, u16),
+}
+
+impl From<&Settings> for Site {
+    fn from(settings: &Settings) -> Self {
+        Self { domain: settings.domain.clone(), address: settings.address.clone() }
+    }
+}
+
+impl Site {
+    /// Prints a note if the port in URLs may exist on this machine only.
+    pub fn note_port_forward(&self) {
+        if self.may_be_port_forward() {
+            let port = self.address.1;
+            output::note(&format!(
+                "URLs show the local port {port}; if it is a port-forward, callers use the cluster's public port instead"
+            ));
+        }
+    }
+
+    fn may_be_port_forward(&self) -> bool {
+        let is_localhost = |host: &str| host == "localhost" || host.ends_with(".localhost");
+        let (host, port) = &self.address;
+        let is_loopback = is_localhost(host) || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        is_loopback && *port != HTTPS_PORT && !is_localhost(&self.domain)
+    }
+
+    fn url(&self, service: &str, is_public: bool) -> String {
+        let hosts = name::hosts(service, &self.domain);
+        let host = match name::split_service(service).1 {
+            // All built-in Services are served at the host of the control API.
+            name::API_NAMESPACE => format!("{}.{}", name::API_NAMESPACE, self.domain),
+            _ if !is_public => hosts.private_fqdn,
+            _ if hosts.primary.is_empty() => self.domain.clone(),
+            _ => format!("{}.{}", hosts.primary, self.domain),
+        };
+        match self.address.1 {
+            HTTPS_PORT => format!("https://{host}"),
+            port => format!("https://{host}:{port}"),
+        }
+    }
+}
+
+fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
+    let name = object.name().to_owned();
+    let age = age(object.metadata().and_then(|metadata| metadata.created_at.as_ref()), now);
+    match object {
+        Object::Service(service) => {
+            let spec = service.spec.clone().unwrap_or_default();
+            vec![
+                name.strip_suffix(".default").unwrap_or(&name).to_owned(),
+                word(spec.mode().as_str_name(), "MODE_UNSET"),
+                access(&spec).to_owned(),
+                site.url(&name, spec.is_public),
+                age,
+                container::summary(service).map_or_else(|| served_by(&spec), |summary| summary.text),
+            ]
+        }
+        Object::User(user) => {
+            let spec = user.spec.clone().unwrap_or_default();
+            let r#type = word(spec.r#type().as_str_name(), "TYPE_UNKNOWN");
+            vec![name, spec.groups.join(","), r#type, age, spec.email, yes(spec.is_disabled)]
+        }
+        Object::Session(session) => {
+            let spec = session.spec.clone().unwrap_or_default();
+            let status = session.status.clone().unwrap_or_default();
+            let mut r#type = word(status.r#type().as_str_name(), "TYPE_UNKNOWN");
+            if status.is_browser {
+                r#type.push_str(" (Browser)");
+            }
+            vec![
+                name,
+                reference_name(status.user_ref.as_ref()),
+                r#type,
+                remaining(spec.expires_at.as_ref(), now),
+                age,
+                word(spec.state().as_str_name(), "STATE_UNKNOWN"),
+                yes(status.is_connected),
+            ]
+        }
+        Object::Credential(credential) => {
+            let spec = credential.spec.clone().unwrap_or_default();
+            let r#type = word(spec.r#type().as_str_name(), "TYPE_UNKNOWN");
+            let expires = remaining(spec.expires_at.as_ref(), now);
+            vec![name, spec.user, age, r#type, expires]
+        }
+        Object::Policy(policy) => {
+            let spec = policy.spec.clone().unwrap_or_default();
+            vec![name, spec.rules.len().to_string(), age, yes(spec.is_disabled)]
+        }
+        Object::Device(device) => {
+            let spec = device.spec.clone().unwrap_or_default();
+            let status = device.status.clone().unwrap_or_default();
+            let os = word(status.os_type().as_str_name(), "OS_TYPE_UNKNOWN");
+            let state = word(spec.state().as_str_name(), "STATE_UNKNOWN");
+            vec![name, reference_name(status.user_ref.as_ref()), state, age, os]
+        }
+        Object::Authenticator(authenticator) => {
+            let spec = authenticator.spec.clone().unwrap_or_default();
+            let status = authenticator.status.clone().unwrap_or_default();
+            let attempts = format!("{}/{}", status.successful_authentications, status.total_authentication_attempts);
+            vec![
+                name,
+                reference_name(status.user_ref.as_ref()),
+                word(status.r#type().as_str_name(), "TYPE_UNKNOWN"),
+                age,
+                yes(status.is_registered),
+                word(spec.state().as_str_name(), "STATE_UNKNOWN"),
+                attempts,
+            ]
+        }
+        Object::IdentityProvider(provider) => {
+            let r#type = provider.status.unwrap_or_default();
+            let r#type = word(r#type.r#type().as_str_name(), "TYPE_UNKNOWN");
+            vec![name, r#type, age, yes(provider.spec.as_ref().is_some_and(|spec| spec.is_disabled))]
+        }
+        Object::Region(region) => {
+            let addresses = region.status.as_ref().map(|status| status.ingress_addresses.join(","));
+            vec![name, addresses.unwrap_or_default(), age]
+        }
+        Object::Gateway(gateway) => {
+            let status = gateway.status.clone().unwrap_or_default();
+            let (region, node) = (reference_name(status.region_ref.as_ref()), reference_name(status.node_ref.as_ref()));
+            vec![name, region, node, age]
+        }
+        Object::Namespace(_) | Object::Group(_) | Object::Secret(_) | Object::Config(_) | Object::ClusterConfig(_) => {
+            vec![name, age]
+        }
+    }
+}
+
+fn wide_service_cells(name: &str, service: &core::Service) -> [String; 4] {
+    let spec = service.spec.clone().unwrap_or_default();
+    let status = service.status.clone().unwrap_or_default();
+    let port = [status.port, spec.port].into_iter().find(|port| *port != 0);
+    let addresses = status.addresses.into_iter().filter_map(|address| address.dual_stack_ip);
+    let addresses: Vec<_> = addresses.flat_map(|ip| [ip.ipv4, ip.ipv6]).filter(|ip| !ip.is_empty()).collect();
+    [
+        name::split_service(name).1.to_owned(),
+        port.map(|port| port.to_string()).unwrap_or_default(),
+        addresses.join(","),
+        yes(spec.is_tls),
+    ]
+}
+
+fn access(spec: &core::service::Spec) -> &'static str {
+    match spec {
+        core::service::Spec { is_disabled: true, .. } => "disabled",
+        core::service::Spec { is_anonymous: true, .. } => "anonymous",
+        core::service::Spec { is_public: true, .. } => "public",
+        _ => "private",
+    }
+}
+
+fn reference_name(reference: Option<&meta::ObjectReference>) -> String {
+    reference.map(|reference| reference.name.clone()).unwrap_or_default()
+}
+
+/// An enumeration's value, or nothing where it is `unset`.
+fn word(value: &str, unset: &str) -> String {
+    if value == unset { String::new() } else { value.to_owned() }
+}
+
+fn yes(value: bool) -> String {
+    if value { "True".to_owned() } else { String::new() }
+}
+
+/// The Users whose connected Sessions serve the upstreams of the default configuration.
+fn served_by(spec: &core::service::Spec) -> String {
+    let upstreams = spec.config.iter().flat_map(|config| upstream_urls(config, ""));
+    let users: BTreeSet<_> = upstreams.map(|one| one.user).filter(|user| !user.is_empty()).collect();
+    users.iter().map(|user| format!("via {user}")).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use prost_types::Timestamp;
+
+    use super::*;
+
+    fn site(domain: &str, host: &str, port: u16) -> Site {
+        Site { domain: domain.to_owned(), address: (host.to_owned(), port) }
+    }
+
+    #[test]
+    fn rows_have_a_cell_for_each_column() {
+        for kind in Kind::ALL {
+            for wide in [false, true] {
+                let cells = cells(&kind.decode(&[]).unwrap(), wide, &site("x.org", "10.0.0.1", 443), SystemTime::now());
+                assert_eq!(cells.len(), of(*kind, wide).len(), "{kind}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_url_has_the_shortest_host_of_the_service() {
+        for (service, is_public, url) in [
+            ("api.default", true, "https://api.x.org"),
+            ("api.prod", true, "https://api.prod.x.org"),
+            ("default.prod", true, "https://prod.x.org"),
+            ("default.default", true, "https://x.org"),
+            ("api.prod", false, "https://api.prod.local.x.org"),
+            ("default.octelium-api", true, "https://octelium-api.x.org"),
+            ("auth.octelium-api", true, "https://octelium-api.x.org"),
+        ] {
+            assert_eq!(site("x.org", "10.0.0.1", 443).url(service, is_public), url);
+        }
+        assert_eq!(site("x.org", "10.0.0.1", 8443).url("api.default", true), "https://api.x.org:8443");
+    }
+
+    #[test]
+    fn a_local_port_of_a_remote_domain_may_be_a_port_forward() {
+        for (domain, host, port, expected) in [
+            ("x.org", "127.0.0.1", 8443, true),
+            ("x.org", "::1", 8443, true),
+            ("x.org", "localhost", 8443, true),
+            ("x.org", "127.0.0.1", 443, false),
+            ("x.org", "10.0.0.1", 8443, false),
+            ("octelium.localhost", "127.0.0.1", 8443, false),
+        ] {
+            assert_eq!(site(domain, host, port).may_be_port_forward(), expected, "{domain} {host}:{port}");
+        }
+    }
+
+    #[test]
+    fn a_browser_session_is_marked() {
+        let session = core::Session {
+            spec: Some(core::session::Spec {
+                state: core::session::spec::State::Active.into(),
+                expires_at: Some(Timestamp { seconds: 2_000, nanos: 0 }),
+                ..Default::default()
+            }),
+            status: Some(core::session::Status {
+                r#type: core::session::status::Type::Clientless.into(),
+                is_browser: true,
+                user_ref: Some(meta::ObjectReference { name: "ann".into(), ..Default::default() }),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_900);
+        assert_eq!(
+            cells(&session.into(), false, &site("x.org", "10.0.0.1", 443), now),
+            ["", "ann", "CLIENTLESS (Browser)", "100s", "", "ACTIVE", ""]
+        );
+    }
+}

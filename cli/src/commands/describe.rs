@@ -1,0 +1,88 @@
+//! `describe`: prints the details of resources for people to read.
+
+use std::{collections::BTreeMap, time::SystemTime};
+
+use octelium_api::{Kind, Object, manifest, meta::CommonListOptions};
+
+use crate::{
+    columns::{self, Site},
+    exit::Failures,
+    names,
+    output::{self, plain},
+    pages,
+    session::Cluster,
+    targets::{Targets, Words},
+};
+
+/// What to describe.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    words: Words,
+}
+
+/// Describes the named resources, or all resources of a kind.
+///
+/// # Errors
+/// If a resource doesn't exist, or an [`rpc::Error`](crate::rpc::Error).
+pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    let targets = arguments.words.targets()?;
+    let mut failures = Failures::default();
+    let mut objects = Vec::new();
+    for kind in targets.kinds() {
+        match &targets {
+            Targets::Named(ids) if ids.len() == 1 => objects.push(names::find(cluster, kind, &ids[0].1).await?),
+            Targets::Named(ids) => objects.extend(names::find_all(cluster, kind, ids, &mut failures).await?),
+            Targets::Kinds(_) => {
+                let all = pages::all(cluster, kind, CommonListOptions::default(), None).await?.items;
+                objects
+                    .extend(all.into_iter().filter(|object| arguments.words.namespace.includes(kind, object.name())));
+            }
+        }
+    }
+    let site = Site::from(cluster.settings());
+    if objects.iter().any(|object| object.kind() == Kind::Service) {
+        site.note_port_forward();
+    }
+    if objects.is_empty() && failures.is_empty() {
+        output::note("no resources found");
+    }
+    let texts: Vec<_> = objects.iter().map(|object| text(object, &site, SystemTime::now())).collect();
+    output::result(&plain(&texts.join("\n")))?;
+    failures.finish("the output is incomplete")
+}
+
+/// The columns of `get -o wide` and the metadata, one on each line, followed by `spec` and `status` as YAML.
+fn text(object: &Object, site: &Site, now: SystemTime) -> String {
+    let metadata = object.metadata().cloned().unwrap_or_default();
+    let mut fields: Vec<_> =
+        columns::of(object.kind(), true).into_iter().zip(columns::cells(object, true, site, now)).collect();
+    fields.insert(1, ("Kind", object.kind().to_string()));
+    fields.extend([
+        ("Description", metadata.description),
+        ("Annotations", pairs(&metadata.annotations)),
+        ("Tags", metadata.tags.join(",")),
+        ("Created", metadata.created_at.map(|at| at.to_string()).unwrap_or_default()),
+        ("Updated", metadata.updated_at.map(|at| at.to_string()).unwrap_or_default()),
+    ]);
+    fields.retain(|(_, value)| !value.is_empty());
+    let width = fields.iter().map(|(label, _)| label.len() + 2).max().unwrap_or_default();
+    let mut text = String::new();
+    for (label, value) in fields {
+        text.push_str(&format!("{:width$} {}\n", format!("{label}:"), value.replace('\n', " ")));
+    }
+    let yaml = manifest::to_yaml(&output::without_secrets(object));
+    for line in yaml.lines().skip_while(|line| !line.starts_with("spec:") && !line.starts_with("status:")) {
+        let line = match line.split_once(':') {
+            Some(("spec", rest)) => format!("Spec:{rest}\n"),
+            Some(("status", rest)) => format!("Status:{rest}\n"),
+            _ => format!("{line}\n"),
+        };
+        text.push_str(&line);
+    }
+    text
+}
+
+fn pairs(map: &BTreeMap<String, String>) -> String {
+    map.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
+}
