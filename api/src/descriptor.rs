@@ -10,12 +10,12 @@ use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
 use prost_types::method_options::IdempotencyLevel;
 
 /// The same as a `google.protobuf.FileDescriptorSet`.
-pub static BYTES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub static BYTES: &[u8] = include_bytes!("../generated/descriptors.bin");
 
 /// Every file of `api/proto`.
 pub fn pool() -> &'static DescriptorPool {
     static POOL: OnceLock<DescriptorPool> = OnceLock::new();
-    POOL.get_or_init(|| DescriptorPool::decode(BYTES).expect("the build script wrote these descriptors"))
+    POOL.get_or_init(|| DescriptorPool::decode(BYTES).expect("the generated descriptors are valid"))
 }
 
 /// The descriptor of a generated message.
@@ -52,8 +52,8 @@ fn path_of(method: &MethodDescriptor) -> String {
 
 /// The descriptor of a generated message, from a part of [`BYTES`] that has all it is made of.
 pub(crate) fn among<M: Name>(files: &[u8]) -> MessageDescriptor {
-    let pool = DescriptorPool::decode(files).expect("the build script wrote these descriptors");
-    pool.get_message_by_name(&M::full_name()).expect("the build script chose them for this message")
+    let pool = DescriptorPool::decode(files).expect("the generated descriptors are valid");
+    pool.get_message_by_name(&M::full_name()).expect("the descriptors were generated for this message")
 }
 
 #[cfg(test)]

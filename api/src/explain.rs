@@ -10,8 +10,8 @@ use crate::{
     validate::{not_served, value_not_served},
 };
 
-/// `full.name<tab>comment`, written by the build script.
-static DOCS: &str = include_str!(concat!(env!("OUT_DIR"), "/docs.txt"));
+/// `full.name<tab>comment`, generated from the `.proto` files.
+static DOCS: &str = include_str!("../generated/docs.txt");
 
 /// The explanation of a member of a resource, or of a kind as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -40,7 +40,7 @@ macro_rules! kinds {
             pub fn descriptor(self) -> MessageDescriptor {
                 match self {
                     $(Self::$kind => {
-                        static FILES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/", stringify!($kind), ".bin"));
+                        static FILES: &[u8] = include_bytes!(concat!("../generated/", stringify!($kind), ".bin"));
                         static MESSAGE: LazyLock<MessageDescriptor> =
                             LazyLock::new(|| descriptor::among::<core::$kind>(FILES));
                         MESSAGE.clone()

@@ -42,5 +42,5 @@ pub mod clients {
         clippy::allow_attributes_without_reason,
         reason = "generated code"
     )]
-    include!(concat!(env!("OUT_DIR"), "/clients/clients.rs"));
+    include!("../generated/clients/clients.rs");
 }

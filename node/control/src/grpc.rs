@@ -68,7 +68,7 @@ pub fn prepare() {
 impl Tools {
     fn shared() -> &'static Self {
         static TOOLS: OnceLock<Tools> = OnceLock::new();
-        TOOLS.get_or_init(|| Self::new().expect("the build script wrote these descriptors"))
+        TOOLS.get_or_init(|| Self::new().expect("the generated descriptors are valid"))
     }
 
     fn new() -> Result<Self, tonic_reflection::server::Error> {

@@ -287,7 +287,7 @@ spec:
                 nullable: true
                 type: string
               isDisabled:
-                description: "Refuses log-ins with it. Sessions that exist go on. Default: false."
+                description: "Rejects logins with it, and requests of the Sessions that it created. Default: false."
                 nullable: true
                 type: boolean
               maxAuthentications:

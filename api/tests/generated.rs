@@ -1,6 +1,15 @@
-//! Compiles the `.proto` files without a `protoc` binary and keeps their descriptors for the JSON and YAML forms.
+//! `api/generated` holds what the `.proto` files compile to, so that building the gateway needs no compiler for them. After a
+//! change in `api/proto`, write it again: `UPDATE=1 cargo test --workspace --test generated`.
 
-use std::{collections::HashSet, env, error::Error, fmt::Write, fs, path::PathBuf};
+use std::{
+    collections::{BTreeMap, HashSet},
+    env,
+    error::Error,
+    ffi::OsString,
+    fmt::Write,
+    fs,
+    path::Path,
+};
 
 use prost_reflect::{
     DescriptorPool, FileDescriptor, Kind, MessageDescriptor,
@@ -16,10 +25,33 @@ const PROTOS: &[&str] = &[
     "octelium/control/v1/control.proto",
 ];
 
-fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=proto");
-    let descriptors = protox::compile(PROTOS, ["proto"])?;
-    let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
+#[test]
+fn the_generated_files_match_the_proto_files() {
+    let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join("generated");
+    if env::var_os("UPDATE").is_some() {
+        fs::remove_dir_all(&committed).unwrap();
+        generate(&committed).unwrap();
+    }
+    let fresh = tempfile::tempdir().unwrap();
+    generate(fresh.path()).unwrap();
+    for folder in ["", "clients"] {
+        let (committed, fresh) = (files(&committed.join(folder)), files(&fresh.path().join(folder)));
+        let stale: HashSet<_> =
+            committed.keys().chain(fresh.keys()).filter(|name| committed.get(*name) != fresh.get(*name)).collect();
+        assert!(stale.is_empty(), "{stale:?} in api/generated/{folder} are stale: run this test with UPDATE=1");
+    }
+}
+
+fn files(folder: &Path) -> BTreeMap<OsString, Vec<u8>> {
+    let entries = fs::read_dir(folder).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_file());
+    entries.map(|entry| (entry.file_name(), fs::read(entry.path()).unwrap())).collect()
+}
+
+/// Writes messages, servers, clients, descriptors and comments to `out`.
+fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
+    let clients = out.join("clients");
+    fs::create_dir_all(&clients)?;
+    let descriptors = protox::compile(PROTOS, [Path::new(env!("CARGO_MANIFEST_DIR")).join("proto")])?;
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
     fs::write(out.join("docs.txt"), docs(&pool)?)?;
     let bare = without_sources(&descriptors);
@@ -37,12 +69,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         .generate_default_stubs(true)
         .btree_map(".")
         .codec_path("crate::strict::StrictCodec")
+        .out_dir(out)
         .include_file("pb.rs")
         .compile_fds_with_config(descriptors.clone(), messages)?;
 
     // Clients over the same messages: lenient, since a newer server may answer with more than they know.
-    let clients = out.join("clients");
-    fs::create_dir_all(&clients)?;
     tonic_prost_build::configure()
         .build_server(false)
         .build_transport(false)
