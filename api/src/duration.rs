@@ -53,6 +53,40 @@ pub fn checked(duration: &Duration) -> Result<Time, Error> {
     }
 }
 
+/// Reads a duration that is written as text: `500ms`, `10s`, `1m30s`, `2h`, `30d`, `1week`, `3 months`. A month is 30 days.
+///
+/// Manifests, node settings and flags all use this spelling. `None` if the text is something else or too long for `u64`
+/// milliseconds.
+pub fn parse(text: &str) -> Option<Time> {
+    let mut total: u64 = 0;
+    let mut rest = text;
+    loop {
+        let (number, after) = rest.split_at(rest.find(|character: char| !character.is_ascii_digit())?);
+        let (unit, after) =
+            after.split_at(after.find(|character: char| character.is_ascii_digit()).unwrap_or(after.len()));
+        total = total.checked_add(number.parse::<u64>().ok()?.checked_mul(unit_milliseconds(unit.trim())?)?)?;
+        if after.is_empty() {
+            return Some(Time::from_millis(total));
+        }
+        rest = after;
+    }
+}
+
+/// Units are in lower case only: `M` means minutes in some programs and months in others.
+fn unit_milliseconds(unit: &str) -> Option<u64> {
+    let seconds = match unit {
+        "ms" | "millisecond" | "milliseconds" => return Some(1),
+        "s" | "sec" | "second" | "seconds" => 1,
+        "m" | "min" | "minute" | "minutes" => 60,
+        "h" | "hour" | "hours" => 3600,
+        "d" | "day" | "days" => DAY_SECONDS,
+        "w" | "week" | "weeks" => 7 * DAY_SECONDS,
+        "mo" | "month" | "months" => 30 * DAY_SECONDS,
+        _ => return None,
+    };
+    Some(seconds * 1000)
+}
+
 /// The shortest form of `time` in whole units, rounded down to milliseconds. Saturates at `u32::MAX` days.
 pub fn from_std(time: Time) -> Duration {
     let fits = |count: u128| u32::try_from(count).ok();
@@ -94,6 +128,27 @@ mod tests {
         }
         assert_eq!(to_std(&of(Type::Milliseconds(1500))), Some(Time::from_millis(1500)));
         assert_eq!(to_std(&Duration::default()), None);
+    }
+
+    #[test]
+    fn text_has_units_and_may_have_several() {
+        for (text, milliseconds) in [
+            ("500ms", 500),
+            ("0s", 0),
+            ("1m30s", 90_000),
+            ("1h0m1s", 3_601_000),
+            ("1h 30m", 5_400_000),
+            ("1 day", 86_400_000),
+            ("2weeks", 1_209_600_000),
+            ("1mo", 2_592_000_000),
+        ] {
+            assert_eq!(parse(text), Some(Time::from_millis(milliseconds)), "{text}");
+        }
+        for text in
+            ["", "10", "1m30", "m", "1.5s", "1,5s", "1M", "-1s", "1 000s", "99999999999999999999s", "9999999999999w"]
+        {
+            assert_eq!(parse(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod read;
 mod scalar;
 mod source_map;
 mod tree;
+mod unknown_key;
 mod write;
 mod yaml;
 

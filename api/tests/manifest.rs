@@ -411,3 +411,51 @@ fn a_custom_resource_that_kubernetes_would_read_otherwise_is_refused() {
         assert!(errors(&text)[0].contains(expected), "{:?}", errors(&text));
     }
 }
+
+#[test]
+fn each_kind_is_read_however_it_was_saved_or_refused_with_the_cause() {
+    let read = |bytes: Vec<u8>| {
+        let text = octelium_api::text::decode(bytes).map_err(|error| error.to_string())?;
+        let documents =
+            manifest::parse("test.yaml", &text, &Limits::default()).map_err(|errors| errors[0].to_string())?;
+        Ok::<_, String>(documents.into_iter().map(|document| document.object.encode()).collect::<Vec<_>>())
+    };
+    for clean in include_str!("cases/each-kind.yaml").split("---\n") {
+        let expected = read(clean.into()).unwrap();
+        let windows = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
+        for saved in [
+            windows.clone().into_bytes(),
+            windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            clean.replace('\n', " \t\n\n").into_bytes(),
+            clean.trim_end().into(),
+            format!("# Größe\n---\n{clean}...\n").into_bytes(),
+        ] {
+            assert_eq!(read(saved).as_ref(), Ok(&expected), "{clean}");
+        }
+        for (saved, cause) in [
+            (clean.replace(": ", ":\u{a0}").into_bytes(), "U+00A0 (no-break space)"),
+            (clean.replace("  ", "\t").into_bytes(), "indent with blanks"),
+            (clean.replace("kind:", "Kind:").into_bytes(), "is `Kind` meant to be it?"),
+            (format!("{clean}spec: {{}}\n").into_bytes(), "twice"),
+            ([b"# Gr\xf6\xdfe\n", clean.as_bytes()].concat(), "line 1 is not UTF-8"),
+        ] {
+            let error = read(saved).unwrap_err();
+            assert!(error.contains(cause), "{clean}: {error}");
+        }
+    }
+}
+
+#[test]
+fn a_duration_is_a_text_or_a_mapping() {
+    let read = |duration: &str| {
+        let text = format!("kind: ClusterConfig\nspec: {{session: {{human: {{accessTokenDuration: {duration}}}}}}}");
+        manifest::parse("test.yaml", &text, &Limits::default()).map(|documents| documents[0].object.encode()).ok()
+    };
+    for (text, mapping) in [("1m", "{minutes: 1}"), ("1m30s", "{seconds: 90}"), ("'2 weeks'", "{days: 14}")] {
+        assert_eq!(read(text).unwrap(), read(mapping).unwrap(), "{text}");
+    }
+    for wrong in ["90", "1.5h", "1M", "[1m]", "100d1ms"] {
+        assert_eq!(read(wrong), None, "{wrong}");
+    }
+}

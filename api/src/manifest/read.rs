@@ -11,9 +11,10 @@ use super::{
     scalar::{self, Scalar, found, quote, shorten},
     source_map::{Mark, SourceMap},
     tree::{Content, Entry, Error, Node},
+    unknown_key,
 };
 use crate::{
-    API_VERSION, Kind, name,
+    API_VERSION, Kind, duration, meta, name,
     suggest::{did_you_mean, nearest},
 };
 
@@ -207,11 +208,7 @@ impl Reader<'_> {
         source_map: &mut SourceMap,
     ) -> Option<DynamicMessage> {
         let Content::Mapping(entries) = &node.content else {
-            let hint = match descriptor.full_name() {
-                _ if node.is_null() => "; write `{}` for an empty one or leave the key out",
-                "octelium.api.main.meta.v1.Duration" => "; write a duration like `{seconds: 20}`",
-                _ => "",
-            };
+            let hint = if node.is_null() { "; write `{}` for an empty one or leave the key out" } else { "" };
             self.fail(node.at, format!("expected a mapping, found {}{hint}", found(node, self.secret())));
             return None;
         };
@@ -269,12 +266,7 @@ impl Reader<'_> {
     }
 
     fn unknown(&mut self, descriptor: &MessageDescriptor, entry: &Entry<'_>) {
-        let names: Vec<_> = descriptor.fields().collect();
-        let hint = if descriptor.full_name().ends_with(".Service.Spec.Config") && alias::is_http_member(&entry.key) {
-            format!("; it belongs to the part for the Service's mode, e.g. `http.{}`", entry.key)
-        } else {
-            did_you_mean(&entry.key, names.iter().map(|field| field.name()))
-        };
+        let hint = unknown_key::hint(self.kind, descriptor, &self.path, &entry.key);
         self.within(format_args!("{}", shorten(&entry.key)), |reader| {
             reader.fail(entry.at, format!("unknown key{hint}"));
         });
@@ -357,6 +349,15 @@ impl Reader<'_> {
                     None
                 }
             },
+            "octelium.api.main.meta.v1.Duration" if !matches!(node.content, Content::Mapping(_)) => {
+                match text_duration(node) {
+                    Ok(duration) => self.transcoded(descriptor, node, &duration),
+                    Err(message) => {
+                        self.fail(node.at, message);
+                        None
+                    }
+                }
+            }
             "google.protobuf.Struct" => {
                 let value = self.free_struct(node, 1)?;
                 self.transcoded(descriptor, node, &value)
@@ -445,6 +446,21 @@ impl Reader<'_> {
 
 fn is_free_form(field: &FieldDescriptor) -> bool {
     matches!(field.kind(), Type::Message(message) if message.full_name() == "google.protobuf.Struct")
+}
+
+/// A duration that is written as text, like `1m30s`.
+fn text_duration(node: &Node<'_>) -> Result<meta::Duration, String> {
+    let time = match scalar::scalar(node) {
+        Some(Scalar::Text(text)) => duration::parse(text),
+        _ => None,
+    };
+    let expected = "expected a duration like `90s`, `1m30s`, `30d` or `{seconds: 90}`";
+    let time = time.ok_or_else(|| format!("{expected}, found {}", found(node, false)))?;
+    let stored = duration::from_std(time);
+    match duration::to_std(&stored) == Some(time) {
+        true => Ok(stored),
+        false => Err(format!("{} can't be stored exactly; use larger units", found(node, false))),
+    }
 }
 
 /// RFC 3339, from year 1 to 9999.

@@ -73,6 +73,10 @@ impl Walk {
         if name == "google.protobuf.Timestamp" {
             return json!({ "type": "string", "format": "date-time" });
         }
+        // A duration is a text like `90s` or an object like `{seconds: 90}`, so it has no type.
+        if name == "octelium.api.main.meta.v1.Duration" {
+            return json!({ PRESERVE: true });
+        }
         // A CRD's schema can't refer to itself, so conditions inside of conditions are left to the operator.
         if name == "google.protobuf.Struct" || self.ancestors.contains(message) {
             return object(json!({}));

@@ -1,12 +1,15 @@
 //! Single values of settings: how they are written and within what bounds.
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
 use anyhow::{Result, anyhow, bail};
+use octelium_api::duration;
 use octelium_proxy::client_address::Networks;
+use serde::{Deserialize, Deserializer};
 
 use super::{CertificateFiles, Listen};
 
@@ -110,26 +113,26 @@ pub(super) fn set_u32(
     Ok(())
 }
 
-/// A duration as settings spell it: `500ms`, `10s`, `1h`, `1m30s`; above 0 and at most a year.
+/// Reads the duration of a setting: `500ms`, `10s`, `1m30s`, `1h`. It is above 0 and at most a year.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let mut total: u64 = 0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|character: char| !character.is_ascii_digit())?);
-        let (unit, after) =
-            after.split_at(after.find(|character: char| character.is_ascii_digit()).unwrap_or(after.len()));
-        let milliseconds = match unit {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            _ => return None,
-        };
-        total = total.checked_add(number.parse::<u64>().ok()?.checked_mul(milliseconds)?)?;
-        rest = after;
+    duration::parse(text).filter(|time| !time.is_zero() && *time <= Duration::from_secs(365 * 86_400))
+}
+
+/// Deserializes a duration setting into its text. It may also be written as in manifests, like `{minutes: 1}`.
+pub(super) fn duration_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a duration like `90s`, `1m30s` or `{seconds: 90}`")]
+    enum Spelling {
+        Text(String),
+        Number(f64),
+        Units(BTreeMap<String, u32>),
     }
-    // A year is longer than any of these settings can mean.
-    (1..=31_536_000_000).contains(&total).then(|| Duration::from_millis(total))
+    Ok(Option::deserialize(deserializer)?.map(|spelling| match spelling {
+        Spelling::Text(text) => text,
+        // The check rejects it, with the name of the setting.
+        Spelling::Number(number) => number.to_string(),
+        Spelling::Units(units) => units.iter().map(|(unit, count)| format!("{count}{unit}")).collect(),
+    }))
 }
 
 #[cfg(test)]
@@ -141,7 +144,7 @@ mod tests {
         for (text, milliseconds) in [("500ms", 500), ("10s", 10_000), ("1m30s", 90_000), ("1h0m1s", 3_601_000)] {
             assert_eq!(parse_duration(text), Some(Duration::from_millis(milliseconds)), "{text}");
         }
-        for text in ["", "10", "0s", "1m30", "m", "1.5s", "1 m", "-1s", "9000h", "99999999999999999999s"] {
+        for text in ["", "10", "0s", "1m30", "m", "1.5s", "-1s", "9000h", "99999999999999999999s"] {
             assert_eq!(parse_duration(text), None, "{text}");
         }
     }

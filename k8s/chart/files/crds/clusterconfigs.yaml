@@ -282,110 +282,14 @@ spec:
                       accessTokenDuration:
                         description: "How long an access token is accepted. Default: 4 hours. Less than 30 minutes is ignored."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                       clientDuration:
                         description: "How long new CLIENT Sessions live. Default: 21 hours. At least 1 second."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                       clientlessDuration:
                         description: "How long new CLIENTLESS Sessions live. Default: 21 hours. At least 1 second."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                       defaultState:
                         description: "State of new Sessions: ACTIVE, or PENDING until an administrator approves each. Default: ACTIVE."
@@ -403,38 +307,6 @@ spec:
                       refreshTokenDuration:
                         description: "How long a refresh token is accepted; never less than the access token. Default: 21 hours. Less than 30 minutes is ignored."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
@@ -445,110 +317,14 @@ spec:
                       accessTokenDuration:
                         description: "How long an access token is accepted. Default: 4 hours. Less than 30 minutes is ignored."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                       clientDuration:
                         description: "How long new CLIENT Sessions live. Default: 90 days. At least 1 second."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                       clientlessDuration:
                         description: "How long new CLIENTLESS Sessions live. Default: 90 days. At least 1 second."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                       defaultState:
                         description: "State of new Sessions: ACTIVE, or PENDING until an administrator approves each. Default: ACTIVE."
@@ -566,38 +342,6 @@ spec:
                       refreshTokenDuration:
                         description: "How long a refresh token is accepted; never less than the access token. Default: 14 days. Less than 30 minutes is ignored."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
@@ -618,38 +362,6 @@ spec:
                       interval:
                         description: "The time between two exports. Default: 10 seconds; 1 second to 1 hour."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxSeries:
                         description: "The series of one metric on one node. Default: 2000; at most 50000."
@@ -720,38 +432,6 @@ spec:
                         timeout:
                           description: "The time limit for one export. Default: 10 seconds; at most 2 minutes."
                           nullable: true
-                          properties:
-                            days:
-                              description: Units of 24 hours, whatever the calendar or daylight saving say.
-                              nullable: true
-                              type: integer
-                            hours:
-                              description: Units of 60 minutes.
-                              nullable: true
-                              type: integer
-                            milliseconds:
-                              description: >-
-                                Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                refused.
-                              nullable: true
-                              type: integer
-                            minutes:
-                              description: Units of 60 seconds.
-                              nullable: true
-                              type: integer
-                            months:
-                              description: Units of 30 days.
-                              nullable: true
-                              type: integer
-                            seconds:
-                              description: At most 3110400000, which is 36000 days.
-                              nullable: true
-                              type: integer
-                            weeks:
-                              description: Units of 7 days.
-                              nullable: true
-                              type: integer
-                          type: object
                           x-kubernetes-preserve-unknown-fields: true
                         tls:
                           description: Whom to trust, and the client certificate for mutual TLS.
@@ -815,38 +495,6 @@ spec:
                       slowThreshold:
                         description: "A request that takes this long is slow. Default: 1 second."
                         nullable: true
-                        properties:
-                          days:
-                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                            nullable: true
-                            type: integer
-                          hours:
-                            description: Units of 60 minutes.
-                            nullable: true
-                            type: integer
-                          milliseconds:
-                            description: >-
-                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                              refused.
-                            nullable: true
-                            type: integer
-                          minutes:
-                            description: Units of 60 seconds.
-                            nullable: true
-                            type: integer
-                          months:
-                            description: Units of 30 days.
-                            nullable: true
-                            type: integer
-                          seconds:
-                            description: At most 3110400000, which is 36000 days.
-                            nullable: true
-                            type: integer
-                          weeks:
-                            description: Units of 7 days.
-                            nullable: true
-                            type: integer
-                        type: object
                         x-kubernetes-preserve-unknown-fields: true
                     type: object
                     x-kubernetes-preserve-unknown-fields: true

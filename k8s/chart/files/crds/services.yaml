@@ -764,38 +764,6 @@ spec:
                                 ttl:
                                   description: "How long a response is fresh, at least 1 second; a shorter `max-age` of the response wins. Default: 10 minutes."
                                   nullable: true
-                                  properties:
-                                    days:
-                                      description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                      nullable: true
-                                      type: integer
-                                    hours:
-                                      description: Units of 60 minutes.
-                                      nullable: true
-                                      type: integer
-                                    milliseconds:
-                                      description: >-
-                                        Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                        refused.
-                                      nullable: true
-                                      type: integer
-                                    minutes:
-                                      description: Units of 60 seconds.
-                                      nullable: true
-                                      type: integer
-                                    months:
-                                      description: Units of 30 days.
-                                      nullable: true
-                                      type: integer
-                                    seconds:
-                                      description: At most 3110400000, which is 36000 days.
-                                      nullable: true
-                                      type: integer
-                                    weeks:
-                                      description: Units of 7 days.
-                                      nullable: true
-                                      type: integer
-                                  type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 useXCacheHeader:
                                   description: "Says `X-Cache: HIT` or `MISS` in responses. Default: false."
@@ -943,74 +911,10 @@ spec:
                                 maxMessageTimeout:
                                   description: "Longest wait that the processor may ask for with `override_message_timeout`. At most 60 seconds. Default: it may not ask."
                                   nullable: true
-                                  properties:
-                                    days:
-                                      description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                      nullable: true
-                                      type: integer
-                                    hours:
-                                      description: Units of 60 minutes.
-                                      nullable: true
-                                      type: integer
-                                    milliseconds:
-                                      description: >-
-                                        Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                        refused.
-                                      nullable: true
-                                      type: integer
-                                    minutes:
-                                      description: Units of 60 seconds.
-                                      nullable: true
-                                      type: integer
-                                    months:
-                                      description: Units of 30 days.
-                                      nullable: true
-                                      type: integer
-                                    seconds:
-                                      description: At most 3110400000, which is 36000 days.
-                                      nullable: true
-                                      type: integer
-                                    weeks:
-                                      description: Units of 7 days.
-                                      nullable: true
-                                      type: integer
-                                  type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 messageTimeout:
                                   description: "Longest wait for each of its answers. At most 6 seconds. Default: 800 milliseconds."
                                   nullable: true
-                                  properties:
-                                    days:
-                                      description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                      nullable: true
-                                      type: integer
-                                    hours:
-                                      description: Units of 60 minutes.
-                                      nullable: true
-                                      type: integer
-                                    milliseconds:
-                                      description: >-
-                                        Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                        refused.
-                                      nullable: true
-                                      type: integer
-                                    minutes:
-                                      description: Units of 60 seconds.
-                                      nullable: true
-                                      type: integer
-                                    months:
-                                      description: Units of 30 days.
-                                      nullable: true
-                                      type: integer
-                                    seconds:
-                                      description: At most 3110400000, which is 36000 days.
-                                      nullable: true
-                                      type: integer
-                                    weeks:
-                                      description: Units of 7 days.
-                                      nullable: true
-                                      type: integer
-                                  type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 processingMode:
                                   description: What is sent to the processor.
@@ -1309,38 +1213,6 @@ spec:
                                 window:
                                   description: How far back requests are counted. At least 1 second; required.
                                   nullable: true
-                                  properties:
-                                    days:
-                                      description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                      nullable: true
-                                      type: integer
-                                    hours:
-                                      description: Units of 60 minutes.
-                                      nullable: true
-                                      type: integer
-                                    milliseconds:
-                                      description: >-
-                                        Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                        refused.
-                                      nullable: true
-                                      type: integer
-                                    minutes:
-                                      description: Units of 60 seconds.
-                                      nullable: true
-                                      type: integer
-                                    months:
-                                      description: Units of 30 days.
-                                      nullable: true
-                                      type: integer
-                                    seconds:
-                                      description: At most 3110400000, which is 36000 days.
-                                      nullable: true
-                                      type: integer
-                                    weeks:
-                                      description: Units of 7 days.
-                                      nullable: true
-                                      type: integer
-                                  type: object
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
@@ -1388,110 +1260,14 @@ spec:
                           initialInterval:
                             description: "Pause before the second attempt. At least 1 second. Default: half a second."
                             nullable: true
-                            properties:
-                              days:
-                                description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                nullable: true
-                                type: integer
-                              hours:
-                                description: Units of 60 minutes.
-                                nullable: true
-                                type: integer
-                              milliseconds:
-                                description: >-
-                                  Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                  refused.
-                                nullable: true
-                                type: integer
-                              minutes:
-                                description: Units of 60 seconds.
-                                nullable: true
-                                type: integer
-                              months:
-                                description: Units of 30 days.
-                                nullable: true
-                                type: integer
-                              seconds:
-                                description: At most 3110400000, which is 36000 days.
-                                nullable: true
-                                type: integer
-                              weeks:
-                                description: Units of 7 days.
-                                nullable: true
-                                type: integer
-                            type: object
                             x-kubernetes-preserve-unknown-fields: true
                           maxElapsedTime:
                             description: "No attempt begins later than this after the first. At least 1 second. Default: 10 seconds."
                             nullable: true
-                            properties:
-                              days:
-                                description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                nullable: true
-                                type: integer
-                              hours:
-                                description: Units of 60 minutes.
-                                nullable: true
-                                type: integer
-                              milliseconds:
-                                description: >-
-                                  Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                  refused.
-                                nullable: true
-                                type: integer
-                              minutes:
-                                description: Units of 60 seconds.
-                                nullable: true
-                                type: integer
-                              months:
-                                description: Units of 30 days.
-                                nullable: true
-                                type: integer
-                              seconds:
-                                description: At most 3110400000, which is 36000 days.
-                                nullable: true
-                                type: integer
-                              weeks:
-                                description: Units of 7 days.
-                                nullable: true
-                                type: integer
-                            type: object
                             x-kubernetes-preserve-unknown-fields: true
                           maxInterval:
                             description: "Longest pause. At least 1 second. Default: 60 seconds."
                             nullable: true
-                            properties:
-                              days:
-                                description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                nullable: true
-                                type: integer
-                              hours:
-                                description: Units of 60 minutes.
-                                nullable: true
-                                type: integer
-                              milliseconds:
-                                description: >-
-                                  Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                  refused.
-                                nullable: true
-                                type: integer
-                              minutes:
-                                description: Units of 60 seconds.
-                                nullable: true
-                                type: integer
-                              months:
-                                description: Units of 30 days.
-                                nullable: true
-                                type: integer
-                              seconds:
-                                description: At most 3110400000, which is 36000 days.
-                                nullable: true
-                                type: integer
-                              weeks:
-                                description: Units of 7 days.
-                                nullable: true
-                                type: integer
-                            type: object
                             x-kubernetes-preserve-unknown-fields: true
                           maxRetries:
                             description: "Most attempts. At most 100. Default: 12."
@@ -2001,38 +1777,6 @@ spec:
                               interval:
                                 description: "The pause between two checks, from 1 second to 1 minute. Default: 5 seconds."
                                 nullable: true
-                                properties:
-                                  days:
-                                    description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                    nullable: true
-                                    type: integer
-                                  hours:
-                                    description: Units of 60 minutes.
-                                    nullable: true
-                                    type: integer
-                                  milliseconds:
-                                    description: >-
-                                      Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                      refused.
-                                    nullable: true
-                                    type: integer
-                                  minutes:
-                                    description: Units of 60 seconds.
-                                    nullable: true
-                                    type: integer
-                                  months:
-                                    description: Units of 30 days.
-                                    nullable: true
-                                    type: integer
-                                  seconds:
-                                    description: At most 3110400000, which is 36000 days.
-                                    nullable: true
-                                    type: integer
-                                  weeks:
-                                    description: Units of 7 days.
-                                    nullable: true
-                                    type: integer
-                                type: object
                                 x-kubernetes-preserve-unknown-fields: true
                               service:
                                 description: "The service that is asked about, at most 256 bytes. Default: the server as a whole."
@@ -2539,38 +2283,6 @@ spec:
                                       ttl:
                                         description: "How long a response is fresh, at least 1 second; a shorter `max-age` of the response wins. Default: 10 minutes."
                                         nullable: true
-                                        properties:
-                                          days:
-                                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                            nullable: true
-                                            type: integer
-                                          hours:
-                                            description: Units of 60 minutes.
-                                            nullable: true
-                                            type: integer
-                                          milliseconds:
-                                            description: >-
-                                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                              refused.
-                                            nullable: true
-                                            type: integer
-                                          minutes:
-                                            description: Units of 60 seconds.
-                                            nullable: true
-                                            type: integer
-                                          months:
-                                            description: Units of 30 days.
-                                            nullable: true
-                                            type: integer
-                                          seconds:
-                                            description: At most 3110400000, which is 36000 days.
-                                            nullable: true
-                                            type: integer
-                                          weeks:
-                                            description: Units of 7 days.
-                                            nullable: true
-                                            type: integer
-                                        type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       useXCacheHeader:
                                         description: "Says `X-Cache: HIT` or `MISS` in responses. Default: false."
@@ -2718,74 +2430,10 @@ spec:
                                       maxMessageTimeout:
                                         description: "Longest wait that the processor may ask for with `override_message_timeout`. At most 60 seconds. Default: it may not ask."
                                         nullable: true
-                                        properties:
-                                          days:
-                                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                            nullable: true
-                                            type: integer
-                                          hours:
-                                            description: Units of 60 minutes.
-                                            nullable: true
-                                            type: integer
-                                          milliseconds:
-                                            description: >-
-                                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                              refused.
-                                            nullable: true
-                                            type: integer
-                                          minutes:
-                                            description: Units of 60 seconds.
-                                            nullable: true
-                                            type: integer
-                                          months:
-                                            description: Units of 30 days.
-                                            nullable: true
-                                            type: integer
-                                          seconds:
-                                            description: At most 3110400000, which is 36000 days.
-                                            nullable: true
-                                            type: integer
-                                          weeks:
-                                            description: Units of 7 days.
-                                            nullable: true
-                                            type: integer
-                                        type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       messageTimeout:
                                         description: "Longest wait for each of its answers. At most 6 seconds. Default: 800 milliseconds."
                                         nullable: true
-                                        properties:
-                                          days:
-                                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                            nullable: true
-                                            type: integer
-                                          hours:
-                                            description: Units of 60 minutes.
-                                            nullable: true
-                                            type: integer
-                                          milliseconds:
-                                            description: >-
-                                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                              refused.
-                                            nullable: true
-                                            type: integer
-                                          minutes:
-                                            description: Units of 60 seconds.
-                                            nullable: true
-                                            type: integer
-                                          months:
-                                            description: Units of 30 days.
-                                            nullable: true
-                                            type: integer
-                                          seconds:
-                                            description: At most 3110400000, which is 36000 days.
-                                            nullable: true
-                                            type: integer
-                                          weeks:
-                                            description: Units of 7 days.
-                                            nullable: true
-                                            type: integer
-                                        type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       processingMode:
                                         description: What is sent to the processor.
@@ -3084,38 +2732,6 @@ spec:
                                       window:
                                         description: How far back requests are counted. At least 1 second; required.
                                         nullable: true
-                                        properties:
-                                          days:
-                                            description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                            nullable: true
-                                            type: integer
-                                          hours:
-                                            description: Units of 60 minutes.
-                                            nullable: true
-                                            type: integer
-                                          milliseconds:
-                                            description: >-
-                                              Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                              refused.
-                                            nullable: true
-                                            type: integer
-                                          minutes:
-                                            description: Units of 60 seconds.
-                                            nullable: true
-                                            type: integer
-                                          months:
-                                            description: Units of 30 days.
-                                            nullable: true
-                                            type: integer
-                                          seconds:
-                                            description: At most 3110400000, which is 36000 days.
-                                            nullable: true
-                                            type: integer
-                                          weeks:
-                                            description: Units of 7 days.
-                                            nullable: true
-                                            type: integer
-                                        type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
@@ -3163,110 +2779,14 @@ spec:
                                 initialInterval:
                                   description: "Pause before the second attempt. At least 1 second. Default: half a second."
                                   nullable: true
-                                  properties:
-                                    days:
-                                      description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                      nullable: true
-                                      type: integer
-                                    hours:
-                                      description: Units of 60 minutes.
-                                      nullable: true
-                                      type: integer
-                                    milliseconds:
-                                      description: >-
-                                        Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                        refused.
-                                      nullable: true
-                                      type: integer
-                                    minutes:
-                                      description: Units of 60 seconds.
-                                      nullable: true
-                                      type: integer
-                                    months:
-                                      description: Units of 30 days.
-                                      nullable: true
-                                      type: integer
-                                    seconds:
-                                      description: At most 3110400000, which is 36000 days.
-                                      nullable: true
-                                      type: integer
-                                    weeks:
-                                      description: Units of 7 days.
-                                      nullable: true
-                                      type: integer
-                                  type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 maxElapsedTime:
                                   description: "No attempt begins later than this after the first. At least 1 second. Default: 10 seconds."
                                   nullable: true
-                                  properties:
-                                    days:
-                                      description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                      nullable: true
-                                      type: integer
-                                    hours:
-                                      description: Units of 60 minutes.
-                                      nullable: true
-                                      type: integer
-                                    milliseconds:
-                                      description: >-
-                                        Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                        refused.
-                                      nullable: true
-                                      type: integer
-                                    minutes:
-                                      description: Units of 60 seconds.
-                                      nullable: true
-                                      type: integer
-                                    months:
-                                      description: Units of 30 days.
-                                      nullable: true
-                                      type: integer
-                                    seconds:
-                                      description: At most 3110400000, which is 36000 days.
-                                      nullable: true
-                                      type: integer
-                                    weeks:
-                                      description: Units of 7 days.
-                                      nullable: true
-                                      type: integer
-                                  type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 maxInterval:
                                   description: "Longest pause. At least 1 second. Default: 60 seconds."
                                   nullable: true
-                                  properties:
-                                    days:
-                                      description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                      nullable: true
-                                      type: integer
-                                    hours:
-                                      description: Units of 60 minutes.
-                                      nullable: true
-                                      type: integer
-                                    milliseconds:
-                                      description: >-
-                                        Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                        refused.
-                                      nullable: true
-                                      type: integer
-                                    minutes:
-                                      description: Units of 60 seconds.
-                                      nullable: true
-                                      type: integer
-                                    months:
-                                      description: Units of 30 days.
-                                      nullable: true
-                                      type: integer
-                                    seconds:
-                                      description: At most 3110400000, which is 36000 days.
-                                      nullable: true
-                                      type: integer
-                                    weeks:
-                                      description: Units of 7 days.
-                                      nullable: true
-                                      type: integer
-                                  type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 maxRetries:
                                   description: "Most attempts. At most 100. Default: 12."
@@ -3776,38 +3296,6 @@ spec:
                                     interval:
                                       description: "The pause between two checks, from 1 second to 1 minute. Default: 5 seconds."
                                       nullable: true
-                                      properties:
-                                        days:
-                                          description: Units of 24 hours, whatever the calendar or daylight saving say.
-                                          nullable: true
-                                          type: integer
-                                        hours:
-                                          description: Units of 60 minutes.
-                                          nullable: true
-                                          type: integer
-                                        milliseconds:
-                                          description: >-
-                                            Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                                            refused.
-                                          nullable: true
-                                          type: integer
-                                        minutes:
-                                          description: Units of 60 seconds.
-                                          nullable: true
-                                          type: integer
-                                        months:
-                                          description: Units of 30 days.
-                                          nullable: true
-                                          type: integer
-                                        seconds:
-                                          description: At most 3110400000, which is 36000 days.
-                                          nullable: true
-                                          type: integer
-                                        weeks:
-                                          description: Units of 7 days.
-                                          nullable: true
-                                          type: integer
-                                      type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     service:
                                       description: "The service that is asked about, at most 256 bytes. Default: the server as a whole."

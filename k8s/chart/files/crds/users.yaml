@@ -338,110 +338,14 @@ spec:
                   accessTokenDuration:
                     description: "How long an access token is accepted. Default: 4 hours. Less than 30 minutes is ignored."
                     nullable: true
-                    properties:
-                      days:
-                        description: Units of 24 hours, whatever the calendar or daylight saving say.
-                        nullable: true
-                        type: integer
-                      hours:
-                        description: Units of 60 minutes.
-                        nullable: true
-                        type: integer
-                      milliseconds:
-                        description: >-
-                          Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                          refused.
-                        nullable: true
-                        type: integer
-                      minutes:
-                        description: Units of 60 seconds.
-                        nullable: true
-                        type: integer
-                      months:
-                        description: Units of 30 days.
-                        nullable: true
-                        type: integer
-                      seconds:
-                        description: At most 3110400000, which is 36000 days.
-                        nullable: true
-                        type: integer
-                      weeks:
-                        description: Units of 7 days.
-                        nullable: true
-                        type: integer
-                    type: object
                     x-kubernetes-preserve-unknown-fields: true
                   clientDuration:
                     description: "How long new CLIENT Sessions live. Default: 21 hours for HUMAN, 90 days for WORKLOAD Users. At least 1 second."
                     nullable: true
-                    properties:
-                      days:
-                        description: Units of 24 hours, whatever the calendar or daylight saving say.
-                        nullable: true
-                        type: integer
-                      hours:
-                        description: Units of 60 minutes.
-                        nullable: true
-                        type: integer
-                      milliseconds:
-                        description: >-
-                          Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                          refused.
-                        nullable: true
-                        type: integer
-                      minutes:
-                        description: Units of 60 seconds.
-                        nullable: true
-                        type: integer
-                      months:
-                        description: Units of 30 days.
-                        nullable: true
-                        type: integer
-                      seconds:
-                        description: At most 3110400000, which is 36000 days.
-                        nullable: true
-                        type: integer
-                      weeks:
-                        description: Units of 7 days.
-                        nullable: true
-                        type: integer
-                    type: object
                     x-kubernetes-preserve-unknown-fields: true
                   clientlessDuration:
                     description: "How long new CLIENTLESS Sessions live. Default: 21 hours for HUMAN, 90 days for WORKLOAD Users. At least 1 second."
                     nullable: true
-                    properties:
-                      days:
-                        description: Units of 24 hours, whatever the calendar or daylight saving say.
-                        nullable: true
-                        type: integer
-                      hours:
-                        description: Units of 60 minutes.
-                        nullable: true
-                        type: integer
-                      milliseconds:
-                        description: >-
-                          Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                          refused.
-                        nullable: true
-                        type: integer
-                      minutes:
-                        description: Units of 60 seconds.
-                        nullable: true
-                        type: integer
-                      months:
-                        description: Units of 30 days.
-                        nullable: true
-                        type: integer
-                      seconds:
-                        description: At most 3110400000, which is 36000 days.
-                        nullable: true
-                        type: integer
-                      weeks:
-                        description: Units of 7 days.
-                        nullable: true
-                        type: integer
-                    type: object
                     x-kubernetes-preserve-unknown-fields: true
                   defaultState:
                     description: "State of new Sessions: ACTIVE, or PENDING until an administrator approves each. Default: ACTIVE."
@@ -459,38 +363,6 @@ spec:
                   refreshTokenDuration:
                     description: "How long a refresh token is accepted; never less than the access token. Default: 21 hours for HUMAN, 14 days for WORKLOAD Users. Less than 30 minutes is ignored."
                     nullable: true
-                    properties:
-                      days:
-                        description: Units of 24 hours, whatever the calendar or daylight saving say.
-                        nullable: true
-                        type: integer
-                      hours:
-                        description: Units of 60 minutes.
-                        nullable: true
-                        type: integer
-                      milliseconds:
-                        description: >-
-                          Thousandths of a second. Where at least 1 second is needed, less than 1000 is
-                          refused.
-                        nullable: true
-                        type: integer
-                      minutes:
-                        description: Units of 60 seconds.
-                        nullable: true
-                        type: integer
-                      months:
-                        description: Units of 30 days.
-                        nullable: true
-                        type: integer
-                      seconds:
-                        description: At most 3110400000, which is 36000 days.
-                        nullable: true
-                        type: integer
-                      weeks:
-                        description: Units of 7 days.
-                        nullable: true
-                        type: integer
-                    type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
