@@ -1,37 +1,97 @@
-//! Interim responses (1xx) on their way to a client (RFC 9110 §15.2).
+//! Interim responses (1xx) on their way from an upstream to a client (RFC 9110 §15.2).
 
-use std::rc::Rc;
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    task::{Context, Poll, Waker},
+};
 
-use http::StatusCode;
+use http::{StatusCode, header::LINK};
 
 use crate::headers::Headers;
 
 /// Takes interim responses for one request.
 pub trait InterimSink {
-    /// An interim response other than 100 and 101 has come for exchange `exchange`; it may be dropped.
+    /// Sends an interim response to the client of exchange `exchange`, or drops it. The status is never 100 or 101.
     fn push(&self, exchange: u64, status: StatusCode, headers: &Headers);
 }
 
-/// The way of interim responses to the client of a request; by default they go nowhere.
+/// Passes the interim responses of a request on. By default they go nowhere.
 #[derive(Clone, Default)]
-pub struct Interims(Option<(Rc<dyn InterimSink>, u64)>);
+pub struct Interims {
+    sink: Option<(Rc<dyn InterimSink>, u64)>,
+    drops_hints: bool,
+    expectation: Option<Rc<Expectation>>,
+}
 
 impl Interims {
     /// To `sink`, for its exchange number `exchange`.
     pub fn new(sink: Rc<dyn InterimSink>, exchange: u64) -> Self {
-        Self(Some((sink, exchange)))
+        Self { sink: Some((sink, exchange)), ..Self::default() }
     }
 
-    /// Hands one on, if there is somebody for it.
+    /// Drops early hints (103) from now on.
+    pub fn drop_hints(&mut self) {
+        self.drops_hints = true;
+    }
+
+    /// Makes the engine send `Expect: 100-continue` with the request. The result is met when the upstream sends 100.
+    pub fn expect_continue(&mut self) -> Rc<Expectation> {
+        self.expectation.get_or_insert_default().clone()
+    }
+
+    /// Whether the request is sent with `Expect: 100-continue`.
+    pub fn expects_continue(&self) -> bool {
+        self.expectation.is_some()
+    }
+
+    /// Takes an upstream's interim response. The client gets only the statuses and headers that have a defined meaning, since
+    /// header rules don't apply to them.
     pub fn push(&self, status: StatusCode, headers: &Headers) {
-        if let Self(Some((sink, exchange))) = self {
-            sink.push(*exchange, status, headers);
+        let is_passed: fn(&[u8]) -> bool = match status.as_u16() {
+            100 => return self.expectation.iter().for_each(|expectation| expectation.meet()),
+            102 => |_| false,
+            // RFC 8297
+            103 if !self.drops_hints => |name| name == LINK.as_str().as_bytes(),
+            // draft-ietf-httpbis-resumable-upload
+            104 => |name| name == b"location" || name.starts_with(b"upload-"),
+            _ => return,
+        };
+        if let Some((sink, exchange)) = &self.sink {
+            let mut passed = headers.clone();
+            passed.retain(|name, _| is_passed(name));
+            sink.push(*exchange, status, &passed);
         }
     }
 }
 
 impl std::fmt::Debug for Interims {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Interims").field(&self.0.is_some()).finish()
+        f.debug_tuple("Interims").field(&self.sink.is_some()).finish()
+    }
+}
+
+/// The wait for an upstream's `100 Continue` (RFC 9110 §10.1.1).
+#[derive(Default)]
+pub struct Expectation {
+    is_met: Cell<bool>,
+    waker: RefCell<Option<Waker>>,
+}
+
+impl Expectation {
+    /// Ready once the upstream has asked for the body.
+    pub fn poll_met(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.is_met.get() {
+            return Poll::Ready(());
+        }
+        self.waker.replace(Some(cx.waker().clone()));
+        Poll::Pending
+    }
+
+    fn meet(&self) {
+        self.is_met.set(true);
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
     }
 }

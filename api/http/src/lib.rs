@@ -11,6 +11,6 @@ mod rejection;
 
 pub use body::{Body, BodyError, CollectError, Source};
 pub use headers::{HeaderKind, Headers, normalized_name};
-pub use interim::{InterimSink, Interims};
+pub use interim::{Expectation, InterimSink, Interims};
 pub use message::{FixedResponse, Observe, Request, Response, Upgrade};
 pub use rejection::{Code, ConfiguredResponse, Rejection};

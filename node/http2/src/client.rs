@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use h2::Reason;
 use http::{Request, Response};
-use octelium_http::{Body, Headers};
+use octelium_http::{Body, Interims};
 use octelium_http1::{Connect, PoolLimits, SendError};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -58,7 +58,7 @@ impl Pool {
         connect: &C,
         request: Request<Body>,
     ) -> Result<Response<Body>, SendError> {
-        self.send_and_hint(key, connect, request, &|_| {}).await
+        self.send_with_interims(key, connect, request, &Interims::default()).await
     }
 
     /// The same for a gRPC call. Its server sends the head with the first message, which may take as long as any other.
@@ -71,21 +71,21 @@ impl Pool {
         connect: &C,
         request: Request<Body>,
     ) -> Result<Response<Body>, SendError> {
-        self.send_within(key, connect, request, &|_| {}, self.0.limits.event_stream_idle_timeout).await
+        self.send_within(key, connect, request, &Interims::default(), self.0.limits.event_stream_idle_timeout).await
     }
 
-    /// As [`Self::send`]; `hint` gets the `Link` headers of early hints (RFC 8297). Other interim responses are passed over.
+    /// As [`Self::send`]; interim responses go to `interims`.
     ///
     /// # Errors
     /// Why there is no response.
-    pub async fn send_and_hint<C: Connect>(
+    pub async fn send_with_interims<C: Connect>(
         &self,
         key: &str,
         connect: &C,
         request: Request<Body>,
-        hint: &dyn Fn(&Headers),
+        interims: &Interims,
     ) -> Result<Response<Body>, SendError> {
-        self.send_within(key, connect, request, hint, self.0.limits.response_head_timeout).await
+        self.send_within(key, connect, request, interims, self.0.limits.response_head_timeout).await
     }
 
     async fn send_within<C: Connect>(
@@ -93,21 +93,21 @@ impl Pool {
         key: &str,
         connect: &C,
         request: Request<Body>,
-        hint: &dyn Fn(&Headers),
+        interims: &Interims,
         head_timeout: Duration,
     ) -> Result<Response<Body>, SendError> {
-        let (head, body) = exchange::head(request)?;
+        let (head, body) = exchange::head(request, interims)?;
         let again = body.replay().map(|body| (head.clone(), body));
         let has_body = !body.is_end();
         let permit = self.acquire(key, connect, has_body).await?;
-        let failed = match exchange::send(permit, head, body, hint, head_timeout, &self.0.limits).await {
+        let failed = match exchange::send(permit, head, body, interims, head_timeout, &self.0.limits).await {
             Ok(response) => return Ok(response),
             Err(failed) => failed,
         };
         match again {
             Some((head, body)) if failed.is_retryable => {
                 let permit = self.acquire(key, connect, has_body).await?;
-                exchange::send(permit, head, body, hint, head_timeout, &self.0.limits)
+                exchange::send(permit, head, body, interims, head_timeout, &self.0.limits)
                     .await
                     .map_err(|FailedAttempt { error, .. }| error)
             }

@@ -6,9 +6,10 @@ pub mod connect;
 mod destinations;
 mod empty_body;
 pub mod endpoints;
+mod expect;
 mod health;
 pub mod resolver;
-mod retry;
+pub(crate) mod retry;
 pub mod tcp;
 pub mod tls;
 mod trailers;
@@ -22,7 +23,7 @@ use octelium_actors::{
     router::{Choice, EffectiveConfig, Route, Routes, Scheme, UpstreamAuth},
     sessions::Sessions,
 };
-use octelium_http::{Body, Headers, Interims, Request, Response};
+use octelium_http::{Body, Headers, Request, Response};
 use octelium_http1::{Pool, SendError};
 use octelium_plugins::path;
 
@@ -120,6 +121,7 @@ impl Forwarder {
         let rules = config.headers.as_ref();
         // Some upstreams refuse a request without `Content-Length: 0` (411).
         let says_empty = exchange.request.body.is_end() && headers.contains_key(header::CONTENT_LENGTH);
+        let expects_continue = headers.contains_key(header::EXPECT) && !upstream.is_grpc;
         // `TE` is a hop-by-hop header, but gRPC servers require `TE: trailers`.
         let takes_trailers =
             upstream.is_http2 && (exchange.request.grpc.is_some() || headers.get_one("te") == Some(b"trailers"));
@@ -153,7 +155,7 @@ impl Forwarder {
         if let Some(credential) = &credential {
             credential.sign(&method, &target, &mut headers);
         }
-        let request = Request {
+        let mut request = Request {
             method,
             host: String::new(),
             target,
@@ -161,13 +163,15 @@ impl Forwarder {
             headers,
             body: trailers::strip(std::mem::take(&mut exchange.request.body), upstream.is_http2),
             wants_websocket: exchange.request.wants_websocket,
-            // Only over HTTP/2: many HTTP/1.1 clients take the first response that isn't a 100 for the final one.
-            interims: if exchange.request.version == Version::HTTP_2 && header_rules::allows_early_hints(rules) {
-                std::mem::take(&mut exchange.request.interims)
-            } else {
-                Interims::default()
-            },
+            interims: std::mem::take(&mut exchange.request.interims),
         };
+        // Many HTTP/1.1 clients take a 103 for the final response, and upstreams send it unasked.
+        if exchange.request.version != Version::HTTP_2 || !header_rules::allows_early_hints(rules) {
+            request.interims.drop_hints();
+        }
+        if expects_continue && exchange.request.version != Version::HTTP_10 {
+            expect::hold_body(&mut request);
+        }
         let sent = if let Some(delivery) = &config.delivery {
             let attempt = Attempt { route, config, routes, credential: credential.as_deref() };
             // Boxed, like the next future: few requests need it, and the others shouldn't hold memory for it.
@@ -229,11 +233,10 @@ impl Forwarder {
     ) -> Result<Result<Response, SendError>, Rejection> {
         let upstream = connector.upstream;
         let interims = request.interims.clone();
-        let hint = |links: &Headers| interims.push(StatusCode::EARLY_HINTS, links);
         let request = as_http2(request, upstream.scheme)?;
         let sent = match upstream.is_grpc {
             true => self.http2.send_call(key, connector, request).await,
-            false => self.http2.send_and_hint(key, connector, request, &hint).await,
+            false => self.http2.send_with_interims(key, connector, request, &interims).await,
         };
         Ok(sent.map(Response::from))
     }

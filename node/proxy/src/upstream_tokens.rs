@@ -258,3 +258,22 @@ fn pause(failures: u32, refused: &FetchError, chance: u64) -> Duration {
     let pause = pause + pause * u32::try_from(chance % 256).unwrap_or_default() / 1024;
     pause.max(refused.retry_after.unwrap_or_default().min(REFUSED_MAX))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_with_jitter_and_follow_retry_after() {
+        let mut error = FetchError::failed(String::new());
+        let seconds = |error: &FetchError| [0, 1, 2, 4, 7, 1000].map(|failures| pause(failures, error, 0).as_secs());
+        assert_eq!(seconds(&error), [3, 6, 12, 30, 30, 30]);
+        assert_eq!(pause(1000, &error, 128), Duration::from_millis(33_750));
+        error.is_permanent = true;
+        assert_eq!(seconds(&error), [3, 6, 12, 48, 300, 300]);
+        error.retry_after = Some(Duration::from_secs(20));
+        assert_eq!(seconds(&error), [20, 20, 20, 48, 300, 300]);
+        error.retry_after = Some(Duration::MAX);
+        assert_eq!(seconds(&error), [300; 6]);
+    }
+}

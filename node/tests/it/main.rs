@@ -30,6 +30,7 @@ mod grpc;
 mod headers;
 mod http2;
 mod identity;
+mod interims;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod listeners;

@@ -9,7 +9,6 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use http::header::LINK;
 use http::{HeaderMap, Method, StatusCode};
 
 use super::deferred_request::{self, DeferredRequest};
@@ -366,12 +365,7 @@ impl Heads<'_> {
         if *self.interims > self.limits.interim_responses_max {
             return Err("too many interim responses");
         }
-        // Early hints are for the client (RFC 8297). Other interim responses aren't, and are dropped.
-        if head.status == StatusCode::EARLY_HINTS {
-            let mut hints = Headers::new();
-            hints.copy(LINK, &head.headers);
-            self.interims_to.push(head.status, &hints);
-        }
+        self.interims_to.push(head.status, &head.headers);
         Ok(Some((length, None)))
     }
 

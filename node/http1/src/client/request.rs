@@ -35,6 +35,9 @@ pub(super) fn write(request: &Request, body: Body) -> Result<MessageWriter, &'st
     if *wants_websocket {
         out.push(b"connection: Upgrade\r\nupgrade: websocket\r\n");
     }
+    if request.interims.expects_continue() {
+        out.push(b"expect: 100-continue\r\n");
+    }
     // For other methods, an empty body is stated only if the caller does so.
     let says_length =
         matches!(*method, Method::POST | Method::PUT | Method::PATCH) || headers.get("content-length") == Some(b"0");

@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::ResponseFuture;
-use http::header::{CONTENT_LENGTH, HOST, HeaderMap, LINK, TE};
+use http::header::{CONTENT_LENGTH, EXPECT, HOST, HeaderMap, TE};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
-use octelium_http::{Body, BodyError, Headers, Source};
+use octelium_http::{Body, BodyError, Headers, Interims, Source};
 use octelium_http1::shared::{Timer, decimal, host};
 use octelium_http1::{PoolLimits, SendError};
 
@@ -36,7 +36,7 @@ impl From<SendError> for FailedAttempt {
 }
 
 /// The head as it is sent, and the body.
-pub(super) fn head(request: Request<Body>) -> Result<(Request<()>, Body), SendError> {
+pub(super) fn head(request: Request<Body>, interims: &Interims) -> Result<(Request<()>, Body), SendError> {
     let (mut parts, body) = request.into_parts();
     if parts.method == Method::CONNECT {
         return Err(SendError::Framing("CONNECT is not supported"));
@@ -66,6 +66,9 @@ pub(super) fn head(request: Request<Body>) -> Result<(Request<()>, Body), SendEr
     if wants_trailers {
         parts.headers.insert(TE, HeaderValue::from_static("trailers"));
     }
+    if interims.expects_continue() {
+        parts.headers.insert(EXPECT, HeaderValue::from_static("100-continue"));
+    }
     let is_usual = matches!(parts.method, Method::POST | Method::PUT | Method::PATCH);
     if let Some(length) = body.length().filter(|length| *length > 0 || is_usual) {
         parts.headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
@@ -78,7 +81,7 @@ pub(super) async fn send(
     permit: StreamPermit,
     head: Request<()>,
     body: Body,
-    hint: &dyn Fn(&Headers),
+    interims_to: &Interims,
     head_timeout: Duration,
     limits: &PoolLimits,
 ) -> Result<Response<Body>, FailedAttempt> {
@@ -91,7 +94,7 @@ pub(super) async fn send(
     let (response, stream) = permit.send().send_request(head, has_no_body).map_err(unprocessed)?;
     let upload = (!has_no_body).then(|| BodyWriter::new(stream, body, limits.write_timeout, None));
     let mut pending =
-        PendingResponse { response, upload, hint, interims: 0, waiting: Timer::default(), head_timeout, limits };
+        PendingResponse { response, upload, interims_to, interims: 0, waiting: Timer::default(), head_timeout, limits };
     let response = match poll_fn(|cx| pending.poll(cx)).await {
         Ok(response) => response,
         Err(mut failed) => {
@@ -145,7 +148,7 @@ fn check(headers: &HeaderMap, limits: &PoolLimits) -> Result<Option<u64>, SendEr
 struct PendingResponse<'a> {
     response: ResponseFuture,
     upload: Option<BodyWriter<'static>>,
-    hint: &'a dyn Fn(&Headers),
+    interims_to: &'a Interims,
     interims: usize,
     waiting: Timer,
     head_timeout: Duration,
@@ -175,10 +178,7 @@ impl PendingResponse<'_> {
             if self.interims > self.limits.interim_responses_max {
                 return Poll::Ready(Err(SendError::Framing("too many interim responses").into()));
             }
-            if interim.status() == StatusCode::EARLY_HINTS {
-                let links = interim.headers().get_all(LINK).iter();
-                (self.hint)(&Headers::from(&links.map(|link| (LINK, link.clone())).collect::<HeaderMap>()));
-            }
+            self.interims_to.push(interim.status(), &Headers::from(interim.headers()));
         }
         match std::pin::Pin::new(&mut self.response).poll(cx) {
             Poll::Ready(Ok(response)) => Poll::Ready(Ok(response)),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
-use octelium_http::{Body, BodyError, Headers, Source};
+use octelium_http::{Body, BodyError, Headers, InterimSink, Interims, Source};
 use octelium_http1::{Connect, PoolLimits, SendError};
 use octelium_http2::{Limits, PREFACE, Pool};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -558,20 +558,29 @@ fn the_head_of_a_grpc_response_may_take_as_long_as_a_message() {
 }
 
 #[test]
-fn early_hints_are_told_of() {
+fn interim_responses_are_passed_on() {
+    #[derive(Default)]
+    struct Received(RefCell<Vec<(u16, HeaderMap)>>);
+
+    impl InterimSink for Received {
+        fn push(&self, _: u64, status: http::StatusCode, headers: &Headers) {
+            self.0.borrow_mut().push((status.as_u16(), headers.to_map()));
+        }
+    }
+
     run(async {
         let interim = |fields: &[(&str, &str)]| frame(HEADERS, END_HEADERS, 1, &block(fields));
         let early = interim(&[(":status", "103"), ("link", "</a>"), ("x", "y"), ("link", "</b>")]);
         let dial = raw(vec![[interim(&[(":status", "102"), ("link", "</c>")]), early, ok(1)].concat()]);
-        let hints = RefCell::new(Vec::new());
-        let hint = |links: &Headers| hints.borrow_mut().push(links.to_map());
+        let received = Rc::new(Received::default());
+        let interims = Interims::new(received.clone(), 0);
         let pool = Pool::new(PoolLimits::default());
-        let sent = pool.send_and_hint("k", &dial, request("GET", "/", Body::empty()), &hint).await;
+        let sent = pool.send_with_interims("k", &dial, request("GET", "/", Body::empty()), &interims).await;
         assert_eq!(sent.unwrap().status(), 200);
         let mut expected = HeaderMap::new();
         expected.append("link", "</a>".parse().unwrap());
         expected.append("link", "</b>".parse().unwrap());
-        assert_eq!(hints.into_inner(), [expected]);
+        assert_eq!(received.0.take(), [(102, HeaderMap::new()), (103, expected)]);
     });
 }
 

@@ -40,7 +40,7 @@ impl Forwarder {
             attempts += 1;
             pause =
                 if attempts == 1 { retry.pause_first } else { pause.mul_f32(retry.multiplier) }.min(retry.pause_max);
-            let wait = self.jitter(pause).max(retry_after(&sent));
+            let wait = self.jitter(pause).max(sent.as_ref().ok().and_then(retry_after).unwrap_or_default());
             if attempts >= retry.attempts_max || began.elapsed() + wait > retry.elapsed_max {
                 return Ok(sent);
             }
@@ -85,11 +85,11 @@ fn should_retry(retry: &Retry, replayable: &ReplayableRequest, sent: &Result<Res
 }
 
 /// The pause that the upstream asks for by `Retry-After`: seconds, or until a date (RFC 9110 §10.2.3).
-fn retry_after(sent: &Result<Response, SendError>) -> Duration {
-    let text = sent.as_ref().ok().and_then(|response| response.headers.get(header::RETRY_AFTER));
+pub(crate) fn retry_after(response: &Response) -> Option<Duration> {
+    let text = response.headers.get(header::RETRY_AFTER);
     let seconds = text.and_then(|text| std::str::from_utf8(text).ok()).and_then(|text| match text.parse::<u32>() {
         Ok(seconds) => Some(seconds.into()),
         Err(_) => u64::try_from(DateTime::parse_from_rfc2822(text).ok()?.timestamp() - Now::read().unix).ok(),
     });
-    Duration::from_secs(seconds.unwrap_or_default())
+    seconds.map(Duration::from_secs)
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use url::form_urlencoded::{Serializer, byte_serialize};
 
-use crate::forward::connect::Dialer;
+use crate::forward::{connect::Dialer, retry};
 
 /// The time limit for getting a token, with both attempts.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ pub struct FetchError {
 }
 
 impl FetchError {
-    fn failed(cause: String) -> Self {
+    pub(super) fn failed(cause: String) -> Self {
         Self { cause, is_permanent: false, retry_after: None, is_about_client: false }
     }
 }
@@ -112,7 +112,7 @@ impl TokenFetcher {
         let sent = self.pool.send(&client.server.pool_key, &connector, request(client, secret, in_body)).await;
         let response = sent.map_err(|error| FetchError::failed(format!("can't be asked: {error}")))?;
         let status = response.status;
-        let retry_after = response.headers.get(header::RETRY_AFTER).and_then(seconds);
+        let retry_after = retry::retry_after(&response);
         let body = response.body.collect(ANSWER_BYTES_MAX).await;
         let body =
             body.map_err(|error| FetchError::failed(format!("answered {}, and then: {error}", status.as_u16())))?;
@@ -158,11 +158,6 @@ fn request(client: &TokenClient, secret: &[u8], in_body: bool) -> Request {
     }
     request.body = Body::full(form);
     request
-}
-
-/// The seconds in `Retry-After`. A date is ignored.
-fn seconds(value: &[u8]) -> Option<Duration> {
-    std::str::from_utf8(value).ok()?.trim().parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into()))
 }
 
 /// Reads the token in a successful response (RFC 6749 §5.1).

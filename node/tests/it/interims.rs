@@ -1,0 +1,80 @@
+//! Interim responses (1xx) and `Expect: 100-continue`, between callers and upstreams.
+
+use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
+
+use crate::support::{
+    cluster::Cluster,
+    http::{Connection, full, get},
+    manifest::service,
+    upstream::{Reply, Upstream},
+};
+
+/// Sends the head of an upload that waits for a 100. Returns the caller's connection, and the upstream's after that head.
+async fn upload(cluster: &Cluster) -> (Connection, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    cluster.api.apply(&[service("svc", &format!("http://{}", listener.local_addr().unwrap()), json!({}))]).await;
+    let token = cluster.api.caller("alice").await;
+    let mut caller = cluster.connect().await;
+    let headers = format!("Authorization: Bearer {token}\r\nExpect: 100-continue\r\nContent-Length: 5");
+    caller.send(format!("PUT / HTTP/1.1\r\nHost: {}\r\n{headers}\r\n\r\n", full("svc"))).await;
+    let (mut upstream, _) = listener.accept().await.unwrap();
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        head.push(upstream.read_u8().await.unwrap().into());
+    }
+    assert!(head.contains("\r\nexpect: 100-continue\r\n"), "{head}");
+    (caller, upstream)
+}
+
+#[tokio::test]
+async fn an_upstream_rejects_an_upload_before_it_is_sent() {
+    let cluster = Cluster::start().await;
+    let (mut caller, mut upstream) = upload(&cluster).await;
+    upstream.write_all(b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+    assert_eq!(caller.answer().await.short(), (413, ""));
+    assert_eq!(upstream.read(&mut [0]).await.unwrap(), 0, "a connection that still owes a body isn't reused");
+}
+
+#[tokio::test]
+async fn an_upload_goes_through_whether_the_upstream_asks_for_it_or_not() {
+    for interim in ["HTTP/1.1 100 Continue\r\n\r\n", ""] {
+        let cluster = Cluster::start().await;
+        let (mut caller, mut upstream) = upload(&cluster).await;
+        upstream.write_all(interim.as_bytes()).await.unwrap();
+        assert_eq!(caller.answer().await.status, 100);
+        caller.send("hello").await;
+        let mut body = [0; 5];
+        upstream.read_exact(&mut body).await.unwrap();
+        assert_eq!(&body, b"hello");
+        upstream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+        assert_eq!(caller.answer().await.status, 204);
+    }
+}
+
+#[tokio::test]
+async fn over_http1_102_and_104_pass_with_their_own_headers_and_103_does_not() {
+    let responses = [
+        "102 Processing\r\nSet-Cookie: a=b",
+        "103 Early Hints\r\nLink: </a>",
+        "104 Upload Resumption Supported\r\nLocation: /uploads/1\r\nUpload-Offset: 7\r\nSet-Cookie: a=b",
+        "199 Unknown",
+        "204 No Content",
+    ];
+    let responses = responses.map(|head| format!("HTTP/1.1 {head}\r\n\r\n")).concat();
+    let (cluster, upstream) =
+        (Cluster::start().await, Upstream::start(move |_| Reply::Bytes(responses.clone().into())).await);
+    cluster.api.apply(&[service("svc", &upstream.url(), json!({}))]).await;
+    let mut caller = cluster.connect().await;
+    let call = get("svc", "/").token(&cluster.api.caller("alice").await).header("Connection", "close");
+    caller.send(call.bytes()).await;
+    let received = caller.rest().await;
+    let heads: Vec<Vec<_>> = received.split_terminator("\r\n\r\n").map(|head| head.lines().collect()).collect();
+    let statuses: Vec<_> = heads.iter().map(|head| &head[0][9..12]).collect();
+    assert_eq!(statuses, ["102", "104", "204"]);
+    assert_eq!(heads[0].len(), 1, "{received}");
+    assert_eq!(heads[1][1..], ["location: /uploads/1", "upload-offset: 7"]);
+}
