@@ -3,8 +3,10 @@
 //! The authority's key is sealed and replicated; certificates are made from it when a name is first asked for, and anew at
 //! half of their life. Certificates of the operator's own take precedence for the names that they cover.
 
+mod certificate;
 pub mod configured;
 pub(crate) mod pem;
+pub mod secrets;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -115,8 +117,8 @@ impl Certificates {
         }
         match self.sign(parent) {
             Ok(leaf) => {
-                if self.configured.first().is_some() {
-                    tracing::warn!("no tlsCertificate is for {host}: callers are shown one by the cluster's own CA");
+                if self.configured.end().is_some() {
+                    tracing::warn!("no valid certificate covers {host}: callers get one from the cluster's own CA");
                 }
                 self.leaves.rcu(|leaves| {
                     let mut leaves = HashMap::clone(leaves);
@@ -153,9 +155,10 @@ impl Certificates {
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        // A client that asks for no name (by address, or an old one) gets the operator's certificate, never one that
-        // was made for a name.
-        let Some(host) = hello.server_name() else { return self.configured.first() };
+        // A client that connects by address sends no name. Health checks of load balancers do that.
+        let Some(host) = hello.server_name() else {
+            return self.configured.without_name().or_else(|| self.leaf(self.configured.domain()));
+        };
         let host = host.to_ascii_lowercase();
         self.configured.of(&host).or_else(|| self.leaf(&host))
     }

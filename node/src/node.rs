@@ -311,6 +311,8 @@ impl Node {
         let ca_file = config.data_dir.join(CA);
         write(&ca_file, &certificate, 0o644)?;
         let certificates = Certificates::open(&key, &certificate, given.clone(), views.routes.clone())?;
+        cluster_tasks.spawn(identity::secrets::follow(given.clone(), control.clone()));
+        control.set_linter(given.clone());
 
         // 4. The workers open the sockets. Requests that need a Session are refused until a quorum has been heard.
         prepared.await?;

@@ -18,6 +18,7 @@ use crate::{
     Inner,
     clock::Now,
     draft::Draft,
+    lint::{Applied, Linter},
     list,
     plan::{Actor, Id, Mode, Plan, Proposal, parse_expected},
     rejection::{Rejection, Violation},
@@ -89,10 +90,12 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     let store = &inner.store;
     let now = store.now();
     // Checking thousands of documents takes time; other calls go on meanwhile.
-    let prepared = tokio::task::spawn_blocking(move || Arc::new(prepare(changes, now)))
-        .await
-        .map_err(|_| Status::unavailable("the check was interrupted"))?;
-    let warnings: Vec<Vec<String>> = prepared.iter().map(warnings_of).collect();
+    let linter = inner.linter.get().cloned();
+    let checking = tokio::task::spawn_blocking(move || {
+        let prepared = prepare(changes, now);
+        (warnings_of(&prepared, linter.as_deref()), Arc::new(prepared))
+    });
+    let (warnings, prepared) = checking.await.map_err(|_| Status::unavailable("the check was interrupted"))?;
 
     if dry_run {
         let (ids, mut proposal) = plan_all(inner, actor, &prepared).await?;
@@ -258,11 +261,16 @@ fn enter<'p>(plan: &mut Plan, prepared: impl IntoIterator<Item = &'p PreparedCha
     Ok(ids)
 }
 
-fn warnings_of(change: &PreparedChange) -> Vec<String> {
-    match change {
-        Ok(Prepared::Put(draft, _)) => draft.warnings().to_vec(),
-        _ => Vec::new(),
-    }
+/// The warnings about each change.
+fn warnings_of(changes: &[PreparedChange], linter: Option<&dyn Linter>) -> Vec<Vec<String>> {
+    let drafts = changes.iter().map(|change| match change {
+        Ok(Prepared::Put(draft, _)) => Some(&**draft),
+        _ => None,
+    });
+    let applied: Vec<_> = drafts.clone().map(|draft| draft.map(Applied::from)).collect();
+    let mut more = linter.map(|linter| linter.warnings(&applied)).unwrap_or_default().into_iter();
+    let own = drafts.map(|draft| draft.map_or(&[][..], Draft::warnings));
+    own.map(|own| [own, &more.next().unwrap_or_default()].concat()).collect()
 }
 
 /// `ids` and `warnings` are in the order of the changes.

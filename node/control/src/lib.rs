@@ -18,7 +18,7 @@ mod draft;
 pub mod expiry;
 pub mod gossip_keys;
 mod grpc;
-mod lint;
+pub mod lint;
 mod list;
 mod lock;
 pub mod lockout;
@@ -32,6 +32,7 @@ mod rate_limits;
 mod rejection;
 mod rescue;
 mod rotation;
+mod serve;
 mod store;
 pub mod sweep;
 mod user_service;
@@ -112,6 +113,7 @@ pub(crate) struct Inner {
     silent_nodes: tokio::sync::Mutex<access_log::SilentNodes>,
     /// Set once this node takes tunnels.
     gateway: OnceLock<Arc<connect::Gateway>>,
+    linter: OnceLock<Arc<dyn lint::Linter>>,
 }
 
 type Sealed = Vec<(String, Arc<[u8]>)>;
@@ -171,6 +173,7 @@ impl Control {
                 recent,
                 silent_nodes: tokio::sync::Mutex::default(),
                 gateway: OnceLock::new(),
+                linter: OnceLock::new(),
             }),
         }
     }
@@ -178,6 +181,16 @@ impl Control {
     /// Sets where this node's recent access records are.
     pub fn set_recent_records(&self, source: impl access_log::Source + 'static) {
         self.inner.recent.set(Box::new(source)).ok(); // once is enough
+    }
+
+    /// Adds the warnings of `linter` to the results of `Apply`.
+    pub fn set_linter(&self, linter: Arc<dyn lint::Linter>) {
+        self.inner.linter.set(linter).ok(); // once is enough
+    }
+
+    /// The secret data of a Secret or Config. `None` if it has none, or if it can't be opened.
+    pub fn open_data(&self, stored: &octelium_consensus::Stored) -> Option<Zeroizing<Vec<u8>>> {
+        seal::open_data(&self.inner.store.sealing, stored)
     }
 
     /// The replicated state as it moves on.

@@ -6,6 +6,28 @@ use octelium_api::{
     name, validate,
 };
 
+use crate::draft::Draft;
+
+/// Finds warnings that depend on this node's settings. See [`crate::Control::set_linter`].
+pub trait Linter: Send + Sync {
+    /// The warnings about each of the resources that are applied together, in their order. `None` stands for a deletion.
+    fn warnings(&self, resources: &[Option<Applied<'_>>]) -> Vec<Vec<String>>;
+}
+
+/// A resource that is being applied.
+pub struct Applied<'a> {
+    /// The resource without its secret data.
+    pub object: &'a Object,
+    /// The secret data, if the change has any.
+    pub secret: Option<&'a [u8]>,
+}
+
+impl<'a> From<&'a Draft> for Applied<'a> {
+    fn from(draft: &'a Draft) -> Self {
+        Self { object: &draft.object, secret: draft.secret.as_deref().map(Vec::as_slice) }
+    }
+}
+
 /// A sentence for each, with the path of its field.
 pub fn warnings(object: &Object) -> Vec<String> {
     match object {

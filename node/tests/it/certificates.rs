@@ -9,12 +9,15 @@ use std::{
 
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::ServerName;
+use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
 use tokio::net::TcpStream;
 
 use crate::support::{
-    cluster::DOMAIN,
+    api::deletion,
+    cluster::{Cluster, DOMAIN},
     http::{Connection, full, get, tls_client},
+    manifest::{resource, secret, service},
     process::{Exit, Process, run},
     until,
 };
@@ -102,6 +105,63 @@ async fn of_several_certificates_callers_see_the_one_for_their_name() {
     assert_eq!(node.signal("TERM").await.code, Some(0));
 }
 
+/// A Secret with the pair in these files.
+fn secret_of(name: &str, [chain, key]: &[String; 2]) -> Value {
+    let mut secret = secret(name, &fs::read_to_string(key).unwrap());
+    secret["spec"] = json!({ "data": { "value": fs::read_to_string(chain).unwrap() } });
+    secret
+}
+
+#[tokio::test]
+async fn certificates_in_secrets_are_served_renewed_and_withdrawn() {
+    let directory = tempfile::tempdir().unwrap();
+    let (wildcard, host) = (format!("*.prod.{DOMAIN}"), format!("web.prod.{DOMAIN}"));
+    let pair = |name: &str, end| make(&directory.path().join(name), &[&wildcard], -90, end);
+    let (first, second, expired) = (pair("first", 60), pair("second", 90), pair("expired", -1));
+    let node = Process::start(directory.path(), &[], &[]).await.unwrap();
+    let api = node.api().await;
+    let public = |name: &str| service(name, "http://127.0.0.1:1", json!({}));
+    let warnings = async |documents: &[Value]| -> Vec<String> {
+        let results = api.apply(documents).await.results;
+        results.into_iter().flat_map(|result| result.warnings).filter(|text| !text.starts_with("spec.auth")).collect()
+    };
+    let serves = async |address: SocketAddr, file: &Path| {
+        until("the certificate", async || is_shown(address, &host, file).await.then_some(())).await;
+    };
+    assert_eq!(warnings(&[public("early")]).await, [""; 0], "without certificates, the cluster's CA is intended");
+
+    let namespace = resource("Namespace", "prod", json!({}));
+    let found = warnings(&[namespace, public("web.prod"), public("other"), secret_of("crt-ns-prod", &first)]).await;
+    assert!(matches!(&found[..], [one] if one.contains(&format!("covers `other.{DOMAIN}`"))), "{found:?}");
+    serves(node.https, Path::new(&first[0])).await;
+
+    let found = warnings(&[secret_of("crt-ns-prod", &[second[0].clone(), first[1].clone()])]).await;
+    assert!(matches!(&found[..], [one] if one.contains("data isn't the key of any certificate")), "{found:?}");
+    assert!(is_shown(node.https, &host, Path::new(&first[0])).await);
+
+    let found = warnings(&[secret_of("crt-ns-prod", &expired)]).await;
+    assert!(matches!(&found[..], [one] if one.contains("Secret crt-ns-prod expired on")), "{found:?}");
+    serves(node.https, &node.ca_file()).await;
+
+    assert_eq!(warnings(&[secret_of("crt-ns-prod", &second)]).await, [""; 0]);
+    serves(node.https, Path::new(&second[0])).await;
+    node.kill().await;
+    let node = Process::start(directory.path(), &[], &[]).await.unwrap();
+    assert!(is_shown(node.https, &host, Path::new(&second[0])).await, "from the first connection on");
+    node.api().await.core().delete_secret(deletion("crt-ns-prod")).await.unwrap();
+    serves(node.https, &node.ca_file()).await;
+}
+
+#[tokio::test]
+async fn a_caller_without_sni_gets_the_certificate_of_the_domain() {
+    let cluster = Cluster::start().await;
+    let mut config = tls_client(&cluster.node.ca_file, b"http/1.1").config().as_ref().clone();
+    config.enable_sni = false;
+    let stream = TcpStream::connect(cluster.https).await.unwrap();
+    let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(config));
+    connector.connect(ServerName::try_from(DOMAIN).unwrap(), stream).await.unwrap();
+}
+
 /// A restart must not take a gateway away because a certificate ended last night; a check may refuse it.
 #[tokio::test]
 async fn a_certificate_that_callers_refuse_is_told_of() {
@@ -113,11 +173,11 @@ async fn a_certificate_that_callers_refuse_is_told_of() {
     };
     for (case, names, begin, end, code, expected) in [
         ("fine", &names[..], -1, 60, 0, ""),
-        ("ended", &names, -90, -2, 1, "2 days ago: callers refuse it"),
+        ("ended", &names, -90, -2, 1, "2 days ago: callers reject it"),
         ("early", &names, 2, 90, 1, "by this machine's clock"),
         ("near", &names, -60, 20, 0, "in 19 days: renew it"),
-        ("other", &["other.example"], -1, 60, 1, "is for other.example, and for no name of this cluster: needed are"),
-        ("partial", &names[..1], -1, 60, 0, "warning: tlsCertificate: none is for *."),
+        ("other", &["other.example"], -1, 60, 1, "is for other.example, but this cluster needs"),
+        ("partial", &names[..1], -1, 60, 0, "warning: no certificate covers *."),
     ] {
         let Exit { code: found, errors, .. } = check(&make(&directory.path().join(case), names, begin, end)).await;
         assert_eq!(found, Some(code), "{case}: {errors}");
