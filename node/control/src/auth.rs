@@ -31,7 +31,7 @@ use octelium_api::{
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-use crate::{ClientInfo, Inner, plan::Actor, rejection::Rejection};
+use crate::{ClientInfo, Inner, plan::Actor, rejection::Rejection, serve::serve};
 
 const SERVICE: &str = "octelium.api.main.auth.v1.MainService";
 const REFRESH_HEADER: &str = "x-octelium-refresh-token";
@@ -162,8 +162,7 @@ fn answer(tokens: Option<session::Tokens>) -> Result<Response<SessionToken>, Sta
 
 macro_rules! service {
     ($($unserved:ident($input:ty) -> $output:ty: $what:literal,)*) => {
-        #[tonic::async_trait]
-        impl MainService for AuthApi {
+        serve!(impl MainService for AuthApi {
             async fn authenticate_with_authentication_token(
                 &self,
                 request: Request<AuthenticateWithAuthenticationTokenRequest>,
@@ -208,7 +207,7 @@ macro_rules! service {
             $(async fn $unserved(&self, _: Request<$input>) -> Result<Response<$output>, Status> {
                 Err(Status::unimplemented(concat!("this server has no ", $what, " yet")))
             })*
-        }
+        });
     };
 }
 

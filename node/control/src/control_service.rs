@@ -19,7 +19,8 @@ use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
 use zeroize::Zeroizing;
 
 use crate::{
-    Inner, access_log, apply, backup, cache, grpc::actor, lock, nodes, rate_limits, rejection::Rejection, wait,
+    Inner, access_log, apply, backup, cache, grpc::actor, lock, nodes, rate_limits, rejection::Rejection, serve::serve,
+    wait,
 };
 
 const SERVICE: &str = "octelium.control.v1.ControlService";
@@ -32,8 +33,7 @@ const PART_WITHIN: Duration = Duration::from_secs(60);
 /// Serves `octelium.control.v1.ControlService`.
 pub struct ControlApi(pub Arc<Inner>);
 
-#[tonic::async_trait]
-impl ControlService for ControlApi {
+serve!(impl ControlService for ControlApi {
     async fn apply(&self, request: Request<ApplyRequest>) -> Result<Response<ApplyResponse>, Status> {
         let actor = actor(&request, SERVICE, "Apply")?;
         apply::apply(&self.0, &actor, request.into_inner()).await.map(Response::new)
@@ -164,7 +164,7 @@ impl ControlService for ControlApi {
         let upload = backup::Upload::receive(&self.0, request.into_inner()).await?;
         Ok(Response::new(backup::restore(&self.0, &actor, upload).await?))
     }
-}
+});
 
 impl Inner {
     /// Backups take memory and time: one at a time. Waits for others, bounded.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aws_lc_rs::digest;
 use octelium_api::{
     Kind, Object,
-    core::{self, *},
+    core::{main_service_server::MainService, *},
     meta::{DeleteOptions, GetOptions, OperationResult},
     name,
 };
@@ -23,6 +23,7 @@ use crate::{
     pages::Query,
     plan::{Actor, Mode},
     rejection::Rejection,
+    serve::serve,
 };
 
 const SERVICE: &str = "octelium.api.main.core.v1.MainService";
@@ -176,8 +177,7 @@ macro_rules! service {
         list { $($list:ident: $listed:ident($options:ident) -> $page:ident,)* }
         delete { $($delete:ident: $deleted:ident,)* }
     ) => {
-        #[tonic::async_trait]
-        impl core::main_service_server::MainService for CoreApi {
+        serve!(impl MainService for CoreApi {
             $(async fn $create(&self, request: Request<$created>) -> Result<Response<$created>, Status> {
                 let actor = actor(&request, SERVICE, &method(stringify!($create)))?;
                 self.put(request, Mode::Create, actor).await
@@ -237,7 +237,7 @@ macro_rules! service {
                 let reference = request.into_inner().credential_ref.unwrap_or_default();
                 Ok(Response::new(generate::credential_token(&self.0, &reference, end_sessions, &actor).await?))
             }
-        }
+        });
     };
 }
 

@@ -29,7 +29,7 @@ use prost_types::Timestamp;
 use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
 use uuid::Uuid;
 
-use crate::{Caller, Inner, connect, list, pages::Query, rejection::Rejection};
+use crate::{Caller, Inner, connect, list, pages::Query, rejection::Rejection, serve::serve};
 
 const API_VERSION: &str = "user/v1";
 
@@ -177,8 +177,7 @@ fn service(stored: &Stored, routes: &Routes) -> Service {
     }
 }
 
-#[tonic::async_trait]
-impl MainService for UserApi {
+serve!(impl MainService for UserApi {
     async fn get_status(&self, request: Request<GetStatusRequest>) -> Result<Response<GetStatusResponse>, Status> {
         let view = self.view(&request)?;
         let (user, session) = (view.session.user.user.stored(), view.session.session.stored());
@@ -307,4 +306,4 @@ impl MainService for UserApi {
             l3_mode: set_service_configs_response::L3Mode::V4.into(),
         }))
     }
-}
+});
