@@ -39,32 +39,32 @@ enum Command {
     Start(WithFile),
     /// Check the settings and exit
     Check(WithFile),
-    /// Tell what the node on this machine knows: whether it is ready, who leads, which nodes answer
+    /// Show what the local node knows: whether it is ready, which node leads, and which nodes respond
     Status(StatusOf),
-    /// Make a new authentication token for the User root, on the machine of any node: for whoever lost the old one, or is shut out
+    /// Create a new authentication token for the User root. Run it on any node's machine if you lost the token or are locked out
     Rescue(Rescue),
-    /// Make tokens with which other nodes join
+    /// Create tokens with which other nodes join
     #[command(subcommand)]
     Token(Token),
-    /// Begin anew with one data directory when most nodes of its cluster are lost for good
+    /// Restart the cluster from one data directory after a majority of its nodes is lost for good
     Recover(Recover),
-    /// In a pod that waits with an empty volume: found the cluster anew, when no member is left
+    /// Create the cluster again when no member is left. Run it in a pod that waits with an empty volume
     Found(Found),
     /// Print the certificate of the cluster's CA, which clients have to trust
     Ca(WithFile),
-    /// Start a node with a demo upstream, for a first look: everything under ./octelium-data
+    /// Start a node with a demo upstream. Its data is kept in ./octelium-data
     Quickstart(quickstart::Options),
 }
 
 #[derive(Subcommand)]
 enum Token {
-    /// Print what another node joins with: `octelium-node start --join …`. It is a secret, and good for one node
+    /// Print a secret token with which one node can join: `octelium-node start --join …`
     Create(CreateToken),
 }
 
 #[derive(Args)]
 struct CreateToken {
-    /// How long it is good
+    /// How long the token is valid
     #[arg(long, default_value = "10m", value_name = "DURATION")]
     ttl: String,
     #[command(flatten)]
@@ -73,7 +73,7 @@ struct CreateToken {
 
 #[derive(Args)]
 struct StatusOf {
-    /// `json`, for programs
+    /// Print `json` instead of text
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     out: Option<Format>,
     #[command(flatten)]
@@ -87,8 +87,7 @@ enum Format {
 
 #[derive(Args)]
 struct Rescue {
-    /// Also take off the policies that decide about root's calls: those of the ClusterConfig, which hold for everybody, and of root itself. They
-    /// are printed
+    /// Also detach and print the policies that apply to root: its own, and those of the ClusterConfig, which apply to everybody
     #[arg(long)]
     detach_policies: bool,
     #[command(flatten)]
@@ -97,7 +96,7 @@ struct Rescue {
 
 #[derive(Args)]
 struct Recover {
-    /// The other nodes are stopped and won't start again with the data that they have
+    /// Confirm that the other nodes are stopped and will not start again with their data
     #[arg(long)]
     others_are_gone: bool,
     #[command(flatten)]
@@ -109,7 +108,7 @@ struct Found {
     /// Restore a backup from standard input, where its passphrase comes first: `cat PASSPHRASE BACKUP | …`
     #[arg(long, required_unless_present = "empty")]
     from_backup: bool,
-    /// Begin without any configuration
+    /// Start without any configuration
     #[arg(long, conflicts_with = "from_backup")]
     empty: bool,
     #[command(flatten)]
@@ -118,7 +117,7 @@ struct Found {
 
 #[derive(Args)]
 struct WithFile {
-    /// YAML file with settings; environment variables and flags win over it
+    /// YAML file with settings. Environment variables and flags override it
     #[arg(long, env = "OCTELIUM_NODE_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]

@@ -4,6 +4,7 @@ mod upstream;
 
 use std::{
     fs,
+    io::Write,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
@@ -54,20 +55,26 @@ const FILES: [(&str, &str); 3] = [
     ("docs/quickstart/3-service.yaml", include_str!("../../docs/quickstart/3-service.yaml")),
 ];
 
+/// Like `println!`, but a closed pipe doesn't stop the node.
+macro_rules! say {
+    ($($text:tt)*) => {
+        drop(writeln!(std::io::stdout(), $($text)*))
+    };
+}
+
 /// What can be set.
 #[derive(Debug, Clone, Args)]
 pub struct Options {
     /// Port on 127.0.0.1
     #[arg(long, env = "OCTELIUM_NODE_QUICKSTART_PORT", default_value_t = 8443)]
     pub port: u16,
-    /// Nodes of the cluster, all in this process, and at least as many as the directory has; the others listen on the ports
-    /// after the first one's
+    /// Number of nodes, all in this process and on consecutive ports. Nodes from an earlier start are always started
     #[arg(long, env = "OCTELIUM_NODE_QUICKSTART_NODES", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     pub nodes: u16,
-    /// Directory for everything that is kept
+    /// Directory for all data
     #[arg(long, env = "OCTELIUM_NODE_DATA_DIR", default_value = "octelium-data", value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// What the node says about itself: `error`, `warn`, `info`, `debug` or a filter
+    /// Level of the node's own log: `error`, `warn`, `info`, `debug` or a filter
     #[arg(long, env = "OCTELIUM_NODE_LOG", default_value = "warn", value_name = "FILTER", value_parser = parse_filter)]
     pub log: String,
 }
@@ -175,7 +182,7 @@ fn explain_nodes(nodes: &[Node]) {
     }
     let addresses: Vec<_> =
         nodes.iter().flat_map(|node| &node.addresses).map(|listen| listen.address.to_string()).collect();
-    println!(
+    say!(
         r"
 The cluster has {} nodes, which listen on {}; any of them serves all of this.
 
@@ -303,21 +310,21 @@ pub fn write_private(path: &Path, text: &str) -> Result<()> {
 
 fn explain(config: &Config, home: &Path, port: u16, client: Option<&Client>, made: Option<usize>) {
     let made = match made {
-        None => "Found what an earlier start made; nothing changed.".to_owned(),
+        None => "Started with the existing data; no resource was changed.".to_owned(),
         Some(n) => {
-            format!("Made a cluster in {} and applied docs/quickstart ({n} resources).", config.data_dir.display())
+            format!("Created a cluster in {} with {n} demo resources.", config.data_dir.display())
         }
     };
     let service = format!("https://demo.{DOMAIN}:{port}");
     let ca = config.data_dir.join("ca.pem");
     let (ca, log) = (ca.display(), &config.access_log);
-    println!(
+    say!(
         r#"{made}
 One node listens on 127.0.0.1:{port}. Access log: {log}
 
 Paste in another terminal, in this directory:
 
-  # octeliumctl finds domain, CA and credential in its home
+  # this directory has the domain, the CA and the credential for octeliumctl
   export OCTELIUM_HOME={home}{program}
   octeliumctl get service{apply}
 
@@ -334,40 +341,43 @@ Paste in another terminal, in this directory:
             if Path::new("docs/quickstart").is_dir() { "\n  octeliumctl apply docs/quickstart --dry-run" } else { "" },
     );
     match client {
-        Some(Client { client_id: id, client_secret: secret }) => println!(
-            r#"  # a program's token, by OAuth2 client credentials
+        Some(Client { client_id: id, client_secret: secret }) => say!(
+            r#"  # get a token as a program would, with OAuth2 client credentials
   TOKEN=$(curl -s --cacert {ca} https://{DOMAIN}:{port}/oauth2/token -d grant_type=client_credentials \
     -d client_id={id} -d client_secret={secret} | sed 's/.*"access_token":"\([^"]*\)".*/\1/')
 
-  # with it: 200; the upstream was shown its own credential, not this token
+  # with that token: 200; the upstream receives its own credential instead
   curl -i --cacert {ca} -H "Authorization: Bearer $TOKEN" {service}/hello
 
-  # a policy says no: 403; X-Octelium-Decision names the decision, the access log explains it
+  # a policy denies DELETE: 403; the access log has the reason
   curl -i --cacert {ca} -H "Authorization: Bearer $TOKEN" -X DELETE {service}/hello
-  sleep 1; grep nobody-deletes {log} | tail -1
+  octeliumctl logs --denied
 "#
         ),
         None => {
-            println!("  # the OAuth2 Credential {CREDENTIAL} is gone, and with it the client that got tokens here\n")
+            say!("  # the OAuth2 Credential {CREDENTIAL} is gone, and with it the client that got tokens here\n")
         }
     }
-    println!(
-        r"  # who was refused and why; traffic by Service and User
-  octeliumctl logs --denied
+    say!(
+        r"  # traffic by Service and User
   octeliumctl top --once
 
   # send logs, metrics and traces to an OpenTelemetry collector on localhost:4318; replaces the ClusterConfig's spec
   octeliumctl apply {}
 
-Ctrl-C stops the node; a second start finds everything as you left it.",
+Ctrl-C stops the node. The next start keeps your changes.",
         home.join(TELEMETRY.0).display()
     );
 }
 
-/// Lines that make `octeliumctl` stand for the program beside this one, or for the one that is built here, which they build first:
-/// the first command should not be silent for minutes.
+/// Lines that make `octeliumctl` available, unless the PATH has it already.
 fn program() -> String {
     let beside = std::env::current_exe().ok().map(|node| node.with_file_name("octeliumctl"));
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let in_path = std::env::split_paths(&path).map(|folder| folder.join("octeliumctl")).find(|file| file.is_file());
+    if in_path.is_some_and(|found| found.canonicalize().ok() == beside) {
+        return String::new();
+    }
     match beside.filter(|program| program.is_file()) {
         Some(program) => format!("\n  alias octeliumctl='{}'", program.display()),
         None if Path::new("cli/Cargo.toml").is_file() => "

@@ -35,57 +35,57 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The message breaks HTTP's rules or has two readings; decided by the engine.
+    /// The request is not valid HTTP, or it is ambiguous.
     RequestMalformed = "REQUEST_MALFORMED", BAD_REQUEST,
-    /// The path has two readings.
+    /// The path is invalid or ambiguous.
     PathInvalid = "PATH_INVALID", BAD_REQUEST,
-    /// No Service has this host.
+    /// No Service has this host name.
     HostUnknown = "HOST_UNKNOWN", NOT_FOUND,
-    /// No page here.
+    /// This page does not exist.
     NotFound = "NOT_FOUND", NOT_FOUND,
     /// gRPC needs HTTP/2.
     Http2Needed = "HTTP2_NEEDED", UPGRADE_REQUIRED,
-    /// The Service is switched off.
+    /// The Service is disabled.
     ServiceDisabled = "SERVICE_DISABLED", SERVICE_UNAVAILABLE,
-    /// The Service can't be served as it is.
+    /// The configuration of the Service is invalid.
     ServiceInvalid = "SERVICE_INVALID", SERVICE_UNAVAILABLE,
-    /// No credential, or one that doesn't count.
+    /// The request has no valid credential.
     Unauthenticated = "UNAUTHENTICATED", UNAUTHORIZED,
-    /// The Session, its User or the access token was taken away while the request was under way.
+    /// The Session, its User or the access token was revoked during the request.
     SessionRevoked = "SESSION_REVOKED", UNAUTHORIZED,
-    /// The Session or its Credential expired while the request was under way.
+    /// The Session or its Credential expired during the request.
     SessionExpired = "SESSION_EXPIRED", UNAUTHORIZED,
-    /// A gate was shut or a policy changed while the request was under way.
+    /// Access was withdrawn during the request.
     AccessWithdrawn = "ACCESS_WITHDRAWN", FORBIDDEN,
-    /// A gate or a policy says no.
+    /// The caller is not allowed to make this request.
     Denied = "DENIED", FORBIDDEN,
-    /// A page of another origin asks, and `cors` doesn't allow it.
+    /// The CORS settings of the Service do not allow this origin.
     OriginDenied = "ORIGIN_DENIED", FORBIDDEN,
-    /// A rate limit is reached.
+    /// A rate limit was exceeded.
     RateLimited = "RATE_LIMITED", TOO_MANY_REQUESTS,
-    /// It isn't known whether a rate limit is reached.
+    /// A rate limit could not be checked.
     RateLimitUnavailable = "RATE_LIMIT_UNAVAILABLE", SERVICE_UNAVAILABLE,
-    /// Above the Service's limit, or above what rules can read.
+    /// The request body is larger than the Service accepts.
     BodyTooLarge = "BODY_TOO_LARGE", PAYLOAD_TOO_LARGE,
-    /// Not a JSON object where one is needed, or with a key twice.
+    /// The request body is not a JSON object, or it has a duplicate key.
     BodyInvalid = "BODY_INVALID", BAD_REQUEST,
-    /// Not the JSON that a plugin's schema asks for.
+    /// The request body does not match the JSON Schema of the Service.
     BodyMismatch = "BODY_MISMATCH", BAD_REQUEST,
     /// The body can't be decoded. Send it plain, or as gzip, deflate, br or zstd.
     BodyEncoded = "BODY_ENCODED", UNSUPPORTED_MEDIA_TYPE,
-    /// The caller stopped sending or broke the framing.
+    /// The request body is incomplete or badly framed.
     BodyBroken = "BODY_BROKEN", BAD_REQUEST,
-    /// Another host than this connection is for.
+    /// This connection is for another host.
     Misdirected = "MISDIRECTED", MISDIRECTED_REQUEST,
-    /// Too many requests are under way, or too many bodies are buffered at once.
+    /// The gateway has too many requests in flight, or too many buffered bodies.
     Overloaded = "OVERLOADED", SERVICE_UNAVAILABLE,
-    /// The upstream's credential isn't there: nothing is sent without it.
+    /// The credential for the upstream is unavailable, so the request was not sent.
     SecretUnavailable = "SECRET_UNAVAILABLE", BAD_GATEWAY,
-    /// An OAuth2 server gave no token for the upstream: nothing is sent without it.
+    /// The OAuth2 server issued no token for the upstream, so the request was not sent.
     TokenUnavailable = "TOKEN_UNAVAILABLE", BAD_GATEWAY,
-    /// The chosen expression of dynamicConfig makes no valid configuration.
+    /// An expression in dynamicConfig returned an invalid configuration.
     ConfigInvalid = "CONFIG_INVALID", BAD_GATEWAY,
-    /// An expression of the configuration's `header` makes no value.
+    /// An expression in a header rule returned no valid value.
     HeaderInvalid = "HEADER_INVALID", BAD_GATEWAY,
     /// The condition of a plugin can't be evaluated for this request.
     ConditionFailed = "CONDITION_FAILED", INTERNAL_SERVER_ERROR,
@@ -95,27 +95,27 @@ codes! {
     ProcessorFailed = "PROCESSOR_FAILED", BAD_GATEWAY,
     /// A plugin made a change that isn't allowed.
     EditRefused = "EDIT_REFUSED", INTERNAL_SERVER_ERROR,
-    /// The request was here before, for the same Service: its upstream leads back to it.
+    /// The upstream of the Service leads back to the Service.
     LoopDetected = "LOOP_DETECTED", LOOP_DETECTED,
-    /// The chosen configuration has no upstream.
+    /// The selected configuration has no upstream.
     UpstreamMissing = "UPSTREAM_MISSING", BAD_GATEWAY,
-    /// No replica of its managed container is ready.
+    /// No replica of the managed container is ready.
     UpstreamNotReady = "UPSTREAM_NOT_READY", SERVICE_UNAVAILABLE,
     /// No connected Session serves the upstream. On its host, run `octelium connect --serve SERVICE`.
     UpstreamDisconnected = "UPSTREAM_DISCONNECTED", BAD_GATEWAY,
-    /// Refused, unknown name, failed TLS.
+    /// The gateway could not connect to the upstream.
     UpstreamUnreachable = "UPSTREAM_UNREACHABLE", BAD_GATEWAY,
-    /// Closed before it answered.
+    /// The upstream closed the connection before it responded.
     UpstreamClosed = "UPSTREAM_CLOSED", BAD_GATEWAY,
-    /// Answered with something that isn't HTTP.
+    /// The response of the upstream is not valid HTTP.
     UpstreamMalformed = "UPSTREAM_MALFORMED", BAD_GATEWAY,
-    /// Did not answer in time.
+    /// The upstream did not respond in time.
     UpstreamTimeout = "UPSTREAM_TIMEOUT", GATEWAY_TIMEOUT,
-    /// The whole request took too long.
+    /// The request took too long.
     RequestTimeout = "REQUEST_TIMEOUT", GATEWAY_TIMEOUT,
-    /// This node heard no leader for too long: it can't know which Sessions still count.
+    /// This node has lost contact with the leader, so it cannot check Sessions.
     ViewTooOld = "VIEW_TOO_OLD", SERVICE_UNAVAILABLE,
-    /// The control plane can't answer now.
+    /// The control plane is unavailable.
     ControlUnavailable = "CONTROL_UNAVAILABLE", SERVICE_UNAVAILABLE,
 }
 

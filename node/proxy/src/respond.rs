@@ -58,7 +58,7 @@ fn explain(response: &mut Response, code: Code, id: &str, request: &Request) {
         _ => code.sentence(),
     };
     let (status, code) = (code.status(), code.text());
-    let ask = "Whoever runs this gateway finds the reason in its access log, by the decision's id";
+    let ask = "The access log of the gateway has the reason under this decision ID";
     let (media_type, text) = match request.error_format {
         ErrorFormat::Text => ("text/plain; charset=utf-8", [code, ": ", sentence, " ", ask, ": ", id, "\n"].concat()),
         ErrorFormat::Json => (

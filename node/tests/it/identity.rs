@@ -119,7 +119,7 @@ async fn what_is_no_access_token_of_this_cluster_is_401() {
         assert_eq!(answer.header("www-authenticate"), Some("Bearer realm=\"octelium\""), "{what}");
         assert_eq!(answer.header("x-octelium-unauthorized"), Some("true"), "{what}");
         assert_eq!(answer.header("cache-control"), Some("no-store"), "{what}");
-        assert!(answer.text().starts_with("UNAUTHENTICATED: No credential, or one that doesn't count."), "{what}");
+        assert!(answer.text().starts_with("UNAUTHENTICATED: The request has no valid credential."), "{what}");
         let record = cluster.record_of(&answer).await;
         assert_eq!(record["error"]["cause"], reason, "{what}");
         assert_eq!(record["entry"]["common"]["status"], "DENIED", "{what}");

@@ -236,8 +236,11 @@ async fn the_quickstart_works_as_it_says_and_starts_again() {
     for round in 0..2 {
         let quickstart = Quickstart::start(&data, None, &[]).await;
         let (port, text) = (quickstart.port, &quickstart.text);
-        let expected =
-            if round == 0 { "Made a cluster in " } else { "Found what an earlier start made; nothing changed." };
+        let expected = if round == 0 {
+            "Created a cluster in "
+        } else {
+            "Started with the existing data; no resource was changed."
+        };
         assert!(text.starts_with(expected), "{text}");
 
         let address = ([127, 0, 0, 1], port).into();
