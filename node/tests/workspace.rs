@@ -199,19 +199,13 @@ fn every_setting_has_its_row_and_every_row_its_setting() {
     assert_eq!(rows.len(), of_file.len() + of_quickstart.len(), "a row has no setting");
 }
 
+/// `cargo install --git` doesn't read the repository's configuration.
 #[test]
-fn the_examples_of_settings_are_valid() {
-    for page in ["README.md", "docs/src/configuration.md"] {
-        let text = read(page);
-        let blocks: Vec<&str> = text.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-        assert!(!blocks.is_empty(), "{page} shows no settings");
-        for block in blocks {
-            let directory = tempfile::tempdir().unwrap();
-            let file = directory.path().join("node.yaml");
-            fs::write(&file, block).unwrap();
-            let checked = Settings::read(&file).and_then(Settings::check);
-            assert!(checked.is_ok(), "{page}: {:#}\n{block}", checked.unwrap_err());
-        }
+fn the_install_command_sets_the_variables_of_the_cargo_configuration() {
+    let (page, configuration) = (read("docs/src/install.md"), read(".cargo/config.toml"));
+    let command = page.lines().find(|line| line.contains("cargo install --locked --git")).unwrap();
+    for line in configuration.lines().filter(|line| !line.starts_with('#') && *line != "[env]") {
+        assert!(command.contains(&line.replace([' ', '"'], "")), "`{command}` lacks {line}");
     }
 }
 
@@ -228,12 +222,18 @@ fn pages(below: &Path, into: &mut BTreeSet<PathBuf>) {
     }
 }
 
-/// Targets of the links in `text` that lead to files.
-fn links(text: &str) -> impl Iterator<Item = &str> {
+/// The file and the anchor of each link in `text` within the repository. Either may be empty.
+fn links(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-    targets
-        .map(|target| target.split('#').next().unwrap_or(target))
-        .filter(|target| !target.is_empty() && !target.contains("://"))
+    targets.filter(|target| !target.contains("://")).map(|target| target.split_once('#').unwrap_or((target, "")))
+}
+
+/// Whether a heading in `text` has this anchor, as mdBook and GitHub make them.
+fn has_anchor(text: &str, anchor: &str) -> bool {
+    text.lines().filter(|line| line.starts_with('#')).any(|line| {
+        let words = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        words.chars().filter(|sign| sign.is_alphanumeric() || matches!(sign, '-' | '_')).eq(anchor.chars())
+    })
 }
 
 #[test]
@@ -242,15 +242,17 @@ fn every_page_is_in_the_summary_and_every_link_leads_somewhere() {
     let mut all = BTreeSet::new();
     pages(&top, &mut all);
     let summary = read("docs/src/SUMMARY.md");
-    let listed: BTreeSet<PathBuf> = links(&summary).map(PathBuf::from).collect();
+    let listed: BTreeSet<PathBuf> = links(&summary).map(|(file, _)| PathBuf::from(file)).collect();
     let expected: BTreeSet<PathBuf> = all.iter().filter(|page| **page != Path::new("SUMMARY.md")).cloned().collect();
     assert_eq!(listed, expected);
     let readme = root().join("README.md");
     for page in all.iter().map(|page| top.join(page)).chain([readme]) {
         let text = fs::read_to_string(&page).unwrap();
-        for link in links(&text) {
-            let target = page.parent().unwrap().join(link);
-            assert!(target.exists(), "{}: {link} leads nowhere", page.display());
+        for (file, anchor) in links(&text) {
+            let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
+            assert!(target.exists(), "{}: {file} leads nowhere", page.display());
+            let is_found = anchor.is_empty() || has_anchor(&fs::read_to_string(&target).unwrap(), anchor);
+            assert!(is_found, "{}: {file} has no heading #{anchor}", page.display());
         }
     }
 }

@@ -42,3 +42,8 @@ async fn the_example_of_cors_allows_a_preflight() {
         .header("Access-Control-Request-Method", "POST");
     assert_eq!(cluster.call(&asks).await.header("access-control-allow-methods"), Some("GET, POST"));
 }
+
+#[tokio::test]
+async fn the_example_of_the_readme_is_accepted() {
+    Cluster::start().await.api.apply_text(blocks(include_str!("../../../README.md"))[0]).await;
+}
