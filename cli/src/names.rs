@@ -39,9 +39,9 @@ pub async fn get(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Resul
 /// # Errors
 /// An [`rpc::Error`].
 pub async fn find(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Object> {
-    match get(cluster, kind, name).await {
+    match Box::pin(get(cluster, kind, name)).await {
         Ok(object) => Ok(object),
-        Err(error) => Err(with_hint(cluster, kind, name, error).await),
+        Err(error) => Err(Box::pin(with_hint(cluster, kind, name, error)).await),
     }
 }
 
