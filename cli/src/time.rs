@@ -7,9 +7,6 @@ use prost_types::Timestamp;
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
-const WEEK: u64 = 7 * DAY;
-/// As the resource model counts.
-const MONTH: u64 = 30 * DAY;
 const YEAR: u64 = 365 * DAY;
 
 /// A span with the two units that matter: `45s`, `5m10s`, `3d4h`.
@@ -59,29 +56,17 @@ pub fn remaining(at: Option<&Timestamp>, now: SystemTime) -> String {
     }
 }
 
-/// Reads `15minutes`, `2hours`, `30days`, `1week`, `3months` (of 30 days), or the units' first letters.
+/// Reads a duration as manifests spell it: `90s`, `1m30s`, `2hours`, `30days`.
 ///
 /// # Errors
 /// A sentence, if `text` is no such span, is zero or overflows.
 pub fn parse_span(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a time span such as 15minutes, 2hours, 30days, 1week or 3months");
-    let digits = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let seconds = match unit.trim() {
-        "s" | "sec" | "second" | "seconds" => 1,
-        "m" | "min" | "minute" | "minutes" => MINUTE,
-        "h" | "hour" | "hours" => HOUR,
-        "d" | "day" | "days" => DAY,
-        "w" | "week" | "weeks" => WEEK,
-        "mo" | "month" | "months" => MONTH,
-        _ => return Err(wrong()),
-    };
-    match number.checked_mul(seconds) {
-        Some(0) => Err(format!("`{text}` is no time at all")),
+    match octelium_api::duration::parse(text) {
+        None => Err(format!("`{text}` is not a duration such as 90s, 1m30s, 2h, 30days, 1week or 3months")),
+        Some(Duration::ZERO) => Err(format!("`{text}` must be more than 0")),
         // Far beyond what the server accepts, and still safe to add to the present.
-        Some(total) if total <= 1_000 * YEAR => Ok(Duration::from_secs(total)),
-        _ => Err(format!("`{text}` is too long")),
+        Some(span) if span.as_secs() <= 1_000 * YEAR => Ok(span),
+        Some(_) => Err(format!("`{text}` is too long")),
     }
 }
 
@@ -129,9 +114,10 @@ mod tests {
             ("15minutes", 15 * MINUTE),
             ("2hours", 2 * HOUR),
             ("30days", 30 * DAY),
-            ("1week", WEEK),
-            ("3months", 3 * MONTH),
+            ("1week", 7 * DAY),
+            ("3months", 90 * DAY),
             ("90s", 90),
+            ("1m30s", 90),
             ("1 day", DAY),
         ] {
             assert_eq!(parse_span(text), Ok(Duration::from_secs(seconds)), "{text}");
