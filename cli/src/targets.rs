@@ -5,14 +5,14 @@ use octelium_api::{Kind, name};
 
 use crate::{UsageError, kinds, names};
 
-/// The kinds of `all`: those that manifests describe, except for the ClusterConfig.
-const ALL: [Kind; 9] = [
+/// The kinds that manifests create: those of `all`, and those that `--prune` deletes.
+pub const ALL: [Kind; 9] = [
     Kind::Service,
-    Kind::Namespace,
-    Kind::Policy,
+    Kind::Credential,
     Kind::User,
     Kind::Group,
-    Kind::Credential,
+    Kind::Policy,
+    Kind::Namespace,
     Kind::IdentityProvider,
     Kind::Secret,
     Kind::Config,

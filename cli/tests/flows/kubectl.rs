@@ -63,9 +63,9 @@ fn a_namespace_completes_the_names_of_services() {
 #[test]
 fn a_namespace_limits_pruning() {
     let server = start();
-    ok(&server, "apply -f api.yaml -n prod --owner web");
+    ok(&server, "apply -f api.yaml -f staff.yaml -n prod --owner web");
     assert!(ok(&server, "apply -f api.yaml -n staging --owner web --prune -y").ends_with("\n1 created\n"));
-    assert!(server.object(Kind::Service, "api.prod").is_some());
+    assert!(server.object(Kind::Service, "api.prod").is_some() && server.object(Kind::Group, "staff").is_some());
 }
 
 #[test]

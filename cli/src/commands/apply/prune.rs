@@ -18,20 +18,8 @@ use crate::{
     progress::Progress,
     prompt,
     session::Cluster,
+    targets,
 };
-
-/// The kinds that manifests create.
-const PRUNABLE: [Kind; 9] = [
-    Kind::Service,
-    Kind::Credential,
-    Kind::User,
-    Kind::Group,
-    Kind::Policy,
-    Kind::Namespace,
-    Kind::IdentityProvider,
-    Kind::Secret,
-    Kind::Config,
-];
 
 /// The resources to delete. Without `--prune` there are none.
 ///
@@ -48,8 +36,12 @@ pub async fn find(cluster: &mut Cluster, selection: &Selection, documents: &[Doc
     let mut found = Vec::new();
     // Anybody can use a label, so labels select only among the applied kinds. An owner selects among all kinds.
     let is_applied = |kind| documents.iter().any(|document| document.object.kind() == kind);
-    let kinds: Vec<Kind> =
-        PRUNABLE.into_iter().filter(|kind| selection.takes(*kind) && (owner.is_some() || is_applied(*kind))).collect();
+    // Other kinds belong to no Namespace. They may have been applied with another `--namespace`.
+    let is_in_scope = |kind| selection.namespace.name.is_none() || kind == Kind::Service;
+    let kinds: Vec<Kind> = targets::ALL
+        .into_iter()
+        .filter(|kind| selection.takes(*kind) && is_in_scope(*kind) && (owner.is_some() || is_applied(*kind)))
+        .collect();
     let say = |kind: Kind| progress.say(format!("looking for what to delete: {kind}"));
     for (kind, objects) in pages::every(cluster, &kinds, say).await? {
         let Some(mut objects) = objects else { continue };
