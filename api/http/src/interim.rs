@@ -20,7 +20,7 @@ pub trait InterimSink {
 #[derive(Clone, Default)]
 pub struct Interims {
     sink: Option<(Rc<dyn InterimSink>, u64)>,
-    drops_hints: bool,
+    dropped: [bool; 3],
     expectation: Option<Rc<Expectation>>,
 }
 
@@ -30,9 +30,9 @@ impl Interims {
         Self { sink: Some((sink, exchange)), ..Self::default() }
     }
 
-    /// Drops early hints (103) from now on.
-    pub fn drop_hints(&mut self) {
-        self.drops_hints = true;
+    /// Chooses which of the statuses 102, 103 and 104 the client gets. By default it gets all three.
+    pub fn pass_only(&mut self, is_wanted: impl Fn(u16) -> bool) {
+        self.dropped = [102, 103, 104].map(|status| !is_wanted(status));
     }
 
     /// Makes the engine send `Expect: 100-continue` with the request. The result is met when the upstream sends 100.
@@ -50,11 +50,11 @@ impl Interims {
     pub fn push(&self, status: StatusCode, headers: &Headers) {
         let is_passed: fn(&[u8]) -> bool = match status.as_u16() {
             100 => return self.expectation.iter().for_each(|expectation| expectation.meet()),
-            102 => |_| false,
+            102 if !self.dropped[0] => |_| false,
             // RFC 8297
-            103 if !self.drops_hints => |name| name == LINK.as_str().as_bytes(),
+            103 if !self.dropped[1] => |name| name == LINK.as_str().as_bytes(),
             // draft-ietf-httpbis-resumable-upload
-            104 => |name| name == b"location" || name.starts_with(b"upload-"),
+            104 if !self.dropped[2] => |name| name == b"location" || name.starts_with(b"upload-"),
             _ => return,
         };
         if let Some((sink, exchange)) = &self.sink {
@@ -88,7 +88,8 @@ impl Expectation {
         Poll::Pending
     }
 
-    fn meet(&self) {
+    /// Releases the body.
+    pub fn meet(&self) {
         self.is_met.set(true);
         if let Some(waker) = self.waker.take() {
             waker.wake();

@@ -6,8 +6,8 @@ pub mod connect;
 mod destinations;
 mod empty_body;
 pub mod endpoints;
-mod expect;
 mod health;
+mod interims;
 pub mod resolver;
 pub(crate) mod retry;
 pub mod tcp;
@@ -121,7 +121,12 @@ impl Forwarder {
         let rules = config.headers.as_ref();
         // Some upstreams refuse a request without `Content-Length: 0` (411).
         let says_empty = exchange.request.body.is_end() && headers.contains_key(header::CONTENT_LENGTH);
-        let expects_continue = headers.contains_key(header::EXPECT) && !upstream.is_grpc;
+        // With retries, the gateway reads the body itself before it asks any upstream.
+        let retries = config.delivery.as_ref().is_some_and(|delivery| delivery.retry.is_some());
+        let expects_continue = headers.contains_key(header::EXPECT)
+            && exchange.request.version != Version::HTTP_10
+            && !upstream.is_grpc
+            && !retries;
         // `TE` is a hop-by-hop header, but gRPC servers require `TE: trailers`.
         let takes_trailers =
             upstream.is_http2 && (exchange.request.grpc.is_some() || headers.get_one("te") == Some(b"trailers"));
@@ -165,13 +170,8 @@ impl Forwarder {
             wants_websocket: exchange.request.wants_websocket,
             interims: std::mem::take(&mut exchange.request.interims),
         };
-        // Many HTTP/1.1 clients take a 103 for the final response, and upstreams send it unasked.
-        if exchange.request.version != Version::HTTP_2 || !header_rules::allows_early_hints(rules) {
-            request.interims.drop_hints();
-        }
-        if expects_continue && exchange.request.version != Version::HTTP_10 {
-            expect::hold_body(&mut request);
-        }
+        interims::choose(&mut request, exchange.request.version, header_rules::allows_early_hints(rules));
+        let expectation = expects_continue.then(|| interims::hold_body(&mut request)).flatten();
         let sent = if let Some(delivery) = &config.delivery {
             let attempt = Attempt { route, config, routes, credential: credential.as_deref() };
             // Boxed, like the next future: few requests need it, and the others shouldn't hold memory for it.
@@ -190,6 +190,9 @@ impl Forwarder {
             sent
         };
         let mut response = sent.map_err(|error| Rejection::new(code(&error), error.to_string()))?;
+        if let Some(expectation) = expectation.filter(|_| response.status.is_success()) {
+            interims::release_body(&expectation, &mut response).await?;
+        }
         if let Some(UpstreamAuth::ClientCredentials(client)) = config.auth.as_deref()
             && (response.status == StatusCode::UNAUTHORIZED || grpc::status::is_unauthenticated(&response.headers))
         {

@@ -56,7 +56,33 @@ async fn an_upload_goes_through_whether_the_upstream_asks_for_it_or_not() {
 }
 
 #[tokio::test]
-async fn over_http1_102_and_104_pass_with_their_own_headers_and_103_does_not() {
+async fn an_early_success_starts_the_upload() {
+    let cluster = Cluster::start().await;
+    let (mut caller, mut upstream) = upload(&cluster).await;
+    upstream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n").await.unwrap();
+    assert_eq!(caller.answer().await.status, 100);
+    caller.send("hello").await;
+    let mut body = [0; 5];
+    upstream.read_exact(&mut body).await.unwrap();
+    upstream.write_all(&body).await.unwrap();
+    assert_eq!(caller.answer().await.text(), "hello");
+}
+
+#[tokio::test]
+async fn with_retries_the_gateway_asks_for_the_body_itself() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::echo().await);
+    cluster.api.apply(&[service("svc", &upstream.url(), json!({ "config": { "http": { "retry": {} } } }))]).await;
+    let headers = format!("Authorization: Bearer {}\r\nExpect: 100-continue", cluster.api.caller("alice").await);
+    let mut caller = cluster.connect().await;
+    caller.send(format!("PUT / HTTP/1.1\r\nHost: {}\r\n{headers}\r\nContent-Length: 5\r\n\r\n", full("svc"))).await;
+    assert_eq!(caller.answer().await.status, 100);
+    caller.send("hello").await;
+    assert_eq!(caller.answer().await.text(), "hello");
+    assert_eq!(upstream.only().header("expect"), None);
+}
+
+#[tokio::test]
+async fn over_http1_only_interim_responses_that_were_asked_for_pass() {
     let responses = [
         "102 Processing\r\nSet-Cookie: a=b",
         "103 Early Hints\r\nLink: </a>",
@@ -68,9 +94,13 @@ async fn over_http1_102_and_104_pass_with_their_own_headers_and_103_does_not() {
     let (cluster, upstream) =
         (Cluster::start().await, Upstream::start(move |_| Reply::Bytes(responses.clone().into())).await);
     cluster.api.apply(&[service("svc", &upstream.url(), json!({}))]).await;
-    let mut caller = cluster.connect().await;
     let call = get("svc", "/").token(&cluster.api.caller("alice").await).header("Connection", "close");
+    let mut caller = cluster.connect().await;
     caller.send(call.bytes()).await;
+    assert!(caller.rest().await.starts_with("HTTP/1.1 204"));
+
+    let mut caller = cluster.connect().await;
+    caller.send(call.header("Prefer", "wait=5, processing").header("Upload-Complete", "?1").bytes()).await;
     let received = caller.rest().await;
     let heads: Vec<Vec<_>> = received.split_terminator("\r\n\r\n").map(|head| head.lines().collect()).collect();
     let statuses: Vec<_> = heads.iter().map(|head| &head[0][9..12]).collect();
