@@ -7,8 +7,13 @@ use hyper_util::rt::TokioIo;
 use octelium_api::text;
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    client::{
+        WebPkiServerVerifier,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_name,
+    },
     crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
+    server::ParsedCertificate,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject};
 use tokio::{net::TcpStream, time::timeout};
@@ -180,6 +185,23 @@ fn client_config(settings: &Settings) -> anyhow::Result<ClientConfig> {
             .with_no_client_auth());
     }
     Ok(ClientConfig::builder().with_root_certificates(roots(settings)?).with_no_client_auth())
+}
+
+/// Fails if the API would present the PEM `chain`, and this program would then reject it.
+///
+/// # Errors
+/// Why the chain isn't trusted.
+pub fn check_future_chain(settings: &Settings, chain: &str) -> anyhow::Result<()> {
+    let host = ServerName::try_from(settings.host())?;
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(chain.as_bytes()).flatten().collect();
+    let is_for_api = |der: &&CertificateDer<'_>| {
+        ParsedCertificate::try_from(*der).is_ok_and(|parsed| verify_server_name(&parsed, &host).is_ok())
+    };
+    let is_checked = !settings.insecure && settings.proxy_socket.is_none();
+    let Some(leaf) = chain.iter().find(is_for_api).filter(|_| is_checked) else { return Ok(()) };
+    let verifier = WebPkiServerVerifier::builder(Arc::new(roots(settings)?)).build()?;
+    verifier.verify_server_cert(leaf, &chain, &host, &[], UnixTime::now())?;
+    Ok(())
 }
 
 /// The authorities of the CA file alone, or else those of the system.

@@ -86,7 +86,7 @@ struct Decision {
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Secret(arguments) => {
-            let (public, data) = arguments.content.read(&arguments.name)?;
+            let (public, data) = arguments.content.read(&arguments.name, cluster.settings())?;
             let (mut secret, read): (Secret, _) = get(cluster, Kind::Secret, &arguments.name).await?;
             secret.data = Some(data);
             let spec = secret.spec.get_or_insert_default();

@@ -92,7 +92,7 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     // Checking thousands of documents takes time; other calls go on meanwhile.
     let linter = inner.linter.get().cloned();
     let checking = tokio::task::spawn_blocking(move || {
-        let prepared = prepare(changes, now);
+        let prepared = prepare(changes, now, linter.as_deref());
         (warnings_of(&prepared, linter.as_deref()), Arc::new(prepared))
     });
     let (warnings, prepared) = checking.await.map_err(|_| Status::unavailable("the check was interrupted"))?;
@@ -193,12 +193,12 @@ async fn plan_all(
 }
 
 /// Reads and checks each change on its own.
-fn prepare(changes: Vec<Change>, now: Now) -> Vec<PreparedChange> {
+fn prepare(changes: Vec<Change>, now: Now, linter: Option<&dyn Linter>) -> Vec<PreparedChange> {
     let mut wrong = 0;
     let mut prepared = Vec::with_capacity(changes.len());
     let changes: Vec<_> = changes.into_iter().enumerate().collect();
     for some in changes.chunks(CHECKED_AT_ONCE) {
-        for one in octelium_policy::compile_each(some, |(index, change)| prepare_one(*index, change, now)) {
+        for one in octelium_policy::compile_each(some, |(index, change)| prepare_one(*index, change, now, linter)) {
             wrong += match &one {
                 Ok(Prepared::Put(draft, _)) => draft.violations(true).len(),
                 Ok(Prepared::Delete { .. }) => 0,
@@ -213,7 +213,7 @@ fn prepare(changes: Vec<Change>, now: Now) -> Vec<PreparedChange> {
     prepared
 }
 
-fn prepare_one(index: usize, change: &Change, now: Now) -> PreparedChange {
+fn prepare_one(index: usize, change: &Change, now: Now, linter: Option<&dyn Linter>) -> PreparedChange {
     let path = format!("changes[{index}].");
     let kind = Kind::from_str(&change.kind)
         .map_err(|()| Violation::at(format!("{path}kind"), format!("this server has no kind `{}`", change.kind)))?;
@@ -221,7 +221,7 @@ fn prepare_one(index: usize, change: &Change, now: Now) -> PreparedChange {
     match &change.change {
         Some(change::Change::Put(bytes)) => {
             let object = kind.decode_strictly(bytes).map_err(|error| Violation::at(format!("{path}put"), error))?;
-            Ok(Prepared::Put(Box::new(Draft::new(path, object, now.system_time())), expected))
+            Ok(Prepared::Put(Box::new(Draft::new(path, object, now.system_time()).checked_by(linter)), expected))
         }
         Some(change::Change::Delete(reference)) => {
             let path = format!("{path}delete");

@@ -86,9 +86,9 @@ impl CoreApi {
         let expected = if_match(request.metadata(), mode)?;
         let mut object: Object = request.into_inner().into();
         self.name_by_uid(&mut object, mode);
-        let now = store.now().system_time();
+        let (now, linter) = (store.now().system_time(), self.0.linter.get().cloned());
         // Compiling expressions takes its time; other calls go on meanwhile.
-        let draft = tokio::task::spawn_blocking(move || Draft::new("", object, now))
+        let draft = tokio::task::spawn_blocking(move || Draft::new("", object, now).checked_by(linter.as_deref()))
             .await
             .map_err(|_| Status::unavailable("the check was interrupted"))?;
         let done = store.change(&actor, |plan| {

@@ -60,6 +60,14 @@ impl Draft {
         Self { path, object, secret, violations, lacks_data, warnings }
     }
 
+    /// Adds the violation that `linter` finds.
+    pub fn checked_by(mut self, linter: Option<&dyn lint::Linter>) -> Self {
+        if let Some(message) = linter.and_then(|linter| linter.violation(&lint::Applied::from(&self))) {
+            self.violations.push(Violation::at(self.path_of("data"), message));
+        }
+        self
+    }
+
     /// Gives it the data that it was stored with, see [`crate::seal::open_data`].
     pub fn set_data(&mut self, data: Vec<u8>) {
         self.secret = Some(Zeroizing::new(data));

@@ -183,7 +183,7 @@ impl Control {
         self.inner.recent.set(Box::new(source)).ok(); // once is enough
     }
 
-    /// Adds the warnings of `linter` to the results of `Apply`.
+    /// Has `linter` check each resource that is written, except by a restore.
     pub fn set_linter(&self, linter: Arc<dyn lint::Linter>) {
         self.inner.linter.set(linter).ok(); // once is enough
     }

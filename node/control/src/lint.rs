@@ -8,8 +8,11 @@ use octelium_api::{
 
 use crate::draft::Draft;
 
-/// Finds warnings that depend on this node's settings. See [`crate::Control::set_linter`].
+/// Checks what depends on this node's settings. See [`crate::Control::set_linter`].
 pub trait Linter: Send + Sync {
+    /// Why the secret data of `resource` is rejected, if it is.
+    fn violation(&self, resource: &Applied<'_>) -> Option<String>;
+
     /// The warnings about each of the resources that are applied together, in their order. `None` stands for a deletion.
     fn warnings(&self, resources: &[Option<Applied<'_>>]) -> Vec<Vec<String>>;
 }

@@ -59,16 +59,20 @@ impl Certificate {
         self.begin <= now && now < self.end
     }
 
-    /// Whether it covers no name of the cluster at `domain`.
-    fn is_foreign(&self, domain: &str) -> bool {
+    /// The problem, if it covers no name of the cluster at `domain`.
+    pub(super) fn foreign(&self, domain: &str) -> Option<String> {
         let is_below =
             |name: &String| name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-        !self.is_for(domain) && !self.names.iter().any(is_below)
+        if self.is_for(domain) || self.names.iter().any(is_below) {
+            return None;
+        }
+        let names = if self.names.is_empty() { "no name".to_owned() } else { self.names.join(", ") };
+        Some(format!("{} is for {names}, but this cluster needs {}", self.source, needed(domain).join(", ")))
     }
 
     /// Adds the problems of this certificate alone.
     pub(super) fn check(&self, domain: &str, now: OffsetDateTime, problems: &mut Problems) {
-        let Self { names, begin, end, source, .. } = self;
+        let Self { begin, end, source, .. } = self;
         let (date, days) = (end.date(), (*end - now).whole_days().abs());
         if *end <= now {
             problems.errors.push(format!("{source} expired on {date}, {days} days ago: callers reject it; renew it"));
@@ -79,11 +83,7 @@ impl Certificate {
         } else if days < NEAR_DAYS {
             problems.warnings.push(format!("{source} expires on {date}, in {days} days: renew it"));
         }
-        if self.is_foreign(domain) {
-            let names = if names.is_empty() { "no name".to_owned() } else { names.join(", ") };
-            let needed = needed(domain).join(", ");
-            problems.errors.push(format!("{source} is for {names}, but this cluster needs {needed}"));
-        }
+        problems.errors.extend(self.foreign(domain));
     }
 }
 
@@ -97,7 +97,7 @@ pub(super) fn problems(all: &[Certificate], domain: &str, now: OffsetDateTime) -
     let mut problems = Problems::default();
     all.iter().for_each(|certificate| certificate.check(domain, now, &mut problems));
     let missing: Vec<_> = needed(domain).into_iter().filter(|name| !all.iter().any(|one| one.is_for(name))).collect();
-    if !all.is_empty() && !missing.is_empty() && !all.iter().any(|one| one.is_foreign(domain)) {
+    if !all.is_empty() && !missing.is_empty() && all.iter().all(|one| one.foreign(domain).is_none()) {
         let names: Vec<_> = all.iter().flat_map(|certificate| certificate.names.iter().cloned()).collect();
         problems.warnings.push(format!(
             "no certificate covers {}, so callers get one from the cluster's own CA there; the certificates cover {}",

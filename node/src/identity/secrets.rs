@@ -87,23 +87,30 @@ fn open(name: &str, secret: &Secret, key: &[u8]) -> Result<Certificate> {
     Certificate::open(format!("Secret {name}"), (Path::new("spec.data"), chain), (Path::new("data"), key))
 }
 
-/// Warns of Secrets that hold no usable certificate, and of public Services that no certificate covers.
+/// `None` if the resource is no certificate, or keeps the key that is stored.
+fn open_applied(Applied { object, secret }: &Applied<'_>) -> Option<Result<Certificate>> {
+    Some(open(object.name(), as_certificate(object)?, (*secret)?))
+}
+
+/// Rejects Secrets that hold no certificate for this cluster. Warns of their dates, and of public Services that none covers.
 impl Linter for ConfiguredCertificates {
+    fn violation(&self, resource: &Applied<'_>) -> Option<String> {
+        let reason = match open_applied(resource)? {
+            Ok(certificate) => certificate.foreign(self.domain())?,
+            Err(error) => format!("{error:#}"),
+        };
+        Some(format!("a Secret whose name starts with `{PREFIX}` is a certificate for callers, but {reason}"))
+    }
+
     fn warnings(&self, resources: &[Option<Applied<'_>>]) -> Vec<Vec<String>> {
         let mut warnings = vec![Vec::new(); resources.len()];
         let mut all = self.all();
         for (resource, warnings) in resources.iter().zip(&mut warnings) {
-            let Some(Applied { object, secret: Some(key) }) = resource else { continue };
-            match as_certificate(object).map(|secret| open(object.name(), secret, key)) {
-                Some(Ok(certificate)) => {
-                    let mut problems = Problems::default();
-                    certificate.check(self.domain(), now(), &mut problems);
-                    *warnings = [problems.errors, problems.warnings].concat();
-                    all.push(certificate);
-                }
-                Some(Err(error)) => warnings.push(format!("callers won't get this certificate: {error:#}")),
-                None => {}
-            }
+            let Some(Ok(certificate)) = resource.as_ref().and_then(open_applied) else { continue };
+            let mut problems = Problems::default();
+            certificate.check(self.domain(), now(), &mut problems);
+            *warnings = [problems.errors, problems.warnings].concat();
+            all.push(certificate);
         }
         // Without any certificate, callers are meant to trust the cluster's CA.
         if all.is_empty() {

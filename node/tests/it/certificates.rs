@@ -14,10 +14,10 @@ use time::{Duration, OffsetDateTime};
 use tokio::net::TcpStream;
 
 use crate::support::{
-    api::deletion,
+    api::{deletion, violations},
     cluster::{Cluster, DOMAIN},
     http::{Connection, full, get, tls_client},
-    manifest::{resource, secret, service},
+    manifest::{resource, secret, service, text},
     process::{Exit, Process, run},
     until,
 };
@@ -135,9 +135,12 @@ async fn certificates_in_secrets_are_served_renewed_and_withdrawn() {
     assert!(matches!(&found[..], [one] if one.contains(&format!("covers `other.{DOMAIN}`"))), "{found:?}");
     serves(node.https, Path::new(&first[0])).await;
 
-    let found = warnings(&[secret_of("crt-ns-prod", &[second[0].clone(), first[1].clone()])]).await;
-    assert!(matches!(&found[..], [one] if one.contains("data isn't the key of any certificate")), "{found:?}");
-    assert!(is_shown(node.https, &host, Path::new(&first[0])).await);
+    let foreign = make(&directory.path().join("foreign"), &["other.example"], -1, 60);
+    for (pair, reason) in [([second[0].clone(), first[1].clone()], "isn't the key of any"), (foreign, "other.example")]
+    {
+        let rejected = api.try_apply(&text(&[secret_of("crt-ns-prod", &pair)])).await.unwrap_err();
+        assert!(violations(&rejected)[0].1.contains(reason), "{rejected:?}");
+    }
 
     let found = warnings(&[secret_of("crt-ns-prod", &expired)]).await;
     assert!(matches!(&found[..], [one] if one.contains("Secret crt-ns-prod expired on")), "{found:?}");
@@ -150,6 +153,22 @@ async fn certificates_in_secrets_are_served_renewed_and_withdrawn() {
     assert!(is_shown(node.https, &host, Path::new(&second[0])).await, "from the first connection on");
     node.api().await.core().delete_secret(deletion("crt-ns-prod")).await.unwrap();
     serves(node.https, &node.ca_file()).await;
+}
+
+#[tokio::test]
+async fn octeliumctl_stores_no_certificate_that_is_broken_or_would_lock_it_out() {
+    let cluster = Cluster::start().await;
+    let Some(shell) = crate::octeliumctl::shell(&cluster).await else { return };
+    let pair = |name: &str| make(Path::new(&shell.path(name)), &[&format!("*.{name}")], -1, 60);
+    let (api, prod) = (pair(DOMAIN), pair(&format!("prod.{DOMAIN}")));
+    let store = async |verb, chain: &str, key: &str| {
+        shell.run(&[verb, "secret", "crt-ns-prod", "--cert", chain, "--cert-key", key]).await
+    };
+    store("create", &prod[0], &prod[1]).await.ok();
+    for (chain, key, reason) in [(&prod[0], &api[1], "isn't the key of any"), (&api[0], &api[1], "lock you out")] {
+        let rejected = store("update", chain, key).await;
+        assert!(rejected.code != 0 && rejected.errors.contains(reason), "{rejected:?}");
+    }
 }
 
 #[tokio::test]

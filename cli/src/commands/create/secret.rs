@@ -15,7 +15,9 @@ use octelium_api::{
 
 use super::{named, tell};
 use crate::{
-    UsageError, input,
+    UsageError,
+    config::Settings,
+    connect, input,
     output::{self, Format},
     rpc::perhaps_done,
     session::Cluster,
@@ -23,6 +25,9 @@ use crate::{
 
 /// The server takes no more, in bytes.
 const VALUE_BYTES_MAX: u64 = 512 << 10;
+
+/// Nodes present the certificates in Secrets with this prefix to callers.
+const CALLERS_PREFIX: &str = "crt-ns-";
 
 /// The Secret to create.
 #[derive(Debug, clap::Args)]
@@ -63,7 +68,7 @@ enum Type {
 /// # Errors
 /// If the value can't be read, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let (public, data) = arguments.content.read(&arguments.name)?;
+    let (public, data) = arguments.content.read(&arguments.name, cluster.settings())?;
     let secret = Secret {
         metadata: Some(named(&arguments.name)),
         spec: Some(Spec { data: public }),
@@ -79,7 +84,7 @@ impl Content {
     ///
     /// # Errors
     /// If the flags contradict each other, or the value can't be read.
-    pub fn read(&self, name: &str) -> anyhow::Result<(Option<spec::Data>, Data)> {
+    pub fn read(&self, name: &str, settings: &Settings) -> anyhow::Result<(Option<spec::Data>, Data)> {
         let (public, data) = match (&self.cert, &self.cert_key) {
             (Some(_), Some(_)) if self.r#type == Some(Type::Value) => {
                 return Err(UsageError("--cert and --type value exclude each other".into()).into());
@@ -94,6 +99,12 @@ impl Content {
                         cert.display()
                     );
                     return Err(UsageError(message).into());
+                }
+                if name.starts_with(CALLERS_PREFIX) {
+                    connect::check_future_chain(settings, &chain).context(
+                        "this would lock you out: the API would present this certificate, and octeliumctl doesn't trust it; \
+                         add its CA to the file of --ca-file first",
+                    )?;
                 }
                 let chain = spec::Data { r#type: Some(spec::data::Type::Value(chain)) };
                 (Some(chain), data::Type::Value(pem(key)?))
