@@ -43,8 +43,8 @@ fn the_generated_files_match_the_proto_files() {
 }
 
 fn files(folder: &Path) -> BTreeMap<OsString, Vec<u8>> {
-    let entries = fs::read_dir(folder).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_file());
-    entries.map(|entry| (entry.file_name(), fs::read(entry.path()).unwrap())).collect()
+    let entries = fs::read_dir(folder).expect("the folder exists").flatten().filter(|entry| entry.path().is_file());
+    entries.map(|entry| (entry.file_name(), fs::read(entry.path()).expect("the file is readable"))).collect()
 }
 
 /// Writes messages, servers, clients, descriptors and comments to `out`.

@@ -49,7 +49,7 @@ pub fn is_intended(error: &anyhow::Error, forced: Option<Forced>) -> anyhow::Res
         return Ok(true);
     }
     if !prompt::possible() {
-        let text = format!("{}; nobody can be asked: give --yes beside --force", error.message());
+        let text = format!("--force needs --yes when there is no terminal to confirm at: {}", error.message());
         return Err(exit::Error::new(Exit::Denied, text).into());
     }
     if prompt::confirmed(&format!("{}.\nLock yourself out?", error.message()))? {

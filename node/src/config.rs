@@ -821,7 +821,7 @@ mod tests {
             ),
             ("domain: example.com\nworkers: 0", "workers: 0 is not between"),
             ("domain: example.com\nheadTimeout: 10", "headTimeout"),
-            ("domain: example.com\nheadTimeout: 10 s", "headTimeout: `10 s` is not a duration"),
+            ("domain: example.com\nheadTimeout: 10 S", "headTimeout: `10 S` is not a duration"),
             ("domain: example.com\nresolve: ['a']", "resolve: `a` must be"),
             ("domain: example.com\ntlsKey: k.pem", "belong together"),
             ("domain: example.com\npublicUrl: 'https://x/y'", "publicUrl:"),

@@ -172,7 +172,7 @@ async fn octeliumctl_asks_before_it_shuts_somebody_out() {
         assert!(run.errors.contains("shut you out") && run.errors.contains("--force"), "{run:?}");
     }
     let asked = shell.run(&["apply", &file, "--force"]).await;
-    assert!(asked.errors.contains("nobody can be asked: give --yes"), "{asked:?}");
+    assert!(asked.errors.contains("--force needs --yes"), "{asked:?}");
     let dry = shell.run(&["apply", &file, "--force", "--dry-run"]).await;
     assert!(dry.errors.contains("shut you out") && dry.ok().contains("1 updated"));
     let editor = [("EDITOR", "sed -i 's/^spec: {}$/spec: {authorization: {policies: [deny-all]}}/'")];
