@@ -1,6 +1,5 @@
 //! Refuses bodies that don't fit a JSON Schema.
 
-#[cfg_attr(not(feature = "json-schema"), path = "json_schema/left_out.rs")]
 mod schema;
 
 use std::sync::Arc;
