@@ -86,6 +86,8 @@ def resources(scenario, upstream):
         return [service("default", upstream, config={"http": {"plugins": [plugin]}})]
     if scenario == "grpc":
         return [service("default", upstream, mode="GRPC")]
+    if scenario == "h2up":
+        return [service("default", upstream, config={"upstream": {"url": f"h2c://{upstream}"}})]
     if scenario in ("jwt", "jwtmany", "jwted"):
         return identities([("good", ["dev"]), ("other", [])]) + [
             service("default", upstream, isAnonymous=False, authorization=THREE_RULES)]
