@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
 """Counts the instructions that a node runs for one request, under valgrind's callgrind.
 
-    instructions.py [SCENARIO…]      h1 tls h2 jwt hosts, the default; as in compare/start.py, but h2 without TLS
+    instructions.py [SCENARIO…]      h1 tls h2 h2up grpc jwt hosts, the default; as in compare/start.py, but HTTP/2 without TLS
 
 The count hardly varies from run to run, so that it shows a change of a per cent, which no time on a shared machine does. It leaves out the kernel.
-Needs valgrind and, for h2, h2load. octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release); a build without
+Needs valgrind and, for h2, h2up and grpc, h2load. octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release); a build without
 `-C target-cpu` is needed, as valgrind doesn't know all instructions.
 """
-import http.server
 import json
 import os
 import re
@@ -16,26 +15,14 @@ import ssl
 import subprocess
 import sys
 import tempfile
-import threading
 import time
+
+sys.dont_write_bytecode = True
+from upstream import BODY, MESSAGE  # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 START = os.path.join(HERE, "compare", "start.py")
 WARM, COUNTED = 200, 500
-BODY = b"x" * 1024
-
-
-class Upstream(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-
-    def do_GET(self):
-        self.send_response(200)
-        self.send_header("Content-Length", str(len(BODY)))
-        self.end_headers()
-        self.wfile.write(BODY)
-
-    def log_message(self, *_):
-        pass
 
 
 def free():
@@ -46,10 +33,16 @@ def free():
 
 def ask(port, tls_port, scenario, directory, count):
     """Sends requests one after the other over one connection, and checks each answer."""
-    if scenario == "h2":
-        url = f"http://127.0.0.1:{port}/b/1024"
-        out = subprocess.run(["h2load", "-t1", "-c1", "-m1", f"-n{count}", "-H", ":authority: bench.local", url], capture_output=True, text=True).stdout
-        assert f"{count} succeeded" in out, out
+    if scenario in ("h2", "h2up", "grpc"):
+        command, path = ["h2load", "-t1", "-c1", "-m1", f"-n{count}", "-H", ":authority: bench.local"], "/b/1024"
+        if scenario == "grpc":
+            with open(os.path.join(directory, "message"), "wb") as file:
+                file.write(MESSAGE)
+            command += ["-d", file.name, "-H", "content-type: application/grpc", "-H", "te: trailers"]
+            path = "/bench.Echo/Call"
+        out = subprocess.run([*command, f"http://127.0.0.1:{port}{path}"], capture_output=True, text=True).stdout
+        # A gRPC error has status 200, and no body.
+        assert f"{count} succeeded" in out and f"({count * len(BODY)}) data" in out, out
         return
     stream = socket.create_connection(("127.0.0.1", tls_port if scenario == "tls" else port))
     if scenario == "tls":
@@ -74,13 +67,12 @@ def ask(port, tls_port, scenario, directory, count):
 
 
 def measure(scenario):
-    upstream = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
-    threading.Thread(target=upstream.serve_forever, daemon=True).start()
-    with tempfile.TemporaryDirectory() as directory:
+    upstream = subprocess.Popen([sys.executable, os.path.join(HERE, "upstream.py")], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    with upstream, tempfile.TemporaryDirectory() as directory:
         port, tls_port = free(), free()
         out = os.path.join(directory, "callgrind.out")
         valgrind = f"valgrind --tool=callgrind --callgrind-out-file={out} --instr-atstart=no"
-        node = subprocess.Popen([sys.executable, START, scenario, str(port), str(tls_port), f"127.0.0.1:{upstream.server_port}", directory],
+        node = subprocess.Popen([sys.executable, START, scenario, str(port), str(tls_port), f"127.0.0.1:{int(upstream.stdout.readline())}", directory],
                                 env={**os.environ, "WRAPPER": valgrind}, stderr=subprocess.DEVNULL)
         try:
             until = time.time() + 120
@@ -106,8 +98,7 @@ def measure(scenario):
         finally:
             node.kill()
             node.wait()
-            upstream.shutdown()
 
 
-for name in sys.argv[1:] or ["h1", "tls", "h2", "jwt", "hosts"]:
+for name in sys.argv[1:] or ["h1", "tls", "h2", "h2up", "grpc", "jwt", "hosts"]:
     print(f"{name:8} {measure(name):10.0f} instructions for each request", flush=True)

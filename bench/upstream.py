@@ -1,0 +1,107 @@
+#!/usr/bin/env python3
+"""An upstream for instructions.py and pgo.py. It speaks HTTP/1.1 and HTTP/2 without TLS on one free port, which it prints.
+
+Every response has 1 KiB, or 1 MiB for /large over HTTP/1.1. Over HTTP/2 it doesn't decode headers: a request with a body is taken for a
+gRPC call, and gets trailers. It ends when its standard input does.
+"""
+import asyncio
+import collections
+import re
+import struct
+import sys
+
+BODY = b"x" * 1024
+LARGE = b"x" * 2**20
+MESSAGE = struct.pack(">BI", 0, len(BODY) - 5) + BODY[5:]
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+DATA, HEADERS, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 4, 6, 8
+END_STREAM, ACK, END_HEADERS = 1, 1, 4
+STATUS_200 = b"\x88"
+WINDOW_BYTES = 2**24
+
+
+def response(body):
+    head = f"HTTP/1.1 200 OK\r\nServer: upstream\r\nDate: Thu, 01 Jan 2026 00:00:00 GMT\r\nContent-Type: text/plain\r\nContent-Length: {len(body)}\r\n\r\n"
+    return head.encode() + body
+
+
+def frame(kind, flags, stream, payload=b""):
+    return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
+
+
+class Connection(asyncio.Protocol):
+    SMALL_RESPONSE, LARGE_RESPONSE = response(BODY), response(LARGE)
+
+    def connection_made(self, transport):
+        self.transport, self.buffer, self.read = transport, b"", self.read_http1
+        self.window, self.received, self.waiting, self.table = 65535, 0, collections.deque(), []
+
+    def data_received(self, data):
+        self.buffer += data
+        self.read()
+
+    def read_http1(self):
+        if self.buffer.startswith(PREFACE[:4]):
+            if len(self.buffer) >= len(PREFACE):
+                self.buffer, self.read = self.buffer[len(PREFACE):], self.read_http2
+                self.transport.write(frame(SETTINGS, 0, 0) + frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW_BYTES)))
+                self.read()
+            return
+        while (end := self.buffer.find(b"\r\n\r\n") + 4) >= 4:
+            if not self.buffer.startswith(b"GET "):
+                length = re.search(rb"(?i)\ncontent-length: *(\d+)", self.buffer[:end])
+                end += int(length[1]) if length else 0
+                if len(self.buffer) < end:
+                    return
+            self.transport.write(self.LARGE_RESPONSE if self.buffer.startswith(b"GET /large ") else self.SMALL_RESPONSE)
+            self.buffer = self.buffer[end:]
+
+    def read_http2(self):
+        out, at = [], 0
+        while len(self.buffer) - at >= 9:
+            word, flags, stream = struct.unpack_from(">IBI", self.buffer, at)
+            length, kind = word >> 8, word & 255
+            if len(self.buffer) < at + 9 + length:
+                break
+            payload = self.buffer[at + 9:at + 9 + length]
+            at += 9 + length
+            if kind == DATA:
+                self.received += length
+            if kind in (DATA, HEADERS) and flags & END_STREAM:
+                self.waiting.append((stream, kind == DATA))
+            elif kind in (SETTINGS, PING) and not flags & ACK:
+                out.append(frame(kind, ACK, 0, payload if kind == PING else b""))
+            elif kind == WINDOW_UPDATE and stream == 0:
+                self.window += int.from_bytes(payload, "big")
+        self.buffer = self.buffer[at:]
+        if self.received > WINDOW_BYTES // 2:
+            out.append(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", self.received)))
+            self.received = 0
+        while self.waiting and self.window >= len(BODY):
+            self.window -= len(BODY)
+            out += self.answer(*self.waiting.popleft())
+        self.transport.write(b"".join(out))
+
+    def answer(self, stream, is_call):
+        if is_call:
+            return [frame(HEADERS, END_HEADERS, stream, STATUS_200 + self.field(b"content-type", b"application/grpc")),
+                    frame(DATA, 0, stream, MESSAGE), frame(HEADERS, END_HEADERS | END_STREAM, stream, self.field(b"grpc-status", b"0"))]
+        head = STATUS_200 + self.field(b"content-type", b"text/plain") + self.field(b"content-length", b"%d" % len(BODY))
+        return [frame(HEADERS, END_HEADERS, stream, head), frame(DATA, END_STREAM, stream, BODY)]
+
+    def field(self, name, value):
+        """Sends a field once, and from then on its index in the dynamic table (RFC 7541 §6)."""
+        if (name, value) in self.table:
+            return bytes([0x80 | 62 + self.table.index((name, value))])
+        self.table.insert(0, (name, value))
+        return bytes([0x40, len(name), *name, len(value), *value])
+
+
+async def main():
+    server = await asyncio.get_running_loop().create_server(Connection, "127.0.0.1", 0, backlog=1024)
+    print(server.sockets[0].getsockname()[1], flush=True)
+    await asyncio.to_thread(sys.stdin.read)
+
+
+if __name__ == "__main__":
+    asyncio.run(main())
