@@ -1,32 +1,52 @@
 #!/usr/bin/env bash
-# Builds octelium-node with what the compiler learned from a run under load (profile-guided optimisation).
+# Builds the released packages with what the compiler learned from a node under load (profile-guided optimisation), and prints how much
+# CPU their node uses beside that of `cargo build --release`.
 #
-#     bench/pgo.sh [COMMAND…]     prints the path of the program
+#     bench/pgo.sh [OPTION…]     the options are those of packaging/build, such as --fast
 #
-# COMMAND makes the load; it finds octelium-node and octeliumctl in the directory $OCTELIUM_BIN, and must let the nodes end in order,
-# as that is when they write what was learned. Default: a minute of the mixed load of octelium-bench. Needs the toolchain's component
-# llvm-tools (`rustup component add llvm-tools`), and for the default taskset (Debian package util-linux). Three builds.
+# The packages go to target/packages, and their programs to target/pgo/release. ROUNDS (default 10) sets the rounds of the comparison;
+# 0 leaves it out. Needs the toolchain's component llvm-tools, h2load (Debian package nghttp2-client) and what packaging/build needs.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-target=$(rustc -vV | sed -n 's/^host: //p')
-profdata=$(rustc --print sysroot)/lib/rustlib/$target/bin/llvm-profdata
-[ -x "$profdata" ] || { echo "pgo: there is no $profdata: rustup component add llvm-tools" >&2; exit 1; }
-out=${CARGO_TARGET_DIR:-$PWD/target}/pgo
-export OCTELIUM_BIN=$out/learns
-rm -rf "$out/profile" "$OCTELIUM_BIN"
-mkdir -p "$out/profile" "$OCTELIUM_BIN"
+fail() { echo "pgo: $*" >&2; exit 1; }
+step() { echo "pgo: $SECONDS s: $*" >&2; }
+cargo() { (cd "$root" && command cargo "$@"); }
 
-# With --target the flags are for the product alone, not for what runs while it is built.
-node() {
-    RUSTFLAGS=$1 cargo build --locked --profile dist --target "$target" --target-dir "$out/$2" -p octelium-node
-    cp "$out/$2/$target/dist/octelium-node" "$3"
-}
+case ${1:-} in -h | --help) sed -n '2,/^set/s/^# \?//p' "${BASH_SOURCE[0]}"; exit ;; esac
+rounds=${ROUNDS:-10}
+[[ $rounds =~ ^[0-9]+$ ]] || fail "ROUNDS is not a number: $rounds"
+profdata=$(cd "$root" && rustc --print target-libdir)/../bin/llvm-profdata
+[ -x "$profdata" ] || fail "there is no llvm-profdata: rustup component add llvm-tools"
+command -v h2load >/dev/null || fail "there is no h2load: install nghttp2-client"
+command -v objcopy >/dev/null || fail "there is no objcopy: install binutils"
+target=$(cargo metadata --format-version=1 --no-deps | python3 -c 'import json, sys; print(json.load(sys.stdin)["target_directory"])')
+out=$target/pgo
+unset LLVM_PROFILE_FILE
 
-cargo build --locked --profile dist --target-dir "$out/tools" -p octelium-cli -p octelium-bench
-cp "$out/tools/dist/octeliumctl" "$out/tools/dist/octelium-bench" "$OCTELIUM_BIN/"
-node "-Cprofile-generate=$out/profile" generate "$OCTELIUM_BIN/"
-if [ $# -gt 0 ]; then "$@"; else "$OCTELIUM_BIN/octelium-bench" --soak 1; fi
-"$profdata" merge -o "$out/profile.profdata" "$out/profile"
-node "-Cprofile-use=$out/profile.profdata" use "$out/"
-echo "$out/octelium-node"
+if [ "$rounds" -gt 0 ]; then
+    step "building the plain node"
+    cargo build --release --locked -p octelium-node -p octelium-cli
+fi
+
+step "building the instrumented node"
+"$root/packaging/compile" "$out/instrumented" --profile-generate "$out/profiles"
+
+step "training"
+rm -rf "$out/profiles"
+"$root/bench/pgo.py" train "$out/instrumented/release"
+compgen -G "$out/profiles/*.profraw" >/dev/null || fail "the node wrote no profile to $out/profiles"
+"$profdata" merge -o "$out/node.profdata" "$out/profiles"
+
+step "building the optimised node"
+"$root/packaging/compile" "$out" --profile-use "$out/node.profdata"
+[ "$(readelf --wide --sections "$out/release/octelium-node" | grep -c __llvm_prf)" = 0 ] || fail "the optimised node is still instrumented"
+
+step "packing"
+"$root/packaging/build" --binaries "$out/release" "$@"
+
+if [ "$rounds" -gt 0 ]; then
+    step "comparing"
+    "$root/bench/pgo.py" compare "$out/release" "$target/release" --rounds "$rounds"
+fi
+step "done"

@@ -1,0 +1,205 @@
+#!/usr/bin/env python3
+"""The load of pgo.sh: trains an instrumented node, or compares two builds. Needs h2load.
+
+Each DIRECTORY holds octelium-node and octeliumctl. A node runs on one core; h2load and the upstream share another.
+"""
+import argparse
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from statistics import geometric_mean, median
+from typing import NamedTuple
+
+sys.dont_write_bytecode = True
+from upstream import MESSAGE  # noqa: E402
+
+HERE = Path(__file__).resolve().parent
+CORES = sorted(os.sched_getaffinity(0))
+
+
+class Load(NamedTuple):
+    scenario: str  # of compare/start.py
+    connections: int = 32
+    streams: int = 0  # 0 is HTTP/1.1
+    is_tls: bool = False
+    path: str = "/b/1024"
+    has_body: bool = False
+    headers: tuple = ()
+    share: float = 1  # of the usual number of requests
+
+
+GRPC = ("content-type: application/grpc", "te: trailers")
+BROWSER = ("accept: text/html,application/xhtml+xml,*/*;q=0.8", "accept-encoding: gzip, br", "accept-language: en-US,en;q=0.5",
+           "cookie: theme=dark; visitor=0123456789abcdef", "referer: https://bench.local/start?page=2")
+COMPARED = {
+    "HTTP/1.1": Load("h1"),
+    "HTTP/1.1 over TLS": Load("h1", is_tls=True),
+    "HTTP/2 over TLS, 10 streams": Load("h1", 4, 10, True),
+    "HTTP/1.1, a token and three rules": Load("jwt", path="/api/b/1024"),
+    "HTTP/2 over TLS to HTTP/2": Load("h2up", 4, 64, True),
+    "gRPC": Load("grpc", 4, 64, path="/bench.Echo/Call", has_body=True, headers=GRPC),
+}
+# The compiler optimises for size what the training never runs, so this also has a little of the less common paths.
+TRAINED = [
+    *COMPARED.values(),
+    Load("h1", 16, 1, True),
+    Load("h1", 4, 100, True),
+    Load("h1", has_body=True, share=0.5),
+    Load("h1", 4, 10, True, has_body=True, share=0.5),
+    Load("h1", headers=("connection: close",), share=0.1),
+    Load("h1", is_tls=True, headers=("connection: close",), share=0.02),
+    Load("h1", 4, path="/large", share=0.01),
+    Load("h1", 2, 2, True, path="/large", share=0.01),
+    Load("jwt", is_tls=True, path="/api/items?page=2", headers=BROWSER, share=0.5),
+    Load("jwt", 4, 10, True, path="/api/items?page=2", headers=BROWSER),
+    Load("h2up", share=0.5),
+    Load("grpc", 4, 10, True, path="/bench.Echo/Call", has_body=True, headers=GRPC, share=0.5),
+    Load("hdr", headers=("x-drop-me: 1",), share=0.5),
+    Load("hosts", headers=(":authority: h500.bench.local",), share=0.5),
+    Load("paths", path="/svc500/b/1024", share=0.5),
+    Load("rl", headers=("x-api-key: client",), share=0.25),
+    Load("cache", share=0.25),
+    Load("luahdr", share=0.25),
+]
+# These nodes write access records while they are trained.
+LOGGED = {"jwt", "hdr", "rl"}
+
+
+def free_ports():
+    with socket.socket() as one, socket.socket() as other:
+        for probe in (one, other):
+            probe.bind(("127.0.0.1", 0))
+        return one.getsockname()[1], other.getsockname()[1]
+
+
+class Node(NamedTuple):
+    process: subprocess.Popen
+    directory: Path
+    port: int
+    tls_port: int
+
+    def cpu_ns(self):
+        """The CPU time of all threads, also of those that ended. This is the clock id that clock_getcpuclockid(3) returns."""
+        return time.clock_gettime_ns(~self.process.pid << 3 | 2)
+
+    def ask(self, load, requests):
+        """Sends about so many requests, checks the responses, and returns the node's CPU µs for one."""
+        requests = max(round(requests * load.share), load.connections * max(1, load.streams))
+        command = ["h2load", "-t1", f"-n{requests}", f"-c{load.connections}", f"-m{load.streams}" if load.streams else "--h1"]
+        headers = list(load.headers)
+        if not any(header.startswith(":authority") for header in headers):
+            headers.append(":authority: bench.local")
+        if load.scenario == "jwt":
+            headers.append("authorization: Bearer " + json.loads((self.directory / "tokens.json").read_text())["good"])
+        command += [f"--header={header}" for header in headers]
+        if load.has_body:
+            command.append(f"--data={self.directory / 'body'}")
+        command.append((f"https://127.0.0.1:{self.tls_port}" if load.is_tls else f"http://127.0.0.1:{self.port}") + load.path)
+        before = self.cpu_ns()
+        output = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120).stdout
+        used = self.cpu_ns() - before
+        # A gRPC error has status 200, and no body.
+        found = re.search(r"status codes: (\d+) 2xx.*\((\d+)\) data", output, re.DOTALL)
+        if not found or int(found[1]) != requests or int(found[2]) < requests * len(MESSAGE):
+            sys.exit(f"pgo.py: requests failed: {load}\n{output}")
+        return used / 1000 / requests
+
+
+@contextmanager
+def started(binaries, scenario, upstream, is_logged=False):
+    with tempfile.TemporaryDirectory() as name:
+        directory, ports = Path(name), free_ports()
+        (directory / "body").write_bytes(MESSAGE)
+        environment = {"OCTELIUM_BIN": str(binaries.resolve()), "ACCESS_LOG": str(directory / "access.log") if is_logged else "off"}
+        log = directory / "node.log"
+        with log.open("w") as file:
+            process = subprocess.Popen([sys.executable, HERE / "compare/start.py", scenario, *map(str, ports), upstream, directory],
+                                       env=os.environ | environment, stderr=file, preexec_fn=lambda: os.sched_setaffinity(0, CORES[:1]))
+        try:
+            deadline = time.monotonic() + 120
+            while not all(map(is_listening, ports)):
+                if process.poll() is not None or time.monotonic() > deadline:
+                    sys.exit(f"pgo.py: the node in {binaries} did not start for {scenario}")
+                time.sleep(0.05)
+            yield Node(process, directory, *ports)
+        except SystemExit:
+            print(log.read_text()[-4000:], file=sys.stderr)
+            raise
+        finally:
+            # A node writes its profile only when it ends in order.
+            process.terminate()
+            try:
+                process.wait(60)
+            except subprocess.TimeoutExpired:
+                process.kill()
+        if process.wait():
+            sys.exit(f"pgo.py: the node in {binaries} ended with {process.returncode} after {scenario}:\n{log.read_text()[-4000:]}")
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def train(options, upstream):
+    for scenario in dict.fromkeys(load.scenario for load in TRAINED):
+        print(f"training on {scenario}", file=sys.stderr)
+        with started(options.binaries, scenario, upstream, scenario in LOGGED) as node:
+            for load in TRAINED:
+                if load.scenario == scenario:
+                    node.ask(load, options.requests)
+
+
+def compare(options, upstream):
+    print("| CPU for one request | Profile-guided | Plain release | Ratio |\n|---|---|---|---|")
+    medians = []
+    for title, load in COMPARED.items():
+        with ExitStack() as stack:
+            nodes = [stack.enter_context(started(binaries, load.scenario, upstream)) for binaries in (options.binaries, options.plain)]
+            figures = [[], []]
+            for number in range(options.rounds + 1):
+                for index in (0, 1) if number % 2 else (1, 0):
+                    figures[index].append(nodes[index].ask(load, options.requests))
+        # The first round warms up.
+        guided, plain = figures[0][1:], figures[1][1:]
+        ratios = [one / other for one, other in zip(guided, plain)]
+        medians.append(median(ratios))
+        print(f"| {title} | {median(guided):.1f} µs | {median(plain):.1f} µs | {medians[-1]:.2f} ({min(ratios):.2f}–{max(ratios):.2f}) |", flush=True)
+    mean = geometric_mean(medians)
+    print(f"\nThe profile-guided node uses {abs(1 - mean) * 100:.1f} % {'less' if mean <= 1 else 'more'} CPU than that of `cargo build --release`.")
+    print(f"That is the geometric mean of the rows. Each is the median of {options.rounds} rounds of {options.requests:,} requests, kernel included.")
+
+
+def positive(text):
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    commands = parser.add_subparsers(required=True, metavar="{train,compare}")
+    training, comparing = commands.add_parser("train"), commands.add_parser("compare")
+    for command, function, requests in ((training, train, 20_000), (comparing, compare, 10_000)):
+        command.set_defaults(function=function)
+        command.add_argument("binaries", type=Path, metavar="DIRECTORY")
+        command.add_argument("--requests", type=positive, default=requests, help="for each load and round; default: %(default)s")
+    comparing.add_argument("plain", type=Path, metavar="PLAIN_DIRECTORY")
+    comparing.add_argument("--rounds", type=positive, default=10, help="default: 10")
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    os.sched_setaffinity(0, CORES[-1:])
+    with subprocess.Popen([sys.executable, HERE / "upstream.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as upstream:
+        options.function(options, f"127.0.0.1:{int(upstream.stdout.readline())}")
+
+
+if __name__ == "__main__":
+    main()
