@@ -11,7 +11,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use futures_util::FutureExt;
 use octelium_node::{
     admin_socket::{self, Rescued, Token as Created},
-    cluster,
+    allocator, cluster,
     config::{Config, Settings, parse_duration},
     data_dir, files,
     node::Node,
@@ -140,6 +140,7 @@ impl WithFile {
 }
 
 fn main() -> ExitCode {
+    allocator::refuse_huge_pages();
     let command = Cli::parse().command;
     let Ok(mut log) = OwnLog::start(std::io::stderr()) else { return ExitCode::FAILURE };
     let result = run(command, &log);
@@ -359,6 +360,7 @@ async fn until_stopped(signals: Signals, nodes: Vec<Node>) -> Result<()> {
         _ = interrupt.recv() => None,
         _ = terminate.recv() => None,
         never = rotation => never,
+        never = allocator::release_freed() => never,
         (failure, ..) = futures_util::future::select_all(nodes.iter().map(|node| Box::pin(node.failed()))) => Some(failure),
     };
     let restart = match failure {

@@ -1,0 +1,28 @@
+//! Keeps the allocator, mimalloc, from holding memory that the node doesn't use. Its options can be set only by the
+//! environment or by unsafe code.
+
+use std::{hint::black_box, time::Duration};
+
+/// Longer than mimalloc waits before it gives freed memory back, which is a second.
+const RELEASE_EVERY: Duration = Duration::from_secs(2);
+/// So large a block gets a page of mimalloc to itself.
+const OWN_PAGE_BYTES: usize = 1 << 20;
+
+/// Turns transparent huge pages off for this process, unless `MIMALLOC_ALLOW_THP` decides. With them, each touched byte
+/// makes 2 MiB resident, which doubles the heap of an idle node. Those that were touched before the call stay.
+pub fn refuse_huge_pages() {
+    if std::env::var_os("MIMALLOC_ALLOW_THP").is_none() {
+        rustix::thread::disable_transparent_huge_pages(true).ok(); // where a sandbox forbids it, it only costs memory
+    }
+}
+
+/// Has freed memory given back to the system, until it is dropped.
+///
+/// mimalloc has no timer: it looks for memory to give back when it lets go of a page. A node that is idle after a large
+/// change hardly ever does, and would keep what the change needed.
+pub async fn release_freed() -> ! {
+    loop {
+        tokio::time::sleep(RELEASE_EVERY).await;
+        drop(black_box(Vec::<u8>::with_capacity(OWN_PAGE_BYTES)));
+    }
+}
