@@ -120,6 +120,12 @@ impl InFlight {
         self.epoch.get()
     }
 
+    /// Whether no request is under way.
+    pub fn is_empty(&self) -> bool {
+        let inner = self.inner.borrow();
+        inner.slots.len() == inner.free.len()
+    }
+
     /// Takes a slot for a request whose Service and caller are known.
     pub fn enter(self: &Rc<Self>, exchange: &Exchange, route: &Arc<Route>) -> RevocationGuard {
         let mut slot = Slot::of(exchange.session(), route);
@@ -171,7 +177,7 @@ impl InFlight {
     }
 
     /// Wakes the requests whose Session has expired, those with a Session while the views are too old, and once a
-    /// minute those whose rules read the time. To be called several times a second.
+    /// minute those whose rules read the time. To be called several times a second while there are requests.
     pub fn tick(&self, now_unix: i64) {
         let inner = &mut *self.inner.borrow_mut();
         if self.view_age.is_too_old() {

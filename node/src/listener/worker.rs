@@ -60,10 +60,10 @@ use crate::{
     tunnel::{Tunnels, WorkerPart, dial},
 };
 
-/// The ticks between two sweeps of idle connections: ten seconds.
-const SWEEP_TICKS: u64 = 100;
-/// The ticks between two updates of a worker's gauges: one second.
-const GAUGE_TICKS: u64 = 10;
+/// The time between two sweeps of idle connections.
+const SWEEP_EVERY: Duration = Duration::from_secs(10);
+/// The time between two updates of a worker's gauges. A worker that serves nobody wakes no more often.
+const GAUGES_EVERY: Duration = Duration::from_secs(1);
 
 /// The shortest time between two checks of requests in flight against published views.
 const RECHECK_EVERY: Duration = Duration::from_millis(10);
@@ -202,30 +202,7 @@ async fn run(
         warnings: Warnings::default(),
     });
 
-    let flusher = tokio::task::spawn_local({
-        let access_log = access_log.clone();
-        let pool = server.proxy.forwarder.pool.clone();
-        let http2 = server.proxy.forwarder.http2.clone();
-        let server = server.clone();
-        let in_flight = in_flight.clone();
-        async move {
-            let mut tick = tokio::time::interval(FLUSH_EVERY);
-            for ticks in 0_u64.. {
-                tick.tick().await;
-                access_log.flush();
-                in_flight.tick(Now::read().unix);
-                if ticks % GAUGE_TICKS == 0 && access_log.options().metrics {
-                    server.parts.gauges[index].publish(&server.proxy.forwarder);
-                }
-                if ticks % SWEEP_TICKS == 0 {
-                    pool.sweep();
-                    http2.sweep();
-                    server.eviction_ring.sweep();
-                    server.warnings.flush();
-                }
-            }
-        }
-    });
+    let flusher = tokio::task::spawn_local(flush_and_sweep(server.clone(), index));
     let view_follower = tokio::task::spawn_local(follow_views(server.parts.views.clone(), in_flight));
     let fair_share = tokio::task::spawn_local(octelium_http1::fair_share::run_scheduler());
     let write_batch = tokio::task::spawn_local(octelium_http1::write_batch::run_writer());
@@ -261,6 +238,36 @@ async fn run(
     server.proxy.forwarder.http2.clear();
     access_log.flush();
     Ok(())
+}
+
+/// Does what goes by the clock: hands records over, ends requests whose time is up, updates the gauges of the worker with
+/// this `index`, and sweeps.
+async fn flush_and_sweep(server: Rc<Server>, index: usize) {
+    let Proxy { access_log, in_flight, forwarder, .. } = &*server.proxy;
+    let (mut gauges_due, mut sweep_due) = (Instant::now(), Instant::now());
+    loop {
+        let now = Instant::now();
+        access_log.flush();
+        in_flight.tick(Now::read().unix);
+        if now >= gauges_due {
+            gauges_due = now + GAUGES_EVERY;
+            if access_log.options().metrics {
+                server.parts.gauges[index].publish(forwarder);
+            }
+        }
+        if now >= sweep_due {
+            sweep_due = now + SWEEP_EVERY;
+            forwarder.pool.sweep();
+            forwarder.http2.sweep();
+            server.eviction_ring.sweep();
+            server.warnings.flush();
+        }
+        // The renewal of a cached response is in flight without a connection.
+        let is_serving = server.open_connections.count.get() > 0 || !in_flight.is_empty();
+        if is_serving || tokio::time::timeout_at(gauges_due, server.open_connections.opened.notified()).await.is_ok() {
+            tokio::time::sleep(FLUSH_EVERY).await;
+        }
+    }
 }
 
 /// Checks the requests in flight against published views. The first of many changes is checked at once, the others
@@ -344,10 +351,11 @@ impl Server {
     }
 }
 
-/// Counts this worker's connections, so that draining can wait for them.
+/// Counts this worker's connections, so that draining can wait for them, and the worker can rest without them.
 #[derive(Default)]
 struct OpenConnections {
     count: Cell<usize>,
+    opened: Notify,
     ended: Notify,
 }
 
@@ -364,6 +372,7 @@ struct ConnectionGuard(Rc<Server>);
 impl ConnectionGuard {
     fn new(server: &Rc<Server>) -> Self {
         server.open_connections.count.set(server.open_connections.count.get() + 1);
+        server.open_connections.opened.notify_one();
         Self(server.clone())
     }
 }
