@@ -42,14 +42,12 @@ pub struct Grpc {
     control: ControlServiceServer<ControlApi>,
     /// For `Apply` alone, whose requests may be larger.
     changes: ControlServiceServer<ControlApi>,
-    tools: Tools,
     replica: Replica,
 }
 
 type Boxed = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// What generic clients ask for: which methods there are, and whether they are served.
-#[derive(Clone)]
 struct Tools {
     reflection: Boxed,
     /// The older version of reflection.
@@ -60,12 +58,12 @@ struct Tools {
 /// Makes what all calls share. That takes some milliseconds, for which otherwise the first caller would wait, and every
 /// other call on its thread.
 pub fn prepare() {
-    Tools::shared();
     descriptor::is_read(""); // makes the pool too
     octelium_api::Kind::Service.descriptor();
 }
 
 impl Tools {
+    /// Made when first asked for: reflection holds all descriptors twice more, and few clients use it.
     fn shared() -> &'static Self {
         static TOOLS: OnceLock<Tools> = OnceLock::new();
         TOOLS.get_or_init(|| Self::new().expect("the generated descriptors are valid"))
@@ -90,7 +88,6 @@ impl Tools {
 impl Grpc {
     pub(crate) fn new(inner: Arc<Inner>) -> Self {
         Self {
-            tools: Tools::shared().clone(),
             replica: inner.store.replica.clone(),
             core: CoreServer::new(CoreApi(inner.clone())).max_decoding_message_size(CORE_BYTES_MAX),
             auth: AuthServer::new(AuthApi(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
@@ -129,9 +126,11 @@ impl Service<Request<Body>> for Grpc {
                     return Box::pin(async { Ok(Status::unauthenticated("log in first").into_http()) });
                 }
                 match tool {
-                    "grpc.reflection.v1.ServerReflection" => self.tools.reflection.call(request),
-                    "grpc.reflection.v1alpha.ServerReflection" => self.tools.reflection_alpha.call(request),
-                    "grpc.health.v1.Health" => self.tools.health.call(request),
+                    "grpc.reflection.v1.ServerReflection" => Tools::shared().reflection.clone().call(request),
+                    "grpc.reflection.v1alpha.ServerReflection" => {
+                        Tools::shared().reflection_alpha.clone().call(request)
+                    }
+                    "grpc.health.v1.Health" => Tools::shared().health.clone().call(request),
                     _ => unknown(),
                 }
             }
