@@ -138,7 +138,7 @@ pub(crate) fn route() -> Route {
         reference: octelium_api::Reference::default(),
         uid: "uid".into(),
         cache: None,
-        namespace: octelium_api::Reference::default(),
+        namespace: Arc::default(),
         service: resource(core::Service::default()),
         namespace_subject: None,
         mode: service::spec::Mode::Http,
@@ -397,7 +397,9 @@ fn services_in_front_of_one_server_share_what_is_known_of_it() {
         let document = serde_json::json!({ "kind": "Service", "metadata": { "name": name }, "spec": spec });
         let object = octelium_api::manifest::from_json(Kind::Service, &document).expect("a Service");
         let stored = Arc::new(Stored { object, sealed: None, created_index: 1 });
-        let route = router::compile::route(&state, &policy_cache, &upstreams, "example.com", &stored).expect("a route");
+        let namespaces = router::compile::Namespaces::default();
+        let route = router::compile::route(&state, &policy_cache, &upstreams, &namespaces, "example.com", &stored)
+            .expect("a route");
         route.config.clone().and_then(|config| config.upstream.clone()).expect("an upstream")
     };
     let spec = |url: &str, skip: bool| {

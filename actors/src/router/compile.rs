@@ -8,7 +8,7 @@ use std::{
 
 use http::HeaderValue;
 use octelium_api::{
-    Kind, Object,
+    Kind, Object, Reference,
     config::{DEFAULT, UpstreamUrl},
     container,
     core::{
@@ -67,6 +67,7 @@ pub fn route(
     state: &State,
     policy_cache: &PolicyCache,
     upstreams: &Upstreams,
+    namespaces: &Namespaces,
     domain: &str,
     stored: &Arc<Stored>,
 ) -> Option<Route> {
@@ -132,7 +133,7 @@ pub fn route(
     Some(Route {
         uid: stored.object.reference().uid.into(),
         reference: stored.object.reference().into(),
-        namespace: namespace.map(|namespace| namespace.object.reference().into()).unwrap_or_default(),
+        namespace: namespace.map(|namespace| namespaces.reference(namespace)).unwrap_or_default(),
         service: Resource::new(stored.clone()),
         namespace_subject: namespace.map(|namespace| Resource::new(namespace.clone())),
         mode: spec.mode(),
@@ -555,6 +556,18 @@ fn fingerprint(tls: &Tls) -> String {
 fn rewrite(path: &spec::config::http::Path) -> Option<PathRewrite> {
     let rewrite = PathRewrite::new(&path.remove_prefix, &path.add_prefix);
     (rewrite != PathRewrite::default()).then_some(rewrite)
+}
+
+/// The references of the Namespaces of one state, by uid. Routes that are compiled together share them.
+#[derive(Default)]
+pub struct Namespaces(Mutex<HashMap<String, Arc<Reference>>>);
+
+impl Namespaces {
+    fn reference(&self, namespace: &Stored) -> Arc<Reference> {
+        let mut known = self.0.lock();
+        let entry = known.entry(namespace.object.uid().to_owned());
+        entry.or_insert_with(|| Arc::new(namespace.object.reference().into())).clone()
+    }
 }
 
 /// The upstreams of all Services. Equal ones are shared: a thousand Services in front of one server need its address

@@ -62,7 +62,7 @@ pub struct Route {
     /// For access logs.
     pub reference: Reference,
     /// The reference of its Namespace.
-    pub namespace: Reference,
+    pub namespace: Arc<Reference>,
     /// Its port inside tunnels.
     pub port: u16,
     /// The upstreams with a `user` of all its written configurations.

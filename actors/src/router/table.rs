@@ -14,7 +14,7 @@ use crate::{policies::PolicyCache, sessions::table::before_and_after};
 /// The Service that stands for the control API, as it would be at `state`.
 pub fn api(state: &State, policy_cache: &PolicyCache, domain: &str) -> Option<Route> {
     let stored = state.by_name(Kind::Service, API_SERVICE)?;
-    compile::route(state, policy_cache, &compile::Upstreams::default(), domain, stored)
+    compile::route(state, policy_cache, &compile::Upstreams::default(), &compile::Namespaces::default(), domain, stored)
 }
 
 /// All routes, and the view of them.
@@ -120,8 +120,9 @@ impl Table {
     }
 
     fn add_all(&mut self, state: &State, services: &[&Arc<Stored>]) {
+        let namespaces = compile::Namespaces::default();
         let routes = octelium_policy::compile_each(services, |stored| {
-            compile::route(state, &self.policy_cache, &self.upstreams, &self.view.domain, stored)
+            compile::route(state, &self.policy_cache, &self.upstreams, &namespaces, &self.view.domain, stored)
         });
         for (stored, route) in services.iter().zip(routes) {
             if let Some(route) = route {

@@ -103,7 +103,7 @@ impl Record<'_> {
         out.reference("sessionRef", session.map(|session| &session.reference));
         out.reference("userRef", session.map(|session| &session.user.reference));
         out.reference("serviceRef", route.map(|route| &route.reference));
-        out.reference("namespaceRef", route.map(|route| &route.namespace));
+        out.reference("namespaceRef", route.map(|route| &*route.namespace));
         out.reference("regionRef", self.region);
         if outcome.is_stream {
             out.id("connectionID", request.id);
