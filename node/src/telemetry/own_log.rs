@@ -137,13 +137,19 @@ mod tests {
             log.write_all(&line).expect("who writes isn't told");
         }
         log.finish(); // in vain, and not for ever
-        let mut all = next(&reader);
-        while !all.ends_with("nobody read them\n") {
-            all += &next(&reader);
+        // The thread may start late, and then reports the losses in two parts.
+        let (mut all, mut kept, mut lost) = (String::new(), 0, 0);
+        while kept + lost < 1000 {
+            let part = next(&reader);
+            let (lines, report) = part.split_at(part.rfind('x').map_or(0, |last| last + 1));
+            kept += lines.matches('x').count() / line.len();
+            if let Some(count) = report.strip_suffix(" lines of this log were lost: nobody read them\n") {
+                lost += count.parse::<usize>().expect("a number");
+            }
+            all += &part;
         }
         assert!(all.starts_with("first\n"), "what came first is there");
-        let kept = all.bytes().filter(|byte| *byte == b'x').count() / line.len();
-        assert!(all.contains(&format!("{} lines of this log were lost", 1000 - kept)), "{kept} were kept");
+        assert_eq!(kept + lost, 1000);
         assert!((255..=512).contains(&kept), "{kept}");
         log.write_all(b"last\n").expect("there is room");
         assert_eq!(next(&reader), "last\n");
