@@ -78,7 +78,9 @@ fn packages() -> Vec<Value> {
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo writes JSON");
-    metadata["packages"].as_array().expect("there are packages").clone()
+    let packages = metadata["packages"].as_array().expect("there are packages");
+    // `consensus/no-statistics` is no room: it has the name of the crate that it replaces.
+    packages.iter().filter(|package| package["name"] != "base2histogram").cloned().collect()
 }
 
 #[test]
