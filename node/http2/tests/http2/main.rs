@@ -2,12 +2,16 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 #![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
 
+mod compression;
 mod early;
 mod exchanges;
 mod far;
 mod floods;
+mod flow;
+mod h2spec;
 mod lifetime;
 mod malformed;
 mod random;
+mod responses;
 mod support;
 mod upstream;
