@@ -26,7 +26,20 @@ const ROOMS: [(&str, &[&str]); 19] = [
     ("consensus", &["api"]),
     (
         "fuzz",
-        &["actors", "api", "consensus", "control", "http", "http1", "plugins", "policy", "proxy", "tokens", "tunnel"],
+        &[
+            "actors",
+            "api",
+            "consensus",
+            "control",
+            "http",
+            "http1",
+            "http2",
+            "plugins",
+            "policy",
+            "proxy",
+            "tokens",
+            "tunnel",
+        ],
     ),
     ("k8s", &["api", "consensus", "control"]),
     (

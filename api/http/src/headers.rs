@@ -160,6 +160,13 @@ impl Headers {
         lines.iter().map(|line| (line.name(bytes), line.value(bytes)))
     }
 
+    /// All lines with their kinds.
+    #[inline]
+    pub fn lines(&self) -> impl Iterator<Item = (HeaderKind, &[u8], &[u8])> {
+        let Self { bytes, lines, .. } = self;
+        lines.iter().map(|line| (line.kind, line.name(bytes), line.value(bytes)))
+    }
+
     /// The lines that the engine itself acts on: kinds and values.
     #[inline]
     pub fn kinds(&self) -> impl Iterator<Item = (HeaderKind, &[u8])> {
@@ -197,6 +204,18 @@ impl Headers {
         self.push(name.as_ref(), value.as_bytes());
     }
 
+    /// Adds a line and returns its kind. The caller vouches that the name is a token in lower case, and that the value
+    /// [is one](is_header_value).
+    pub fn append_valid(&mut self, name: &[u8], value: &[u8]) -> HeaderKind {
+        let start = self.begin_line();
+        self.bytes.reserve(name.len() + value.len() + 4);
+        self.bytes.extend_from_slice(name);
+        self.bytes.extend_from_slice(b": ");
+        self.bytes.extend_from_slice(value);
+        self.bytes.extend_from_slice(b"\r\n");
+        self.end(start, name, value.len())
+    }
+
     /// Adds a line that was made before: a name of this length in lower case, colon, one space, value, line end. The caller vouches
     /// that it is one.
     pub fn append_line(&mut self, line: &str, name_length: usize) {
@@ -205,12 +224,12 @@ impl Headers {
         self.bytes.extend_from_slice(line.as_bytes());
         let value_length = line.len().saturating_sub(name_length + 4);
         debug_assert!(line.get(name_length..name_length + 2) == Some(": ") && line.ends_with("\r\n"));
-        self.end(start, name, value_length);
+        self.end(start, name.as_bytes(), value_length);
     }
 
     /// Adds a line, unless the value has a control byte other than the tab; whether it did.
     pub fn try_append(&mut self, name: &HeaderName, value: &[u8]) -> bool {
-        let is_valid = is_value(value);
+        let is_valid = is_header_value(value);
         if is_valid {
             self.push(name.as_str(), value);
         }
@@ -226,9 +245,9 @@ impl Headers {
         let value = start + name.len() + 2;
         write(bytes);
         let length = bytes.len().saturating_sub(value);
-        debug_assert!(bytes.get(value..).is_some_and(is_value));
+        debug_assert!(bytes.get(value..).is_some_and(is_header_value));
         bytes.extend_from_slice(b"\r\n");
-        self.end(start, name, length);
+        self.end(start, name.as_bytes(), length);
     }
 
     /// Adds all lines of `from`.
@@ -307,10 +326,7 @@ impl Headers {
     }
 
     fn push(&mut self, name: &str, value: &[u8]) {
-        let start = self.begin(name);
-        self.bytes.extend_from_slice(value);
-        self.bytes.extend_from_slice(b"\r\n");
-        self.end(start, name, value.len());
+        self.append_valid(name.as_bytes(), value);
     }
 
     /// Where the next line begins.
@@ -329,19 +345,21 @@ impl Headers {
         start
     }
 
-    /// Adds the line that was written from `start` on.
-    fn end(&mut self, start: usize, name: &str, value_length: usize) {
+    /// Adds the line that was written from `start` on, and returns its kind.
+    fn end(&mut self, start: usize, name: &[u8], value_length: usize) -> HeaderKind {
         let Self { lines, seen, has_nonstandard_names, .. } = self;
-        *has_nonstandard_names |= swar::has_nonstandard(name.as_bytes());
-        seen.add(name.as_bytes());
+        *has_nonstandard_names |= swar::has_nonstandard(name);
+        seen.add(name);
+        let kind = HeaderKind::of(name);
         lines.push(Line {
             name: span(start),
             name_length: span(name.len()),
             value: span(start + name.len() + 2),
             value_length: span(value_length),
-            kind: HeaderKind::of(name.as_bytes()),
+            kind,
             is_as_sent: true,
         });
+        kind
     }
 }
 
@@ -352,7 +370,7 @@ pub fn normalized_name(name: &[u8]) -> impl Iterator<Item = u8> {
 }
 
 /// Whether a value has no control byte but the tab. Most are plain, which eight bytes at a time tell.
-fn is_value(value: &[u8]) -> bool {
+pub fn is_header_value(value: &[u8]) -> bool {
     !swar::has_control(value) || value.iter().all(|byte| (*byte >= b' ' && *byte != 0x7f) || *byte == b'\t')
 }
 

@@ -36,7 +36,9 @@ pub mod shared {
     pub use crate::date::now as date;
     pub use crate::head::framing::decimal;
     pub use crate::head::host;
-    pub use crate::head::request::check_method;
+    pub use crate::head::request::{check_method, check_target};
     pub use crate::head::trailers::is_allowed as trailer_is_allowed;
+    pub use crate::server::respond::described_length;
     pub use crate::timer::Timer;
+    pub use crate::waker::keep as keep_waker;
 }

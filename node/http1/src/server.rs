@@ -1,7 +1,7 @@
 //! The downstream side: reads requests off one connection, one after the other, and writes what the handler answers.
 
 mod request_body;
-mod respond;
+pub(crate) mod respond;
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};

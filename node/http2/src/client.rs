@@ -2,21 +2,30 @@
 
 mod connection;
 mod exchange;
+mod request;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use h2::Reason;
-use http::{Request, Response};
-use octelium_http::{Body, Interims};
+use http::uri::{PathAndQuery, Scheme};
+use octelium_http::{Body, Headers, Request, Response};
 use octelium_http1::{Connect, PoolLimits, SendError};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use connection::{Connection, StreamPermit};
-use exchange::FailedAttempt;
+use connection::PooledConnection;
+use request::RequestHead;
+
+/// How a request is sent.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SendOptions {
+    /// Whether its scheme is `https`.
+    pub is_https: bool,
+    /// Whether it is a gRPC call. Its server sends the head with the first message, which may take as long as any other.
+    pub is_call: bool,
+}
 
 /// Upstream connections of one thread; clones share them. Must be used within a `LocalSet`: each connection is a task.
 #[derive(Clone)]
@@ -30,7 +39,7 @@ struct Shared {
 /// The connections under one key.
 #[derive(Default)]
 struct Upstream {
-    connections: RefCell<Vec<Rc<Connection>>>,
+    connections: RefCell<Vec<Rc<PooledConnection>>>,
     /// Held while dialing. One connection is made at a time, as it may be enough for all who wait.
     dialing: Mutex<()>,
 }
@@ -44,11 +53,42 @@ impl Pool {
     /// Sends `request` on a connection under `key`, or on a new one from `connect`, and waits for the response's head. The
     /// connection must be for HTTP/2 alone (ALPN `h2`, or prior knowledge).
     ///
-    /// The `Uri` gives path, query and scheme (`http` if none). `Host` becomes `:authority`; the caller sets it. The
-    /// engine owns `Content-Length` and what belongs to a connection.
+    /// `Host` becomes `:authority`; the caller sets it. The engine owns `Content-Length`, `Expect` and what belongs to a
+    /// connection.
     ///
     /// A request whose body can be sent twice is sent once more if the upstream didn't begin it (REFUSED_STREAM, GOAWAY, or a
     /// connection that had ended before), or if it is idempotent and the connection closed without another byte.
+    ///
+    /// # Errors
+    /// Why there is no response.
+    pub async fn forward<C: Connect>(
+        &self,
+        key: &str,
+        connect: &C,
+        mut request: Request,
+        options: SendOptions,
+    ) -> Result<Response, SendError> {
+        let limits = &self.0.limits;
+        let head_timeout =
+            if options.is_call { limits.event_stream_idle_timeout } else { limits.response_head_timeout };
+        let mut body = std::mem::take(&mut request.body);
+        let head = RequestHead::new(&request, options.is_https)?;
+        let (has_body, mut again) = (!body.is_end(), body.replay());
+        loop {
+            let connection = match self.find(key, has_body) {
+                Some(connection) => connection,
+                // Boxed, as dialling is rare: otherwise every request's future would be larger by it.
+                None => Box::pin(self.dial(key, connect, has_body)).await?,
+            };
+            // The stream begins before anything else runs, so nobody can take its place.
+            match exchange::send(&connection, &head, body, head_timeout, limits).await {
+                Ok(response) => return Ok(response),
+                Err(failed) => body = again.take().filter(|_| failed.is_retryable).ok_or(failed.error)?,
+            }
+        }
+    }
+
+    /// As [`Self::forward`], with the types of the crate `http`. The `Uri` gives path, query and scheme (`http` if none).
     ///
     /// # Errors
     /// Why there is no response.
@@ -56,12 +96,12 @@ impl Pool {
         &self,
         key: &str,
         connect: &C,
-        request: Request<Body>,
-    ) -> Result<Response<Body>, SendError> {
-        self.send_with_interims(key, connect, request, &Interims::default()).await
+        request: http::Request<Body>,
+    ) -> Result<http::Response<Body>, SendError> {
+        self.send_converted(key, connect, request, false).await
     }
 
-    /// The same for a gRPC call. Its server sends the head with the first message, which may take as long as any other.
+    /// The same for a gRPC call.
     ///
     /// # Errors
     /// Why there is no response.
@@ -69,50 +109,26 @@ impl Pool {
         &self,
         key: &str,
         connect: &C,
-        request: Request<Body>,
-    ) -> Result<Response<Body>, SendError> {
-        self.send_within(key, connect, request, &Interims::default(), self.0.limits.event_stream_idle_timeout).await
+        request: http::Request<Body>,
+    ) -> Result<http::Response<Body>, SendError> {
+        self.send_converted(key, connect, request, true).await
     }
 
-    /// As [`Self::send`]; interim responses go to `interims`.
-    ///
-    /// # Errors
-    /// Why there is no response.
-    pub async fn send_with_interims<C: Connect>(
+    async fn send_converted<C: Connect>(
         &self,
         key: &str,
         connect: &C,
-        request: Request<Body>,
-        interims: &Interims,
-    ) -> Result<Response<Body>, SendError> {
-        self.send_within(key, connect, request, interims, self.0.limits.response_head_timeout).await
-    }
-
-    async fn send_within<C: Connect>(
-        &self,
-        key: &str,
-        connect: &C,
-        request: Request<Body>,
-        interims: &Interims,
-        head_timeout: Duration,
-    ) -> Result<Response<Body>, SendError> {
-        let (head, body) = exchange::head(request, interims)?;
-        let again = body.replay().map(|body| (head.clone(), body));
-        let has_body = !body.is_end();
-        let permit = self.acquire(key, connect, has_body).await?;
-        let failed = match exchange::send(permit, head, body, interims, head_timeout, &self.0.limits).await {
-            Ok(response) => return Ok(response),
-            Err(failed) => failed,
-        };
-        match again {
-            Some((head, body)) if failed.is_retryable => {
-                let permit = self.acquire(key, connect, has_body).await?;
-                exchange::send(permit, head, body, interims, head_timeout, &self.0.limits)
-                    .await
-                    .map_err(|FailedAttempt { error, .. }| error)
-            }
-            _ => Err(failed.error),
-        }
+        request: http::Request<Body>,
+        is_call: bool,
+    ) -> Result<http::Response<Body>, SendError> {
+        let (parts, body) = request.into_parts();
+        let options = SendOptions { is_https: parts.uri.scheme() == Some(&Scheme::HTTPS), is_call };
+        let target = parts.uri.path_and_query().map_or("/", PathAndQuery::as_str);
+        let request = Request { headers: Headers::from(&parts.headers), body, ..Request::new(parts.method, target) };
+        let Response { status, headers, body, .. } = self.forward(key, connect, request, options).await?;
+        let mut response = http::Response::new(body);
+        (*response.status_mut(), *response.headers_mut()) = (status, headers.to_map());
+        Ok(response)
     }
 
     /// Closes all connections as soon as their streams have ended.
@@ -137,32 +153,31 @@ impl Pool {
         });
     }
 
-    /// Reserves a stream on a connection under `key`, or on a new one if all are full.
-    async fn acquire<C: Connect>(&self, key: &str, connect: &C, has_body: bool) -> Result<StreamPermit, SendError> {
-        let upstream = {
-            let mut upstreams = self.0.upstreams.borrow_mut();
-            match upstreams.get(key) {
-                Some(upstream) => upstream.clone(),
-                None => upstreams.entry(key.into()).or_default().clone(),
-            }
-        };
-        if let Some(permit) = upstream.try_acquire(has_body) {
-            return Ok(permit);
-        }
+    /// A connection under `key` that can take a stream.
+    fn find(&self, key: &str, has_body: bool) -> Option<Rc<PooledConnection>> {
+        self.0.upstreams.borrow().get(key)?.find(has_body)
+    }
+
+    /// Makes a connection under `key`, unless another request has just made one with room.
+    async fn dial<C: Connect>(
+        &self,
+        key: &str,
+        connect: &C,
+        has_body: bool,
+    ) -> Result<Rc<PooledConnection>, SendError> {
+        let upstream = self.0.upstreams.borrow_mut().entry(key.into()).or_default().clone();
         let dialed = async {
             let _dialing = upstream.dialing.lock().await;
-            if let Some(permit) = upstream.try_acquire(has_body) {
-                return Ok(permit);
+            if let Some(connection) = upstream.find(has_body) {
+                return Ok(connection);
             }
             let io = connect.connect().await.map_err(SendError::Connect)?;
-            let connection = Rc::new(Connection::new(io, &self.0.limits).await.map_err(connect_error)?);
-            let permit = StreamPermit::new(connection.clone());
+            let connection = Rc::new(PooledConnection::new(io, &self.0.limits).await?);
             self.close_unused_if_full();
-            upstream.connections.borrow_mut().push(connection);
-            Ok(permit)
+            upstream.connections.borrow_mut().push(connection.clone());
+            Ok(connection)
         };
-        // Boxed, as dialling is rare: otherwise every request's future would be larger by it.
-        timeout(self.0.limits.connect_timeout, Box::pin(dialed)).await.unwrap_or(Err(SendError::ConnectTimeout))
+        timeout(self.0.limits.connect_timeout, dialed).await.unwrap_or(Err(SendError::ConnectTimeout))
     }
 
     /// Called before one more connection is added: closes the unused ones if there are too many.
@@ -177,42 +192,16 @@ impl Pool {
 }
 
 impl Upstream {
-    /// Reserves a stream on the first connection that can take one, so that later connections become idle and are
-    /// closed.
-    fn try_acquire(&self, has_body: bool) -> Option<StreamPermit> {
+    /// The first connection that can take a stream, so that later connections become idle and are closed.
+    fn find(&self, has_body: bool) -> Option<Rc<PooledConnection>> {
         let mut connections = self.connections.borrow_mut();
         while let Some(index) = connections.iter().position(|connection| connection.has_capacity(has_body)) {
             if connections[index].is_open() {
-                return Some(StreamPermit::new(connections[index].clone()));
+                return Some(connections[index].clone());
             }
             connections.remove(index);
         }
         connections.retain(|connection| connection.is_open());
         None
     }
-}
-
-/// Turns an error from before the upstream's settings into a failed connect: the upstream has seen no request.
-fn connect_error(error: SendError) -> SendError {
-    match error {
-        SendError::Closed => SendError::Connect(std::io::ErrorKind::ConnectionAborted.into()),
-        SendError::Io(error) => SendError::Connect(error),
-        other => other,
-    }
-}
-
-/// Converts an error of `h2` to the type that both engines share.
-fn send_error(error: h2::Error) -> SendError {
-    if error.is_io()
-        && let Some(kind) = error.get_io().map(std::io::Error::kind)
-    {
-        return SendError::Io(error.into_io().unwrap_or_else(|| kind.into()));
-    }
-    if error.is_library() { SendError::Framing("response breaks HTTP/2's rules") } else { SendError::Closed }
-}
-
-/// Whether the error says that the upstream did nothing with the request.
-fn is_unprocessed(error: &h2::Error) -> bool {
-    // After a GOAWAY, only streams that the upstream will never process get its error (RFC 9113 §6.8).
-    error.is_remote() && (error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM))
 }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-/// A header list of up to this many times the limit is refused by us, with its stream alone. Longer ones are refused by
-/// `h2`, whose answers come with a reset.
-pub(crate) const HEADER_LIST_SLACK: u32 = 4;
+/// A header list of up to this many times the limit is refused with its stream alone. A longer one ends the connection.
+pub(crate) const HEADER_LIST_SLACK: usize = 4;
 
 /// Bounds for one downstream connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,7 +15,7 @@ pub struct Limits {
     /// The same for all streams together.
     pub connection_window_bytes: u32,
     /// Bytes of a decoded header list, with 32 for each field (RFC 9113 §6.5.2); more is answered with 431. A block that
-    /// is four times as long even before it is decoded ends the connection.
+    /// is four times as long, before or after decoding, ends the connection.
     pub header_list_bytes_max: u32,
     /// Header fields of a request; more is answered with 431.
     pub headers_max: usize,
@@ -24,7 +23,8 @@ pub struct Limits {
     pub target_bytes_max: usize,
     /// Trailer fields of a body.
     pub trailers_max: usize,
-    /// Streams that a client may give up on one connection beyond those that were answered.
+    /// Streams that a client may give up on one connection beyond those that were answered, and as many on which it
+    /// may break the rules. As many more are allowed each minute.
     pub resets_max: u64,
     /// SETTINGS and PING frames in a second, and as many frames that carry nothing (empty DATA, PRIORITY, unknown types).
     pub control_frames_per_second_max: u32,

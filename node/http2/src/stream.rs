@@ -1,161 +1,209 @@
-//! One stream: a request, its handler, and the response as fast as the client gives window for it.
+//! One stream: its state, which its connection fills, and the handle through which a request or response uses it.
 
-use std::cell::{Cell, RefCell};
-use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
+use std::cell::{RefCell, RefMut};
+use std::collections::VecDeque;
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use h2::RecvStream;
-use h2::server::SendResponse;
-use http::header::HOST;
-use http::uri::PathAndQuery;
-use http::{Method, Request, Response, StatusCode, Version};
-use octelium_http::{Body, Headers, InterimSink, Interims};
-use octelium_http1::Handler;
-use octelium_http1::shared::host;
+use http::StatusCode;
+use octelium_http::Headers;
+use octelium_http1::shared::keep_waker;
 
-use crate::Limits;
-use crate::body_writer::{BodyWriter, StreamError};
-use crate::flood_guard::FloodGuard;
-use crate::header_map::header_map;
-use crate::incoming::{Activity, Incoming, is_live};
-use crate::request;
-use crate::response;
-use crate::send_budget::SendBudget;
-use crate::unread_body::{self, UnreadBody};
+use crate::connection::{Connection, Shared};
+use crate::error::Aborted;
+use crate::frame::{PAYLOAD_BYTES_MAX, U31_MAX};
+use crate::window::ReceiveWindow;
 
-/// How many interim responses may wait at once; more are dropped.
-const HINTS_MAX: usize = 8;
+pub(crate) type SharedState = Rc<RefCell<State>>;
 
-/// Answers a stream. Dropping the future gives the stream up.
-pub(crate) async fn answer<H: Handler>(
-    request: Request<RecvStream>,
-    mut respond: SendResponse<Bytes>,
-    handler: &H,
-    limits: &Limits,
-    flood_guard: &Rc<FloodGuard>,
-    send_budget: &SendBudget,
-) -> Result<(), StreamError> {
-    let is_head = request.method() == Method::HEAD;
-    let (parts, stream) = request.into_parts();
-    let unread = unread_body::Slot::default();
-    let (request, body_info) = match request::check(Request::from_parts(parts, ()), limits) {
-        Ok(checked) => checked,
-        Err(malformed) => {
-            handler.refused(&malformed, b"");
-            // What `h2` reset meanwhile needs no answer.
-            respond.send_response(response::answer(malformed.status), true).map_err(|_| StreamError::Closed)?;
-            if !stream.is_end_stream() {
-                unread.set(Some(UnreadBody::new(stream)));
-            }
-            unread_body::discard_rest(&unread).await;
-            return Ok(());
-        }
-    };
-    let wanted = body_info.expects_continue.then(|| Rc::new(Cell::new(false)));
-    let (parts, ()) = request.into_parts();
-    let mut activity = None;
-    let body = if stream.is_end_stream() {
-        drop(stream);
-        Body::empty()
-    } else {
-        let is_live = is_live(&parts.headers);
-        activity = (is_live && body_info.length.is_none()).then(Activity::default);
-        let idle_timeout = if is_live { limits.live_idle_timeout } else { limits.body_idle_timeout };
-        let mut incoming =
-            Incoming::new(stream, flood_guard.clone(), body_info.length, limits.trailers_max, idle_timeout);
-        incoming.unread_slot = Some(unread.clone());
-        incoming.wanted = wanted.clone();
-        incoming.activity = activity.clone();
-        Body::from_source(incoming)
-    };
-    let hints = Rc::new(Hints::default());
-    let host = parts.headers.get(HOST).and_then(|value| host::split(value.as_bytes()));
-    let request = octelium_http::Request {
-        host: host.map(|(host, _)| host::normal(host)).unwrap_or_default(),
-        target: parts.uri.path_and_query().map_or_else(|| parts.uri.path(), PathAndQuery::as_str).to_owned(),
-        method: parts.method,
-        version: Version::HTTP_2,
-        body,
-        headers: Headers::from(&parts.headers),
-        wants_websocket: false,
-        interims: Interims::new(hints.clone(), 0),
-    };
-    // Requests that were given up aren't handled: a flood of resets aims at work that nobody waits for.
-    if poll_fn(|cx| Poll::Ready(respond.poll_reset(cx).is_ready())).await {
-        handler.given_up(request);
-        return Err(StreamError::Closed);
-    }
-    // The handler's future is large. Pinned here, it is neither copied nor held twice.
-    let octelium_http::Response { status, headers, body, .. } =
-        handle(pin!(handler.handle(request)), &mut respond, wanted, &hints).await?;
-    let (head, is_all) = response::head(status, header_map(&headers), &body, is_head);
-    let stream = respond.send_response(head, is_all).map_err(|_| StreamError::Closed)?;
-    if is_all {
-        // Dropping the body also drops what it held, such as the request's body.
-        drop(body);
-    } else {
-        let mut writer = BodyWriter::new(stream, body, limits.write_timeout, Some(send_budget));
-        writer.activity = activity;
-        poll_fn(|cx| {
-            let sent = writer.poll(cx);
-            unread_body::discard(&unread, cx);
-            sent
-        })
-        .await?;
-    }
-    // After a success, curl goes on sending and reads nothing more: a later reset would never reach it. A refused
-    // gRPC call has the status 200 too.
-    if !status.is_success() || headers.contains_key("grpc-status") {
-        unread_body::discard_rest(&unread).await;
-    }
-    Ok(())
+pub(crate) struct State {
+    pub(crate) id: u32,
+    handles: u32,
+    pub(crate) aborted: Option<Aborted>,
+    /// Set whenever we send a part of a body. One direction of a gRPC call may be silent for as long as the other isn't.
+    pub(crate) is_active: bool,
+
+    /// Negative if the peer has made its windows smaller.
+    pub(crate) send_window: i64,
+    /// Whether a server has sent its response's final head.
+    pub(crate) has_responded: bool,
+    /// Whether our message has ended.
+    pub(crate) is_sent: bool,
+    /// Whether the sender waits for capacity. It is also woken when the stream is aborted.
+    pub(crate) is_blocked: bool,
+    pub(crate) sender: Option<Waker>,
+
+    pub(crate) receive_window: ReceiveWindow,
+    /// Whether a client waits for the response's final head.
+    pub(crate) awaits_head: bool,
+    pub(crate) interims: Vec<(StatusCode, Headers)>,
+    pub(crate) interim_count: usize,
+    pub(crate) head: Option<ResponseHead>,
+    pub(crate) body: BodyBuffer,
+    /// Bytes of the body that have yet to arrive, if its head says how many.
+    pub(crate) expected: Option<u64>,
+    /// Bytes of the body for which the peer has no window back: those in `body`, and those that the reader holds.
+    pub(crate) unreleased: usize,
+    /// Bytes that were dropped, once the body has no reader.
+    pub(crate) discarded: Option<usize>,
+    pub(crate) trailers: Option<Headers>,
+    /// Whether the peer's message has ended.
+    pub(crate) is_received: bool,
+    pub(crate) receiver: Option<Waker>,
 }
 
-/// Interim responses that wait until their stream is polled again.
+pub(crate) struct ResponseHead {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: Headers,
+    /// Whether a value begins or ends with a space.
+    pub(crate) has_padding: bool,
+    /// Bytes of the body that follows, if known.
+    pub(crate) length: Option<u64>,
+}
+
+impl State {
+    pub(crate) fn new(id: u32, send_window: u32, receive_window: u32) -> SharedState {
+        Rc::new(RefCell::new(Self {
+            id,
+            handles: 0,
+            aborted: None,
+            is_active: false,
+            send_window: send_window.into(),
+            has_responded: false,
+            is_sent: false,
+            is_blocked: false,
+            sender: None,
+            receive_window: ReceiveWindow::new(receive_window),
+            awaits_head: false,
+            interims: Vec::new(),
+            interim_count: 0,
+            head: None,
+            body: BodyBuffer::default(),
+            expected: None,
+            unreleased: 0,
+            discarded: None,
+            trailers: None,
+            is_received: false,
+            receiver: None,
+        }))
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.aborted.is_some() || self.is_sent && self.is_received
+    }
+
+    /// Whether more of the peer's message can arrive.
+    pub(crate) fn is_receiving(&self) -> bool {
+        self.aborted.is_none() && !self.is_received
+    }
+
+    /// Whether the peer's message has ended, and nothing of it is left to read.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.is_received && self.unreleased == 0 && self.trailers.is_none()
+    }
+
+    pub(crate) fn check_sending(&self) -> Result<(), Aborted> {
+        debug_assert!(!self.is_sent, "a message ends once");
+        self.aborted.map_or(Ok(()), Err)
+    }
+
+    /// Closes the stream. What has arrived can still be read: a server may reset a stream after a complete response.
+    pub(crate) fn abort(&mut self, why: Aborted) {
+        self.aborted = Some(why);
+        self.sender.take().into_iter().for_each(Waker::wake);
+        self.wake_receiver();
+    }
+
+    pub(crate) fn wake_receiver(&mut self) {
+        self.receiver.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// False if the window overflows. More window wakes nobody here: the connection lets its streams take turns.
+    pub(crate) fn change_send_window(&mut self, bytes: i64) -> bool {
+        self.send_window += bytes;
+        if bytes < 0 && self.send_window <= 0 {
+            // A sender that waited only for the outbox has yet to start its timeout.
+            self.unblock();
+        }
+        self.send_window <= U31_MAX.into()
+    }
+
+    /// Wakes a sender that waits for capacity.
+    pub(crate) fn unblock(&mut self) {
+        if std::mem::take(&mut self.is_blocked) {
+            self.sender.iter().for_each(Waker::wake_by_ref);
+        }
+    }
+}
+
+/// The bytes of a body that wait for its reader. Small frames are joined, so they cost no more than their bytes.
 #[derive(Default)]
-struct Hints(RefCell<Vec<Response<()>>>);
+pub(crate) struct BodyBuffer {
+    full: VecDeque<Vec<u8>>,
+    last: Vec<u8>,
+}
 
-impl InterimSink for Hints {
-    fn push(&self, _: u64, status: StatusCode, headers: &Headers) {
-        let waiting = &mut *self.0.borrow_mut();
-        if waiting.len() < HINTS_MAX {
-            let mut hint = Response::new(());
-            *hint.status_mut() = status;
-            *hint.version_mut() = Version::HTTP_2;
-            *hint.headers_mut() = headers.to_map();
-            waiting.push(hint);
+impl BodyBuffer {
+    pub(crate) fn push(&mut self, data: &[u8]) {
+        if self.last.len() + data.len() > PAYLOAD_BYTES_MAX {
+            self.full.push_back(std::mem::take(&mut self.last));
         }
+        self.last.extend_from_slice(data);
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<Bytes> {
+        let piece = self.full.pop_front().unwrap_or_else(|| std::mem::take(&mut self.last));
+        (!piece.is_empty()).then(|| piece.into())
     }
 }
 
-async fn handle(
-    mut handling: Pin<&mut impl Future<Output = octelium_http::Response>>,
-    respond: &mut SendResponse<Bytes>,
-    mut wanted: Option<Rc<Cell<bool>>>,
-    hints: &Hints,
-) -> Result<octelium_http::Response, StreamError> {
-    poll_fn(|cx| {
-        let handled = handling.as_mut().poll(cx);
-        if handled.is_pending() && wanted.as_ref().is_some_and(|wanted| wanted.get()) {
-            wanted = None;
-            let mut interim = Response::new(());
-            *interim.status_mut() = StatusCode::CONTINUE;
-            if respond.send_informational(interim).is_err() {
-                return Poll::Ready(Err(StreamError::Closed));
+/// A handle to a stream. Dropping the last one resets the stream if it is still open.
+pub(crate) struct Stream {
+    pub(crate) connection: Rc<Shared>,
+    state: SharedState,
+}
+
+impl Stream {
+    /// The first handle to a stream.
+    pub(crate) fn new(connection: &Rc<Shared>, state: SharedState) -> Self {
+        connection.borrow_mut().streams_in_use += 1;
+        state.borrow_mut().handles = 1;
+        Self { connection: connection.clone(), state }
+    }
+
+    pub(crate) fn state(&self) -> RefMut<'_, State> {
+        self.state.borrow_mut()
+    }
+
+    /// Calls `act` with the connection and the stream's state.
+    #[inline]
+    pub(crate) fn with<T>(&self, act: impl FnOnce(&mut Connection, &mut State) -> T) -> T {
+        act(&mut self.connection.borrow_mut(), &mut self.state.borrow_mut())
+    }
+
+    /// Ready once nothing more can be sent.
+    pub(crate) fn poll_aborted(&self, cx: &Context<'_>) -> Poll<Aborted> {
+        let state = &mut *self.state();
+        keep_waker(&mut state.sender, cx);
+        state.aborted.map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+impl Clone for Stream {
+    fn clone(&self) -> Self {
+        self.state().handles += 1;
+        Self { connection: self.connection.clone(), state: self.state.clone() }
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.with(|connection, state| {
+            state.handles -= 1;
+            if state.handles == 0 {
+                connection.drop_stream(state);
             }
-        }
-        for hint in hints.0.take() {
-            if respond.send_informational(hint).is_err() {
-                return Poll::Ready(Err(StreamError::Closed));
-            }
-        }
-        match handled {
-            Poll::Ready(response) => Poll::Ready(Ok(response)),
-            Poll::Pending => respond.poll_reset(cx).map(|_| Err(StreamError::Closed)),
-        }
-    })
-    .await
+        });
+    }
 }

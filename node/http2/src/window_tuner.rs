@@ -4,7 +4,6 @@
 //! connection double whenever a reader has taken half of one within a round trip. A slow reader makes none grow, and
 //! the growth of all connections of the process together is bounded.
 
-use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -26,16 +25,15 @@ static GROWN_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// The windows that one connection gives its peer.
 pub(crate) struct WindowTuner {
-    stream: Cell<u32>,
-    connection: Cell<u32>,
+    stream: u32,
+    connection: u32,
     first_connection: u32,
     /// When the SETTINGS were sent that the peer hasn't acknowledged yet.
-    settings_sent_at: Cell<Option<Instant>>,
+    settings_sent_at: Option<Instant>,
     /// The shortest time until an acknowledgement; later ones may have waited behind a body.
-    round_trip: Cell<Option<Duration>>,
-    round: Cell<u32>,
-    round_ends: Cell<Instant>,
-    is_due: Cell<bool>,
+    round_trip: Option<Duration>,
+    round: u32,
+    round_ends: Instant,
 }
 
 /// What one reader has taken within the current round trip.
@@ -48,78 +46,78 @@ pub(crate) struct ReadRate {
 impl WindowTuner {
     pub(crate) fn new(stream: u32, connection: u32) -> Self {
         Self {
-            stream: Cell::new(stream),
-            connection: Cell::new(connection),
+            stream,
+            connection,
             first_connection: connection,
-            settings_sent_at: Cell::new(None),
-            round_trip: Cell::new(None),
-            round: Cell::new(0),
-            round_ends: Cell::new(Instant::now()),
-            is_due: Cell::new(false),
+            settings_sent_at: None,
+            round_trip: None,
+            round: 0,
+            round_ends: Instant::now(),
         }
     }
 
-    pub(crate) fn settings_sent(&self) {
-        self.settings_sent_at.set(Some(Instant::now()));
+    /// The window that each stream gets.
+    pub(crate) fn stream(&self) -> u32 {
+        self.stream
     }
 
-    pub(crate) fn settings_acknowledged(&self) {
+    pub(crate) fn settings_sent(&mut self) {
+        self.settings_sent_at = Some(Instant::now());
+    }
+
+    pub(crate) fn settings_acknowledged(&mut self) {
         if let Some(sent_at) = self.settings_sent_at.take() {
             let took = sent_at.elapsed();
-            self.round_trip.set(Some(self.round_trip.get().map_or(took, |shortest| shortest.min(took))));
+            self.round_trip = Some(self.round_trip.map_or(took, |shortest| shortest.min(took)));
         }
     }
 
-    /// Records that a reader has taken `bytes`.
-    pub(crate) fn record_read(&self, rate: &mut ReadRate, bytes: usize) {
-        let Some(round_trip) = self.round_trip.get().filter(|found| *found >= ROUND_TRIP_MIN) else { return };
+    /// Records that a reader has taken `bytes`. True if it is so fast that the windows should grow.
+    pub(crate) fn record_read(&mut self, rate: &mut ReadRate, bytes: usize) -> bool {
+        let Some(round_trip) = self.round_trip.filter(|found| *found >= ROUND_TRIP_MIN) else { return false };
         let now = clock::now();
-        if now >= self.round_ends.get() {
-            self.round.set(self.round.get().wrapping_add(1));
-            self.round_ends.set(now + round_trip);
+        if now >= self.round_ends {
+            self.round = self.round.wrapping_add(1);
+            self.round_ends = now + round_trip;
         }
-        if rate.round != self.round.get() {
-            *rate = ReadRate { round: self.round.get(), bytes: 0 };
+        if rate.round != self.round {
+            *rate = ReadRate { round: self.round, bytes: 0 };
         }
         rate.bytes += bytes;
-        if rate.bytes >= self.stream.get() as usize / 2 {
-            self.is_due.set(true);
-        }
+        rate.bytes >= self.stream as usize / 2
     }
 
-    /// The next windows of a stream and of the connection, if they are to grow. `streams`: how many streams must be
-    /// able to use a whole window at the same time.
-    pub(crate) fn next_windows(&self, streams: usize) -> Option<(u32, u32)> {
-        if !self.is_due.take() || self.settings_sent_at.get().is_some() || self.stream.get() >= STREAM_BYTES_MAX {
+    /// Grows the windows if it may, and returns by how much: a stream's and the connection's. `streams`: how many streams
+    /// must be able to use a whole window at the same time.
+    pub(crate) fn grow(&mut self, streams: usize) -> Option<(u32, u32)> {
+        if self.settings_sent_at.is_some() || self.stream >= STREAM_BYTES_MAX {
             return None;
         }
-        let stream = self.stream.get().saturating_mul(2).min(STREAM_BYTES_MAX);
+        let stream = self.stream.saturating_mul(2).min(STREAM_BYTES_MAX);
         let connection = self.first_connection.saturating_add(UNREAD_STREAMS * stream);
         if streams > (connection / stream) as usize {
             return None;
         }
-        let more = (connection - self.connection.get()) as usize;
+        let more = (connection - self.connection) as usize;
         let take = |grown: usize| (more <= GROWN_BYTES_MAX.saturating_sub(grown) / PART).then_some(grown + more);
         GROWN_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
-        self.stream.set(stream);
-        self.connection.set(connection);
-        // They are sent in the connection's next turn.
-        self.settings_sent();
-        Some((stream, connection))
+        let growth = (stream - self.stream, connection - self.connection);
+        (self.stream, self.connection) = (stream, connection);
+        Some(growth)
     }
 
     pub(crate) fn has_grown(&self) -> bool {
-        self.connection.get() > self.first_connection
+        self.connection > self.first_connection
     }
 
     /// How many streams can use a whole window at the same time.
     pub(crate) fn streams_max(&self) -> usize {
-        (self.connection.get() / self.stream.get()) as usize
+        (self.connection / self.stream) as usize
     }
 }
 
 impl Drop for WindowTuner {
     fn drop(&mut self) {
-        GROWN_BYTES.fetch_sub((self.connection.get() - self.first_connection) as usize, Ordering::Relaxed);
+        GROWN_BYTES.fetch_sub((self.connection - self.first_connection) as usize, Ordering::Relaxed);
     }
 }

@@ -1,228 +1,174 @@
-//! The stream that `h2` reads and writes. What is written is buffered and sent once for each turn of the connection,
-//! because `h2` flushes after nearly every frame.
+//! Moves bytes between a connection's state and its socket.
 
-use std::cell::RefCell;
-use std::io::{self, IoSlice};
-use std::pin::Pin;
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
 use octelium_http1::shared::Timer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::coop;
 
-use crate::flood_guard::FloodGuard;
+use crate::connection::{SEND_BUDGET_BYTES, Shared};
+use crate::error::{Aborted, ConnectionError};
 
-/// Up to this many bytes are buffered. A longer write goes out at once, together with them.
-const GATHERED_BYTES_MAX: usize = 32 << 10;
+/// What one turn reads before other connections are served.
+const TURN_BYTES_MAX: usize = 128 << 10;
+/// Nothing is read while the outbox holds this much: what a peer sends may have to be answered.
+const OUTBOX_BYTES_MAX: usize = 4 * SEND_BUDGET_BYTES;
+/// What is read and dropped after the end.
+const LINGER_BYTES_MAX: usize = 256 << 10;
+const READ_BYTES: usize = 64 << 10;
 
-/// A handle; clones are the same stream.
-pub(crate) struct Wire<IO>(Rc<Inner<IO>>);
-
-struct Inner<IO> {
-    flood_guard: Rc<FloodGuard>,
-    state: RefCell<State<IO>>,
+thread_local! {
+    /// Where reads land, so that a waiting connection needs no buffer of its own. HTTP/1.1 has another one, as handlers
+    /// use it while this one holds frames.
+    static READ_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-struct State<IO> {
+fn with_scratch<T>(read: impl FnOnce(&mut [u8]) -> T) -> T {
+    let mut buffer = READ_BUFFER.take();
+    buffer.resize(READ_BYTES, 0);
+    let result = read(&mut buffer);
+    READ_BUFFER.set(buffer);
+    result
+}
+
+/// Why nothing more can be read.
+pub(crate) enum ReadEnd {
+    Closed,
+    Io(io::Error),
+    Peer(ConnectionError),
+}
+
+pub(crate) struct Wire<IO> {
     io: IO,
-    out: BytesMut,
-    /// Bytes that were buffered last. The next buffer begins with room for as many, so that it seldom has to grow.
-    batch_bytes: usize,
-    /// Bytes that the stream has taken so far, and how many these were at the last look at the timer.
-    sent: u64,
-    seen: u64,
+    pub(crate) connection: Rc<Shared>,
     write_timer: Timer,
-    /// Whether the last write of `h2` has to wait.
-    is_full: bool,
-    is_shut: bool,
-}
-
-impl<IO> Clone for Wire<IO> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
+    write_timeout: Duration,
+    is_unflushed: bool,
+    is_read_paused: bool,
 }
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
-    pub(crate) fn new(io: IO, flood_guard: Rc<FloodGuard>) -> Self {
-        let state = RefCell::new(State {
+    pub(crate) fn new(io: IO, connection: Rc<Shared>, write_timeout: Duration) -> Self {
+        Self {
             io,
-            out: BytesMut::new(),
-            batch_bytes: 0,
-            sent: 0,
-            seen: 0,
+            connection,
             write_timer: Timer::default(),
-            is_full: false,
-            is_shut: false,
-        });
-        Self(Rc::new(Inner { flood_guard, state }))
-    }
-
-    /// Sends what was buffered. Ready when nothing is left, here or in `h2`; fails with `TimedOut` if nothing could be
-    /// sent for `timeout`.
-    pub(crate) fn poll_send(&self, timeout: Duration, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let state = &mut *self.0.state.borrow_mut();
-        let sent = match state.poll_send(cx) {
-            Poll::Ready(Ok(())) if state.is_full => Poll::Pending,
-            sent => sent,
-        };
-        // `h2` may have sent something itself since the last call.
-        if std::mem::replace(&mut state.seen, state.sent) != state.sent {
-            state.write_timer.clear();
-        }
-        match sent {
-            Poll::Pending => {
-                ready!(state.write_timer.poll_after(timeout, cx));
-                Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
-            }
-            sent => {
-                state.write_timer.clear();
-                sent
-            }
+            write_timeout,
+            is_unflushed: false,
+            is_read_paused: false,
         }
     }
 
-    /// Reads and drops bytes; 0 is the end of the stream.
-    pub(crate) fn poll_discard(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut discarded = [0; 4096];
-        let mut discarded = ReadBuf::new(&mut discarded);
-        let state = &mut *self.0.state.borrow_mut();
-        ready!(Pin::new(&mut state.io).poll_read(cx, &mut discarded))?;
-        Poll::Ready(Ok(discarded.filled().len()))
-    }
-}
-
-impl<IO: AsyncWrite + Unpin> State<IO> {
-    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.out.is_empty() {
-            let sent = ready!(Pin::new(&mut self.io).poll_write(cx, &self.out))?;
-            if sent == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+    /// Handles the frames that have arrived, and calls `received` after each batch of them. Ready at the connection's end.
+    pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>, mut received: impl FnMut()) -> Poll<ReadEnd> {
+        with_scratch(|scratch| {
+            let mut read = 0;
+            while read < TURN_BYTES_MAX {
+                self.is_read_paused = self.connection.borrow().outbox.held() >= OUTBOX_BYTES_MAX;
+                if self.is_read_paused {
+                    return Poll::Pending;
+                }
+                let mut space = ReadBuf::new(scratch);
+                let mut bytes = match ready!(Pin::new(&mut self.io).poll_read(cx, &mut space)) {
+                    Ok(()) if space.filled().is_empty() => return Poll::Ready(ReadEnd::Closed),
+                    Ok(()) => space.filled(),
+                    Err(error) => return Poll::Ready(ReadEnd::Io(error)),
+                };
+                read += bytes.len();
+                self.connection.borrow_mut().peer.bytes_read += bytes.len() as u64;
+                while !bytes.is_empty() {
+                    let mut connection = self.connection.borrow_mut();
+                    if let Err(error) = connection.receive(&mut bytes) {
+                        return Poll::Ready(ReadEnd::Peer(error));
+                    }
+                    connection.wake_blocked();
+                    drop(connection);
+                    received();
+                }
             }
-            self.sent += sent as u64;
-            self.out.advance(sent);
-        }
-        // A waiting connection holds no buffer.
-        self.out = BytesMut::new();
-        Pin::new(&mut self.io).poll_flush(cx)
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
     }
 
-    /// Buffers `bufs`, or sends them together with what was buffered.
-    fn poll_write(&mut self, bufs: &[IoSlice<'_>], cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let length: usize = bufs.iter().map(|buf| buf.len()).sum();
-        if self.out.len() + length <= GATHERED_BYTES_MAX {
-            if self.out.capacity() == 0 {
-                self.out.reserve(length.max(self.batch_bytes).max(1024));
+    /// Writes the outbox, and ends the turn. Ready when nothing is left; fails with `TimedOut` if nothing could be written
+    /// for the write timeout.
+    pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.connection.borrow_mut().outbox.end_turn(cx);
+        // The streams may have used up the task's budget, and their responses must not wait for that.
+        let written = pin!(coop::unconstrained(poll_fn(|cx| self.poll_flush(cx)))).poll(cx);
+        let connection = &mut *self.connection.borrow_mut();
+        connection.wake_blocked();
+        if self.is_read_paused && connection.outbox.held() < OUTBOX_BYTES_MAX {
+            cx.waker().wake_by_ref();
+        }
+        if written.is_pending() {
+            ready!(self.write_timer.poll_after(self.write_timeout, cx));
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        self.write_timer.clear();
+        written
+    }
+
+    fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let outbox = &mut self.connection.borrow_mut().outbox;
+        while !outbox.unwritten().is_empty() {
+            match ready!(Pin::new(&mut self.io).poll_write(cx, outbox.unwritten()))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => outbox.advance(written),
             }
-            for buf in bufs {
-                self.out.extend_from_slice(buf);
-            }
-            self.batch_bytes = self.out.len();
-            return Poll::Ready(Ok(length));
+            self.write_timer.clear();
+            self.is_unflushed = true;
         }
-        loop {
-            let mut all = Slices::new();
-            all.push(&self.out);
-            bufs.iter().for_each(|buf| all.push(buf));
-            let sent = ready!(Pin::new(&mut self.io).poll_write_vectored(cx, all.get()))?;
-            if sent == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-            }
-            self.sent += sent as u64;
-            let gathered = self.out.len();
-            if sent > gathered {
-                self.out.clear();
-                return Poll::Ready(Ok(sent - gathered));
-            }
-            self.out.advance(sent);
-        }
-    }
-}
-
-/// A few slices without an allocation: `h2` writes a frame's head and its payload. Slices that don't fit are written
-/// later.
-struct Slices<'a> {
-    slices: [IoSlice<'a>; 8],
-    count: usize,
-}
-
-impl<'a> Slices<'a> {
-    fn new() -> Self {
-        Self { slices: [IoSlice::new(&[]); 8], count: 0 }
-    }
-
-    fn push(&mut self, bytes: &'a [u8]) {
-        if let Some(slice) = self.slices.get_mut(self.count) {
-            *slice = IoSlice::new(bytes);
-            self.count += 1;
-        }
-    }
-
-    fn get(&self) -> &[IoSlice<'a>] {
-        &self.slices[..self.count]
-    }
-}
-
-impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<IO> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Inner { flood_guard, state } = &*self.0;
-        if flood_guard.flood().is_some() {
-            return Poll::Pending; // the server is about to close
-        }
-        let before = buf.filled().len();
-        ready!(Pin::new(&mut state.borrow_mut().io).poll_read(cx, buf))?;
-        if flood_guard.check_incoming(&buf.filled()[before..]).is_err() {
-            buf.set_filled(before);
-            return Poll::Pending;
+        if self.is_unflushed {
+            ready!(Pin::new(&mut self.io).poll_flush(cx))?;
+            self.is_unflushed = false;
         }
         Poll::Ready(Ok(()))
     }
+
+    /// Writes the last frames, closes the sending side, and waits for the peer to close, all within `patience`.
+    ///
+    /// Closing a socket while bytes of the peer are unread or still arriving makes TCP reset the connection. The peer would
+    /// lose what it hasn't read: the reason for the end, or the end of a download.
+    pub(crate) async fn close(&mut self, patience: Duration) {
+        let (mut is_shut, mut budget, mut waiting) = (false, LINGER_BYTES_MAX, Timer::default());
+        poll_fn(|cx| {
+            if !is_shut {
+                match self.poll_shutdown(cx) {
+                    Poll::Ready(Err(_)) => return Poll::Ready(()),
+                    shut => is_shut = shut.is_ready(),
+                }
+            }
+            with_scratch(|scratch| {
+                loop {
+                    let mut space = ReadBuf::new(scratch);
+                    match (Pin::new(&mut self.io).poll_read(cx, &mut space), space.filled().len()) {
+                        (Poll::Ready(Ok(())), read @ 1..) if read < budget => budget -= read,
+                        (Poll::Ready(_), _) => return Poll::Ready(()),
+                        (Poll::Pending, _) => return waiting.poll_after(patience, cx),
+                    }
+                }
+            })
+        })
+        .await;
+    }
+
+    fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_flush(cx))?;
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
 }
 
-impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<IO> {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let Inner { flood_guard, state } = &*self.0;
-        let written = {
-            let state = &mut *state.borrow_mut();
-            let written = state.poll_write(bufs, cx);
-            state.is_full = written.is_pending();
-            ready!(written)?
-        };
-        let mut left = written;
-        for buf in bufs {
-            let of_this = left.min(buf.len());
-            flood_guard.record_outgoing(&buf[..of_this]);
-            left -= of_this;
-        }
-        Poll::Ready(Ok(written))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    /// Does nothing: [`Wire::poll_send`] flushes.
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let state = &mut *self.0.state.borrow_mut();
-        if !state.is_shut {
-            ready!(state.poll_send(cx))?;
-            ready!(Pin::new(&mut state.io).poll_shutdown(cx))?;
-            state.is_shut = true;
-        }
-        Poll::Ready(Ok(()))
+impl<IO> Drop for Wire<IO> {
+    /// Streams may outlive a task that was cancelled.
+    fn drop(&mut self) {
+        self.connection.borrow_mut().end(Aborted::Io(io::ErrorKind::ConnectionAborted));
     }
 }

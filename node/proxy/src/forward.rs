@@ -18,13 +18,14 @@ mod upstream_auth;
 
 use std::{borrow::Cow, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
-use http::{HeaderName, HeaderValue, StatusCode, Uri, Version, header, uri::PathAndQuery};
+use http::{HeaderName, HeaderValue, StatusCode, Version, header};
 use octelium_actors::{
     router::{Choice, EffectiveConfig, Route, Routes, Scheme, UpstreamAuth},
     sessions::Sessions,
 };
-use octelium_http::{Body, Headers, Request, Response};
+use octelium_http::{Headers, Interims, Request, Response};
 use octelium_http1::{Pool, SendError};
+use octelium_http2::SendOptions;
 use octelium_plugins::path;
 
 use self::{
@@ -174,14 +175,14 @@ impl Forwarder {
         let expectation = expects_continue.then(|| interims::hold_body(&mut request)).flatten();
         let sent = if let Some(delivery) = &config.delivery {
             let attempt = Attempt { route, config, routes, credential: credential.as_deref() };
-            // Boxed, like the next future: few requests need it, and the others shouldn't hold memory for it.
+            // Boxed: few requests need it, and the others shouldn't hold memory for it.
             Box::pin(self.send_with_retries(exchange, &attempt, delivery, request)).await?
         } else {
             exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
             let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
             let sent = if upstream.is_http2 {
-                let mut sending = Box::pin(self.over_http2(connector.pool_key(), &connector, request));
-                in_flight::or_revoked(exchange, sending.as_mut()).await??
+                let sending = pin!(self.over_http2(connector.pool_key(), &connector, request));
+                in_flight::or_revoked(exchange, sending).await?
             } else {
                 let sending = pin!(self.pool.send(connector.pool_key(), &connector, request));
                 in_flight::or_revoked(exchange, sending).await?
@@ -223,52 +224,25 @@ impl Forwarder {
             None => connector.pool_key(),
         };
         if upstream.is_http2 {
-            return self.over_http2(key, &connector, request).await;
+            return Ok(self.over_http2(key, &connector, request).await);
         }
         Ok(self.pool.send(key, &connector, request).await)
     }
 
-    async fn over_http2(
+    /// WebSocket over HTTP/2 (RFC 8441) isn't offered: such a request is sent without the upgrade.
+    fn over_http2(
         &self,
         key: &str,
         connector: &Connector<'_>,
-        request: Request,
-    ) -> Result<Result<Response, SendError>, Rejection> {
+        mut request: Request,
+    ) -> impl Future<Output = Result<Response, SendError>> {
         let upstream = connector.upstream;
-        let interims = request.interims.clone();
-        let request = as_http2(request, upstream.scheme)?;
-        let sent = match upstream.is_grpc {
-            true => self.http2.send_call(key, connector, request).await,
-            false => self.http2.send_with_interims(key, connector, request, &interims).await,
-        };
-        Ok(sent.map(Response::from))
+        if upstream.is_grpc {
+            request.interims = Interims::default();
+        }
+        let options = SendOptions { is_https: upstream.scheme == Scheme::Https, is_call: upstream.is_grpc };
+        self.http2.forward(key, connector, request, options)
     }
-}
-
-/// Converts the request for the HTTP/2 engine. WebSocket over HTTP/2 (RFC 8441) isn't offered: such a request is sent
-/// without the upgrade.
-fn as_http2(request: Request, scheme: Scheme) -> Result<http::Request<Body>, Rejection> {
-    let scheme = if scheme == Scheme::Https { http::uri::Scheme::HTTPS } else { http::uri::Scheme::HTTP };
-    let invalid = |error: &dyn std::fmt::Display| {
-        Rejection::new(Code::PathInvalid, format!("the target can't be sent over HTTP/2: {error}"))
-    };
-    // The engine accepts these characters only escaped. To a server both forms are the same.
-    const ESCAPED: [(char, &str); 4] = [('"', "%22"), ('<', "%3C"), ('>', "%3E"), ('`', "%60")];
-    let mut target = request.target;
-    if target.contains(ESCAPED.map(|(sign, _)| sign)) {
-        target = ESCAPED.into_iter().fold(target, |target, (sign, escaped)| target.replace(sign, escaped));
-    }
-    let target = PathAndQuery::from_maybe_shared(bytes::Bytes::from(target)).map_err(|error| invalid(&error))?;
-    let mut uri = http::uri::Parts::default();
-    uri.scheme = Some(scheme);
-    uri.path_and_query = Some(target);
-    // A placeholder, which the engine replaces by the host.
-    uri.authority = Some(const { http::uri::Authority::from_static("host") });
-    let mut sent = http::Request::new(request.body);
-    *sent.method_mut() = request.method;
-    *sent.uri_mut() = Uri::from_parts(uri).map_err(|error| invalid(&error))?;
-    *sent.headers_mut() = octelium_http2::header_map(&request.headers);
-    Ok(sent)
 }
 
 /// Copies the headers that the access log shows. The originals move on to the upstream.

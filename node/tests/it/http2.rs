@@ -111,6 +111,24 @@ async fn a_service_is_reached_over_http2_with_and_without_tls() {
     assert_eq!(record["entry"]["info"]["http"]["response"]["code"], 200, "{record}");
 }
 
+/// R6. The crate `h2` can't send such a target, so the frames are made here.
+#[tokio::test]
+async fn a_target_may_have_the_characters_that_curl_leaves_unescaped() {
+    const TARGET: &str = "/a`<b>/query?query=up{job=\"x\"}|^<a>`";
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    cluster.api.apply(&[service("svc", &upstream.url(), json!({ "isAnonymous": true, "authorization": null }))]).await;
+    let literal = |index: u8, value: &str| [&[index, value.len() as u8], value.as_bytes()].concat();
+    // GET, http, `:authority` and `:path` (RFC 7541 appendix A).
+    let block = [vec![0x82, 0x86], literal(1, &full("svc")), literal(4, TARGET)].concat();
+    let (settings, headers) = ([0, 0, 0, 4, 0, 0, 0, 0, 0], [0, 0, block.len() as u8, 1, 5, 0, 0, 0, 1]);
+    let mut stream = TcpStream::connect(cluster.http).await.unwrap();
+    stream.write_all(&[&octelium_http2::PREFACE[..], &settings, &headers, &block].concat()).await.unwrap();
+    let record =
+        cluster.record("the request", |record| record["entry"]["info"]["http"]["httpVersion"] == "HTTP2").await;
+    assert_eq!(record["entry"]["info"]["http"]["response"]["code"], 200, "{record}");
+    assert_eq!(upstream.only().target, TARGET);
+}
+
 /// Its end may come in a frame of its own, as some clients send it.
 #[tokio::test]
 async fn a_get_without_a_body_has_none_for_the_upstream() {

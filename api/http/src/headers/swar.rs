@@ -9,7 +9,10 @@ pub(super) fn has_control(bytes: &[u8]) -> bool {
     let less = |word: u64, bound: u8| word.wrapping_sub(ONES * u64::from(bound)) & !word & HIGHS;
     let special = |word: u64| less(word, b' ') | less(word ^ (ONES * 0x7f), 1) != 0;
     let (words, rest) = bytes.as_chunks::<8>();
-    words.iter().any(|word| special(u64::from_le_bytes(*word))) || rest.iter().any(|byte| *byte < b' ' || *byte == 0x7f)
+    match bytes.last_chunk::<8>() {
+        Some(last) => words.iter().chain([last]).any(|word| special(u64::from_le_bytes(*word))),
+        None => rest.iter().any(|byte| *byte < b' ' || *byte == 0x7f),
+    }
 }
 
 /// Makes a name of ASCII lower case; whether it has other bytes than letters, digits and hyphens.
@@ -44,8 +47,15 @@ pub(super) fn lower(name: &mut [u8]) -> bool {
 /// Whether a name in lower case has other bytes than letters, digits and hyphens.
 pub(super) fn has_nonstandard(name: &[u8]) -> bool {
     let (words, rest) = name.as_chunks::<8>();
-    words.iter().any(|word| nonstandard(u64::from_le_bytes(*word)) != 0)
-        || rest.iter().any(|byte| is_nonstandard(*byte))
+    // The last word overlaps the one before, and so do the halves of a short name.
+    let last = match (name.last_chunk::<8>(), name.first_chunk::<4>(), name.last_chunk::<4>()) {
+        (Some(last), ..) => u64::from_le_bytes(*last),
+        (_, Some(first), Some(last)) => {
+            u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last))
+        }
+        _ => return rest.iter().any(|byte| is_nonstandard(*byte)),
+    };
+    nonstandard(last) != 0 || words.iter().any(|word| nonstandard(u64::from_le_bytes(*word)) != 0)
 }
 
 /// Whether a byte of a name in lower case is neither letter nor digit nor hyphen.

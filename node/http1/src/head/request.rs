@@ -117,13 +117,7 @@ impl<'a> RequestLine<'a> {
     fn new(method: &[u8], target: &'a str, version: Version) -> Result<Self, MalformedRequest> {
         let method = Method::from_bytes(method).map_err(|_| bad_request("method is not a token"))?;
         check_method(&method)?;
-        let classes = target.bytes().fold(0, |classes, byte| classes | CLASSES[usize::from(byte)]);
-        if target.is_empty() || classes & INVISIBLE != 0 {
-            return Err(bad_request(INVISIBLE_BYTE));
-        }
-        if classes & FRAGMENT != 0 {
-            return Err(bad_request("target has a fragment"));
-        }
+        check_target(target.as_bytes())?;
         Ok(Self { method, target, version })
     }
 
@@ -166,6 +160,19 @@ pub fn check_method(method: &Method) -> Result<(), MalformedRequest> {
     }
     if method.as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
         return Err(bad_request("method has a lower-case letter"));
+    }
+    Ok(())
+}
+
+/// Refuses a target that isn't printable ASCII, or has a fragment.
+#[inline]
+pub fn check_target(target: &[u8]) -> Result<(), MalformedRequest> {
+    let classes = target.iter().fold(0, |classes, byte| classes | CLASSES[usize::from(*byte)]);
+    if target.is_empty() || classes & INVISIBLE != 0 {
+        return Err(bad_request(INVISIBLE_BYTE));
+    }
+    if classes & FRAGMENT != 0 {
+        return Err(bad_request("target has a fragment"));
     }
     Ok(())
 }

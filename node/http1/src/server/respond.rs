@@ -85,7 +85,7 @@ fn push_headers(out: &mut Outbox, headers: &Headers) {
 }
 
 /// The `Content-Length` of a response without a body: that of the body it stands for.
-fn described_length(headers: &Headers, body: &Body, status: StatusCode) -> Option<u64> {
+pub fn described_length(headers: &Headers, body: &Body, status: StatusCode) -> Option<u64> {
     if status == StatusCode::NO_CONTENT {
         return None;
     }

@@ -38,7 +38,7 @@ fn a_flood_ends_its_connection() {
                 repeat(40, |_| frame(CONTINUATION, 0, 1, &block(&[("x", "y")]))),
             ]
             .concat(),
-            Flood::Engine,
+            Flood::HeaderBlock,
         ),
         (
             "long CONTINUATION",
@@ -55,7 +55,24 @@ fn a_flood_ends_its_connection() {
             Flood::Resets,
         ),
         // Each field is one byte on the wire and 4 KiB in the list: a static table can't hold them, the dynamic one can.
-        ("an HPACK bomb", bomb(), Flood::Engine),
+        ("an HPACK bomb", bomb(), Flood::HeaderBlock),
+        (
+            "streams that provoke a reset",
+            repeat(1200, |at| {
+                [post(2 * at as u32 + 1), frame(WINDOW_UPDATE, 0, 2 * at as u32 + 1, &[0x7f; 4]).repeat(2)].concat()
+            }),
+            Flood::Faults,
+        ),
+        (
+            "header blocks for a stream that was reset",
+            repeat(1200, |_| frame(HEADERS, END_HEADERS, 1, &block(&GET[1..]))),
+            Flood::Faults,
+        ),
+        (
+            "DATA that is only padding",
+            [post(1), repeat(150, |_| frame(DATA, 8, 1, &[3, 0, 0, 0]))].concat(),
+            Flood::Empty,
+        ),
     ];
     for (what, bytes, flood) in cases {
         run(async {
@@ -70,8 +87,7 @@ fn a_flood_ends_its_connection() {
             assert_eq!(goaway.code(), ENHANCE_YOUR_CALM, "{what}");
             let ended = peer.ended().await;
             let Err(ServeError::Flood(found)) = ended else { panic!("{what}: {ended:?}") };
-            // Streams that were given up before anybody looked at them are counted by both.
-            assert!(found == flood || (flood == Flood::Resets && found == Flood::Engine), "{what}: {found:?}");
+            assert_eq!(found, flood, "{what}");
         });
     }
 }
@@ -263,6 +279,27 @@ fn each_request_has_its_record_however_its_connection_ends() {
             peer.send(&[repeat(50, |at| get(2 * at as u32 + 1)), end].concat()).await;
             peer.ended().await.ok();
             assert_eq!(begun.get() + handler.given_up.get() + handler.refused.borrow().len(), 50, "{what}");
+        });
+    }
+}
+
+#[test]
+fn a_request_whose_header_block_never_ends_has_its_record() {
+    let begun = frame(HEADERS, END_STREAM, 1, &block(&GET));
+    let cases = [
+        ("half a frame", get(1)[..12].to_vec()),
+        ("no CONTINUATION", begun.clone()),
+        ("another frame", [begun.clone(), frame(PING, 0, 0, &[0; 8])].concat()),
+        ("a flood", [begun, repeat(40, |_| frame(CONTINUATION, 0, 1, &[]))].concat()),
+    ];
+    for (what, bytes) in cases {
+        run(async {
+            let handler = act(async |request: Request<Body>| panic!("{request:?}"));
+            let mut peer = Peer::new(handler.clone(), Limits::default()).await;
+            peer.send(&bytes).await;
+            peer.rest().await;
+            peer.ended().await.unwrap_err();
+            assert_eq!(handler.refused.borrow().len(), 1, "{what}");
         });
     }
 }

@@ -270,3 +270,34 @@ fn a_client_that_never_reads_is_not_read_either() {
         });
     }
 }
+
+/// As clients with default windows do: they give a stream's window back together with the connection's.
+#[test]
+fn a_stream_that_gets_window_does_not_take_the_turn_of_others() {
+    run(async {
+        let mut peer = Peer::new(act(async |_| text(Body::full(vec![0; 1 << 20]))), Limits::default()).await;
+        peer.send(&[get(1), get(3)].concat()).await;
+        let mut senders = Vec::new();
+        for _ in 0..4 {
+            let frames = settled(&mut peer).await;
+            let sender = if data_bytes(&frames, 1) > 0 { 1 } else { 3 };
+            let bytes = data_bytes(&frames, sender) as u32;
+            peer.send(&[window_update(sender, bytes), window_update(0, bytes)].concat()).await;
+            senders.push(sender);
+        }
+        assert_eq!(senders, [1, 3, 1, 3]);
+    });
+}
+
+#[test]
+fn streams_that_use_up_their_windows_behind_a_full_outbox_time_out() {
+    run(async {
+        let limits = Limits { write_timeout: Duration::from_secs(5), ..Limits::default() };
+        let mut peer = Peer::new(act(async |_| text(Body::full(vec![0; 1 << 20]))), limits).await;
+        peer.send(&window_update(0, 1 << 30)).await;
+        peer.send(&(0..10).flat_map(|at| get(2 * at + 1)).collect::<Vec<u8>>()).await;
+        for _ in 0..10 {
+            timeout(Duration::from_secs(10), peer.expect(RST_STREAM)).await.unwrap();
+        }
+    });
+}

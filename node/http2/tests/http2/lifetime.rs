@@ -324,3 +324,19 @@ fn responses_share_what_a_client_leaves_unread() {
         }
     });
 }
+
+#[test]
+fn frames_in_pieces_keep_no_idle_connection() {
+    run(async {
+        let mut peer = Peer::new(act(async |_: Request<Body>| text(full(""))), Limits::default()).await;
+        let since = Instant::now();
+        for piece in frame(PING, ACK, 0, &[0; 8]).chunks(10).cycle() {
+            if !peer.send(piece).await {
+                break;
+            }
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert!(since.elapsed().as_secs() < 670, "still there");
+        }
+        assert!(since.elapsed().as_secs() >= 650, "{:?}", since.elapsed());
+    });
+}

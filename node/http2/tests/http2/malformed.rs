@@ -14,7 +14,7 @@ use crate::support::{
 enum Made {
     Status(u16),
     Reset(u32),
-    /// With some error; `h2` says PROTOCOL_ERROR for most.
+    /// With some error.
     Goaway,
 }
 
@@ -89,12 +89,12 @@ fn a_malformed_head_never_reaches_the_handler() {
         ("many fields", request(&[&GET[..], &vec![("x", "y"); 120]].concat()), Made::Status(431)),
         ("a long value", long(64), Made::Status(431)),
         ("a value that is far too long", long(250), Made::Status(431)),
-        ("a name in upper case", raw(b"X-Upper", b"y"), Made::Goaway),
-        ("a name with a space", raw(b"x y", b"z"), Made::Goaway),
-        ("an unknown pseudo-header field", raw(b":secret", b"z"), Made::Goaway),
-        ("NUL", raw(b"x", b"a\0b"), Made::Goaway),
-        ("CR", raw(b"x", b"a\rb"), Made::Goaway),
-        ("LF", raw(b"x", b"a\nb"), Made::Goaway),
+        ("a name in upper case", raw(b"X-Upper", b"y"), Made::Reset(PROTOCOL_ERROR)),
+        ("a name with a space", raw(b"x y", b"z"), Made::Reset(PROTOCOL_ERROR)),
+        ("an unknown pseudo-header field", raw(b":secret", b"z"), Made::Reset(PROTOCOL_ERROR)),
+        ("NUL", raw(b"x", b"a\0b"), Made::Reset(PROTOCOL_ERROR)),
+        ("CR", raw(b"x", b"a\rb"), Made::Reset(PROTOCOL_ERROR)),
+        ("LF", raw(b"x", b"a\nb"), Made::Reset(PROTOCOL_ERROR)),
         (
             "an index that isn't in the table",
             frame(HEADERS, END_STREAM | END_HEADERS, 1, &[0xff, 0xff, 0x0f]),

@@ -276,7 +276,7 @@ impl Frame {
         let known = [200, 204, 206, 304, 400, 404, 500];
         match self.payload[0] {
             indexed @ 0x88..=0x8e => known[usize::from(indexed - 0x88)],
-            0x48 => digits(&self.payload[2..], self.payload[1]),
+            0x08 | 0x48 => digits(&self.payload[2..], self.payload[1]),
             _ => panic!("not a status: {self:?}"),
         }
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
 use octelium_http::{Body, BodyError, Headers, InterimSink, Interims, Source};
 use octelium_http1::{Connect, PoolLimits, SendError};
-use octelium_http2::{Limits, PREFACE, Pool};
+use octelium_http2::{Limits, PREFACE, Pool, SendOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use crate::support::{
@@ -575,8 +575,10 @@ fn interim_responses_are_passed_on() {
         let received = Rc::new(Received::default());
         let interims = Interims::new(received.clone(), 0);
         let pool = Pool::new(PoolLimits::default());
-        let sent = pool.send_with_interims("k", &dial, request("GET", "/", Body::empty()), &interims).await;
-        assert_eq!(sent.unwrap().status(), 200);
+        let headers = Headers::from(request("GET", "/", Body::empty()).headers());
+        let request =
+            octelium_http::Request { headers, interims, ..octelium_http::Request::new(http::Method::GET, "/") };
+        assert_eq!(pool.forward("k", &dial, request, SendOptions::default()).await.unwrap().status, 200);
         let mut expected = HeaderMap::new();
         expected.append("link", "</a>".parse().unwrap());
         expected.append("link", "</b>".parse().unwrap());

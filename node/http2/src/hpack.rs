@@ -1,0 +1,13 @@
+//! Header compression (RFC 7541).
+//!
+//! Both ends keep a table of recent fields, so one block that is misread would give later messages the wrong fields. Every
+//! decoding error therefore ends the connection.
+
+mod decoder;
+mod encoder;
+mod huffman;
+mod table;
+
+pub(crate) use decoder::{Decoder, Field};
+pub(crate) use encoder::{BlockWriter, Encoder};
+pub(crate) use table::FIELD_OVERHEAD;
