@@ -5,7 +5,6 @@ pub mod api;
 pub mod descriptors;
 pub mod eviction;
 pub mod proxy_protocol;
-pub mod rewind;
 pub mod throttled_warning;
 pub mod tls;
 pub mod worker;

@@ -13,6 +13,7 @@ pub mod context;
 mod cors;
 pub mod counts;
 pub mod decision;
+pub mod downstream;
 pub mod exchange;
 pub mod forward;
 mod forwarded;

@@ -9,9 +9,8 @@ use std::{
 };
 
 use bytes::{Buf, BytesMut};
+use octelium_proxy::downstream::Rewind;
 use tokio::io::AsyncRead;
-
-use super::rewind::Rewind;
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 const V1: &[u8] = b"PROXY ";

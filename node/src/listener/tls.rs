@@ -2,11 +2,11 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use octelium_proxy::downstream::Rewind;
 use rustls::{ServerConfig, server::Acceptor};
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
-use super::rewind::Rewind;
 use crate::{control_endpoints::is_api_host, identity::Certificates};
 
 /// HTTP/2, as ALPN names it.

@@ -18,7 +18,7 @@ use octelium_actors::{Views, rate_limiter::local::LocalLimits};
 use octelium_api::Reference;
 use octelium_consensus::SealingKey;
 use octelium_control::Control;
-use octelium_http1::{Drain, Handler, IN_FLIGHT_GRACE, Limits, Pool, PoolLimits};
+use octelium_http1::{Drain, IN_FLIGHT_GRACE, Limits, Pool, PoolLimits};
 use octelium_http2::ServeError;
 use octelium_proxy::{
     Connection, Now, Proxy, TrustedProxy,
@@ -27,6 +27,7 @@ use octelium_proxy::{
     authenticate::TokenVerifier,
     client_address::Networks,
     configure::GeneratedConfigs,
+    downstream::{self, Downstream, Rewind, Serving},
     exchange::Peer,
     forward::{
         Forwarder,
@@ -42,7 +43,6 @@ use octelium_proxy::{
 };
 use octelium_telemetry::{Recorder, Telemetry};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     runtime::{Builder, Handle, LocalOptions},
     sync::{Notify, watch},
@@ -50,8 +50,7 @@ use tokio::{
 };
 
 use super::{
-    accept::BACKLOG, api::Api, eviction::EvictionRing, proxy_protocol, rewind::Rewind,
-    throttled_warning::ThrottledWarning, tls::Tls,
+    accept::BACKLOG, api::Api, eviction::EvictionRing, proxy_protocol, throttled_warning::ThrottledWarning, tls::Tls,
 };
 use crate::{
     config::Listen,
@@ -478,7 +477,7 @@ async fn connection(
     });
     let client = &*handler.peer.ip;
     if !listen.is_tls {
-        return serve_plain(server, io, &handler).await;
+        return serve_plain(server, downstream::plain(io), &handler).await;
     }
     let mut accepted = Box::pin(server.parts.tls.accept(io)).await;
     if let Some(name) = accepted.as_mut().ok().and_then(|accepted| accepted.name.take()) {
@@ -487,7 +486,7 @@ async fn connection(
     match accepted {
         Ok(accepted) if accepted.is_api || accepted.is_http2 => {
             let Ok(local) = accepted.stream.get_ref().0.get_ref().local_addr() else { return };
-            let Some(io) = Box::pin(read_first_bytes(server, accepted.stream)).await else { return };
+            let Some(io) = Box::pin(read_first_bytes(server, downstream::tls(accepted.stream))).await else { return };
             match accepted.is_api {
                 true => {
                     // The message of an API call comes at once, so it gets no more time than other bodies.
@@ -500,12 +499,13 @@ async fn connection(
                         drain: server.drain.clone(),
                         local: local.ip(),
                     };
-                    serve_http2(server, io, &limits, &api, client).await;
+                    log_http2_end(server, Box::pin(octelium_http2::serve(io, &limits, &api, &server.drain)), client)
+                        .await;
                 }
-                false => serve_http2(server, io, &server.parts.http2, &*handler, client).await,
+                false => serve_http2(server, io, &handler).await,
             }
         }
-        Ok(accepted) => serve_http1(server, accepted.stream, &handler).await,
+        Ok(accepted) => serve_http1(server, downstream::tls(accepted.stream), &handler).await,
         Err(error) => tracing::debug!(%error, %client, "a TLS handshake failed"),
     }
 }
@@ -528,8 +528,8 @@ async fn has_first_byte(server: &Server, stream: &TcpStream) -> bool {
 }
 
 /// Waits for the first bytes within TLS, for HTTP/2, in which the client speaks first.
-async fn read_first_bytes<IO: AsyncRead + AsyncWrite + Unpin>(server: &Server, io: IO) -> Option<Rewind<IO>> {
-    let (mut io, mut seen) = (Rewind::new(io), BytesMut::new());
+async fn read_first_bytes(server: &Server, mut io: Downstream) -> Option<Downstream> {
+    let mut seen = BytesMut::new();
     // The handshake may have taken all the time since the node began to drain: the first request gets its own.
     let arrived = Instant::now() + IN_FLIGHT_GRACE;
     let drained = async {
@@ -546,19 +546,16 @@ async fn read_first_bytes<IO: AsyncRead + AsyncWrite + Unpin>(server: &Server, i
 }
 
 /// Serves a connection without TLS, in the version of HTTP that it begins with.
-async fn serve_plain<IO>(server: &Server, mut io: Rewind<IO>, handler: &Connection)
-where
-    IO: AsyncRead + AsyncWrite + Unpin + 'static,
-{
+async fn serve_plain(server: &Server, mut io: Downstream, handler: &Connection) {
     match begins_http2(server, &mut io).await {
         None => {}
-        Some(true) => serve_http2(server, io, &server.parts.http2, handler, &handler.peer.ip).await,
+        Some(true) => serve_http2(server, io, handler).await,
         Some(false) => serve_http1(server, io, handler).await,
     }
 }
 
 /// Whether the caller's first bytes are HTTP/2; `None`: there are none.
-async fn begins_http2(server: &Server, io: &mut Rewind<impl AsyncRead + Unpin>) -> Option<bool> {
+async fn begins_http2(server: &Server, io: &mut Downstream) -> Option<bool> {
     let Limits { idle_timeout, head_timeout, .. } = server.parts.limits;
     let mut seen = BytesMut::new();
     let read = tokio::select! {
@@ -575,21 +572,18 @@ async fn begins_http2(server: &Server, io: &mut Rewind<impl AsyncRead + Unpin>) 
     Some(begins)
 }
 
-async fn serve_http1<IO>(server: &Server, io: IO, handler: &Connection)
-where
-    IO: AsyncRead + AsyncWrite + Unpin + 'static,
-{
-    if let Err(error) = octelium_http1::serve(io, &server.parts.limits, handler, &server.drain).await {
+async fn serve_http1(server: &Server, io: Downstream, handler: &Connection) {
+    if let Err(error) = handler.serve_http1(io, &server.parts.limits, &server.drain).await {
         tracing::debug!(%error, client = %handler.peer.ip, "a connection ended early");
     }
 }
 
-async fn serve_http2<IO, H>(server: &Server, io: IO, limits: &octelium_http2::Limits, handler: &H, client: &str)
-where
-    IO: AsyncRead + AsyncWrite + Unpin + 'static,
-    H: Handler,
-{
-    match Box::pin(octelium_http2::serve(io, limits, handler, &server.drain)).await {
+async fn serve_http2(server: &Server, io: Downstream, handler: &Connection) {
+    log_http2_end(server, handler.serve_http2(io, &server.parts.http2, &server.drain), &handler.peer.ip).await;
+}
+
+async fn log_http2_end(server: &Server, serving: Serving<'_, ServeError>, client: &str) {
+    match serving.await {
         Ok(()) => {}
         Err(error @ ServeError::Flood(_)) => server.warnings.cut_off.note(Some(&client), &error),
         Err(error) => tracing::debug!(%error, %client, "a connection ended early"),

@@ -48,7 +48,7 @@ fn serve_or_refuse(server: &Rc<Server>, Private { stream, address, peer }: Priva
     };
     let guard = ConnectionGuard::new(server);
     let task = spawn_local(async move {
-        serve_plain(&guard.0, Rewind::new(stream), &handler).await;
+        serve_plain(&guard.0, Rewind::new(Box::new(stream)), &handler).await;
         drop(guard);
     });
     server.eviction_ring.add(&permit, task.abort_handle());

@@ -27,6 +27,11 @@ impl<IO: AsyncRead + Unpin> Rewind<IO> {
         Self { prefix: Bytes::new(), io }
     }
 
+    /// The same bytes over what `wrap` makes of the stream.
+    pub fn map<T>(self, wrap: impl FnOnce(IO) -> T) -> Rewind<T> {
+        Rewind { prefix: self.prefix, io: wrap(self.io) }
+    }
+
     /// The stream itself.
     pub fn get_ref(&self) -> &IO {
         &self.io
