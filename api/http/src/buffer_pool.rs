@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 
 /// Buffers kept; more are given back to the allocator.
-const KEPT_MAX: usize = 64;
+const KEPT_MAX: usize = 512;
 /// Larger buffers aren't kept.
 const KEPT_BYTES_MAX: usize = 8 * 1024;
-/// Room of a new one.
-const NEW_BYTES: usize = 2 * 1024;
+/// Room of a new one. With a power of two, the first bytes of all buffers would compete for the same few sets of the cache.
+const NEW_BYTES: usize = 1792;
 
 thread_local! {
     static KEPT: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };

@@ -16,7 +16,7 @@ pub use kind::HeaderKind;
 use name_filter::NameFilter;
 
 /// Lists of lines that a thread keeps for its next messages, and the room of those that are worth it.
-const KEPT_MAX: usize = 64;
+const KEPT_MAX: usize = 512;
 const KEPT_LINES_MAX: usize = 128;
 /// Room of a new one.
 const NEW_LINES: usize = 16;
@@ -206,6 +206,7 @@ impl Headers {
 
     /// Adds a line and returns its kind. The caller vouches that the name is a token in lower case, and that the value
     /// [is one](is_header_value).
+    #[inline]
     pub fn append_valid(&mut self, name: &[u8], value: &[u8]) -> HeaderKind {
         let start = self.begin_line();
         self.bytes.reserve(name.len() + value.len() + 4);
@@ -330,6 +331,7 @@ impl Headers {
     }
 
     /// Where the next line begins.
+    #[inline]
     fn begin_line(&mut self) -> usize {
         if self.bytes.capacity() == 0 {
             *self = Self::with_room();
@@ -346,6 +348,7 @@ impl Headers {
     }
 
     /// Adds the line that was written from `start` on, and returns its kind.
+    #[inline]
     fn end(&mut self, start: usize, name: &[u8], value_length: usize) -> HeaderKind {
         let Self { lines, seen, has_nonstandard_names, .. } = self;
         *has_nonstandard_names |= swar::has_nonstandard(name);

@@ -36,6 +36,8 @@ const LINGER: Duration = Duration::from_secs(2);
 const SILENCE: Duration = Duration::from_secs(60);
 /// How long a connection without streams may keep windows that have grown.
 const GROWN_IDLE: Duration = Duration::from_secs(60);
+/// How long a connection without streams keeps the memory of earlier ones.
+const REST: Duration = Duration::from_secs(1);
 /// With more unread bytes than this, a slow client may need longer than [`LINGER`] to read them.
 const UNREAD_BYTES_MAX: i64 = 16 << 10;
 /// The slowest client is assumed to read 16 KB per second, and to have read everything on its way after two minutes.
@@ -168,6 +170,8 @@ enum Wait {
     Pong(u64),
     /// That the client confirms our GOAWAY.
     PeerClose,
+    /// The next stream after this many, for which memory is kept.
+    Stream(u64),
     /// Nothing, or that the client takes the outbox, for which the wire has a timeout.
     Nothing,
 }
@@ -233,7 +237,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Server<'_, IO> {
         if is_idle && !self.is_going_away && self.poll_idle(streams.begun, cx).is_ready() {
             self.announce_end();
         }
-        self.poll_timeout(is_idle, is_flushed, cx)
+        self.poll_timeout(&mut streams.tasks, is_flushed, cx)
     }
 
     fn read_ended(&self, end: ReadEnd, handler: &impl Handler) -> Result<(), ServeError> {
@@ -287,7 +291,13 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Server<'_, IO> {
     }
 
     /// Waits for the next event, with a timeout that depends on what the connection waits for.
-    fn poll_timeout(&mut self, is_idle: bool, is_flushed: bool, cx: &mut Context<'_>) -> Poll<Result<(), ServeError>> {
+    fn poll_timeout(
+        &mut self,
+        tasks: &mut Tasks<impl Future<Output = ()>>,
+        is_flushed: bool,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ServeError>> {
+        let is_idle = tasks.is_empty();
         let connection = &mut *self.wire.connection.borrow_mut();
         let read = connection.peer.bytes_read;
         let waits_for = match connection.unfinished_frame() {
@@ -296,6 +306,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Server<'_, IO> {
             _ if is_idle && self.is_going_away => Wait::PeerClose,
             _ if !connection.peer.has_settings => Wait::Preface,
             Some(frame) => Wait::FrameEnd(frame),
+            None if is_idle && tasks.has_slots() => Wait::Stream(self.idle_after),
             None if is_idle => Wait::Nothing,
             None if self.waits_for == Wait::Pong(read) => Wait::Pong(read),
             None => Wait::Activity(read),
@@ -305,6 +316,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Server<'_, IO> {
         }
         let after = match waits_for {
             Wait::Nothing => return Poll::Pending,
+            Wait::Stream(_) => REST,
             Wait::PeerClose => LINGER,
             Wait::Preface | Wait::FrameEnd(_) => self.limits.head_timeout,
             Wait::Activity(_) | Wait::Pong(_) => self.limits.idle_timeout.min(SILENCE),
@@ -315,13 +327,14 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Server<'_, IO> {
             Wait::Preface => return Poll::Ready(Err(ServeError::Silent("preface"))),
             Wait::FrameEnd(_) => return Poll::Ready(Err(ServeError::Silent("end of a frame"))),
             Wait::Pong(_) => return Poll::Ready(Err(ServeError::Silent("answer to a ping"))),
-            Wait::PeerClose | Wait::Nothing => connection.go_away(Reason::NO_ERROR),
+            Wait::PeerClose => connection.go_away(Reason::NO_ERROR),
+            Wait::Stream(_) | Wait::Nothing => tasks.shrink(),
             Wait::Activity(_) => {
                 self.waits_for = Wait::Pong(read);
                 connection.send_ping(ALIVE_PING);
             }
         }
-        // The new frame has woken this task.
+        // If a frame was added, that has woken this task.
         Poll::Pending
     }
 }

@@ -45,6 +45,7 @@ pub(super) fn lower(name: &mut [u8]) -> bool {
 }
 
 /// Whether a name in lower case has other bytes than letters, digits and hyphens.
+#[inline]
 pub(super) fn has_nonstandard(name: &[u8]) -> bool {
     let (words, rest) = name.as_chunks::<8>();
     // The last word overlaps the one before, and so do the halves of a short name.

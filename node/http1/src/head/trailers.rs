@@ -58,6 +58,10 @@ const FORBIDDEN_PREFIXES: [&str; 3] = ["x-envoy-", "x-forwarded-", "x-octelium-"
 
 /// Whether a trailer of this name may be passed on.
 pub fn is_allowed(name: &str) -> bool {
+    // Most trailers are these, and none of them is forbidden.
+    if name.starts_with("grpc-") {
+        return true;
+    }
     if name.contains('_') {
         return is_allowed(&name.replace('_', "-"));
     }

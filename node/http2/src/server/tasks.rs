@@ -102,12 +102,19 @@ impl<F: Future<Output = ()>> Tasks<F> {
         }
     }
 
-    /// Has the task woken when one of the futures is. Without futures, all slots but one are freed.
-    pub(super) fn end_turn(&mut self, cx: &Context<'_>) {
-        if self.slots.len() > 1 && self.is_empty() {
-            self.slots.truncate(1);
-            self.free.retain(|slot| *slot == 0);
+    pub(super) fn has_slots(&self) -> bool {
+        !self.slots.is_empty()
+    }
+
+    /// Frees the slots if none is in use.
+    pub(super) fn shrink(&mut self) {
+        if self.is_empty() {
+            (self.slots, self.free) = (Vec::new(), Vec::new());
         }
+    }
+
+    /// Has the task woken when one of the futures is.
+    pub(super) fn end_turn(&mut self, cx: &Context<'_>) {
         let mut queue = self.queue.lock();
         keep_waker(&mut queue.owner, cx);
         queue.is_owner_asleep = queue.woken.is_empty();
