@@ -288,7 +288,7 @@ pub struct Settings {
     #[arg(long, env = "OCTELIUM_NODE_RATE_LIMIT_WAIT", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub rate_limit_wait: Option<String>,
-    /// Maximum number of idle connections that a worker keeps to one upstream [default: 256]
+    /// Maximum number of idle connections that a worker keeps to one upstream [default: 512]
     #[arg(long, env = "OCTELIUM_NODE_UPSTREAM_IDLE_PER_UPSTREAM_MAX", value_name = "N")]
     pub upstream_idle_per_upstream_max: Option<usize>,
     /// Maximum number of idle connections that a worker keeps to all upstreams [default: 1024]

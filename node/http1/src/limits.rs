@@ -94,7 +94,8 @@ pub struct PoolLimits {
 impl Default for PoolLimits {
     fn default() -> Self {
         Self {
-            idle_per_key_max: 256,
+            // A few callers over HTTP/2 have hundreds of requests under way, which often end together.
+            idle_per_key_max: 512,
             idle_max: 1024,
             idle_timeout: Duration::from_secs(90),
             age_max: Duration::from_secs(300),
