@@ -37,6 +37,11 @@ fn with_scratch<T>(read: impl FnOnce(&mut [u8]) -> T) -> T {
     result
 }
 
+/// Polls the socket even if the streams have used up the task's budget: resets and responses must not wait for that.
+fn unbudgeted<T>(cx: &mut Context<'_>, poll: impl FnMut(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
+    pin!(coop::unconstrained(poll_fn(poll))).poll(cx)
+}
+
 /// Why nothing more can be read.
 pub(crate) enum ReadEnd {
     Closed,
@@ -75,7 +80,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
                     return Poll::Pending;
                 }
                 let mut space = ReadBuf::new(scratch);
-                let mut bytes = match ready!(Pin::new(&mut self.io).poll_read(cx, &mut space)) {
+                let mut bytes = match ready!(unbudgeted(cx, |cx| Pin::new(&mut self.io).poll_read(cx, &mut space))) {
                     Ok(()) if space.filled().is_empty() => return Poll::Ready(ReadEnd::Closed),
                     Ok(()) => space.filled(),
                     Err(error) => return Poll::Ready(ReadEnd::Io(error)),
@@ -101,8 +106,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
     /// for the write timeout.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.connection.borrow_mut().outbox.end_turn(cx);
-        // The streams may have used up the task's budget, and their responses must not wait for that.
-        let written = pin!(coop::unconstrained(poll_fn(|cx| self.poll_flush(cx)))).poll(cx);
+        let written = unbudgeted(cx, |cx| self.poll_flush(cx));
         let connection = &mut *self.connection.borrow_mut();
         connection.wake_blocked();
         if self.is_read_paused && connection.outbox.held() < OUTBOX_BYTES_MAX {

@@ -71,6 +71,10 @@ impl PooledConnection {
             Err(Aborted::Io(kind)) if shared.borrow().peer.bytes_read == 0 => {
                 return Err(SendError::Connect(kind.into()));
             }
+            // An upstream that drains may go away before the first request.
+            Err(Aborted::Reset | Aborted::Io(_)) if shared.borrow().peer.has_settings => {
+                return Err(SendError::Connect(io::ErrorKind::ConnectionAborted.into()));
+            }
             Err(_) => return Err(SendError::Framing("the upstream doesn't speak HTTP/2")),
         }
         tokio::task::spawn_local(async move {

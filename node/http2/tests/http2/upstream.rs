@@ -600,3 +600,17 @@ fn p_t01_concurrent_requests_dial_once_for_each_key() {
         }
     });
 }
+
+#[test]
+fn an_upstream_that_goes_away_at_once_was_not_reached() {
+    run(async {
+        let dial = Dial::new(|mut io: DuplexStream| {
+            tokio::task::spawn_local(async move {
+                io.write_all(&[frame(SETTINGS, 0, 0, &[]), frame(GOAWAY, 0, 0, &[0; 8])].concat()).await.unwrap();
+                io.read_to_end(&mut Vec::new()).await.unwrap();
+            });
+        });
+        let sent = Pool::new(PoolLimits::default()).send("k", &dial, request("POST", "/", full("abc"))).await;
+        assert!(matches!(sent, Err(SendError::Connect(_))), "{:?}", sent.map(|_| ()));
+    });
+}
