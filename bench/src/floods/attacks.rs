@@ -54,7 +54,7 @@ pub const ALL: &[Attack] = &[
     attack!("slow bodies: 900 connections, a byte each 500 ms", 900, slow_body),
     attack!("slow readers of 4 MiB: 300 connections, 4 KiB each 100 ms", 300, slow_reader),
     attack!("large heads: 8 connections, 100 headers in 31 KiB each 5 ms", 8, large_head),
-    attack!("heads above the limits: 8 connections, 40 KiB each 5 ms", 8, too_large_head),
+    attack!("heads above the limits: 8 connections, 80 KB each 5 ms", 8, too_large_head),
     attack!("new connections: 16 callers, one each 5 ms", 16, connect_and_leave),
     attack!("idle connections: 6 000", 6000, idle),
     attack!("pipelining: 8 connections, 50 requests each 50 ms", 8, pipelining),
@@ -290,7 +290,7 @@ async fn large_head(target: Rc<Target>, number: usize) -> Result<()> {
 }
 
 async fn too_large_head(target: Rc<Target>, number: usize) -> Result<()> {
-    repeat(&target, number, PACE, &with_headers(99, 40_000)).await
+    repeat(&target, number, PACE, &with_headers(99, 80_000)).await
 }
 
 async fn connect_and_leave(target: Rc<Target>, number: usize) -> Result<()> {
