@@ -73,6 +73,14 @@ impl Network {
         Some(network)
     }
 
+    /// Makes the host's link narrower than the tunnel's datagrams, as inside another VPN. Both ends get the MTU: otherwise
+    /// large packets to the host vanish without an ICMP message, and the node's TCP repeats them forever.
+    fn narrow(&self) {
+        for (namespace, link) in [(&self.router, "lan"), (&self.host, "eth0")] {
+            assert!(run(&format!("ip -n {namespace} link set {link} mtu 1300")));
+        }
+    }
+
     fn iptables(&self, rule: &str) {
         assert!(run(&format!("ip netns exec {} iptables {rule}", self.router)), "{rule}");
     }
@@ -135,8 +143,7 @@ async fn example_02_is_served_from_behind_nat() {
     is_served(&node).await;
     if other.is_none() {
         client.says("packets travel by WireGuard").await;
-        // A link that is narrower than the tunnel's datagrams, as inside another VPN.
-        assert!(run(&format!("ip -n {} link set eth0 mtu 1300", network.host)));
+        network.narrow();
         is_served(&node).await;
         network.iptables("-I FORWARD -p udp -j DROP");
         is_served(&node).await;
