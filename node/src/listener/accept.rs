@@ -1,6 +1,9 @@
 //! The sockets on which callers connect.
 
-use std::{io, net::SocketAddr};
+use std::{
+    io,
+    net::{Shutdown, SocketAddr},
+};
 
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -37,5 +40,8 @@ pub fn probe(address: SocketAddr) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
-    socket.listen(1)
+    socket.listen(1)?;
+    // A child process that is being spawned holds a copy of the socket, which would go on listening.
+    socket.shutdown(Shutdown::Both).ok(); // other systems than Linux may refuse this
+    Ok(())
 }
