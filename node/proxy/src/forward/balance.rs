@@ -22,7 +22,7 @@ use crate::{exchange::Exchange, header_rules, in_flight, respond::Rejection, tel
 const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 /// The first and the longest pause in that time.
 const RECONNECT_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
-/// How often a request is sent to another Session after one may have got it. The request itself may be the cause.
+/// How often a request is sent again after a Session may have got it. The request itself may be the cause.
 const RESENDS_MAX: usize = 2;
 
 /// What all attempts of a request share.
@@ -31,6 +31,14 @@ pub(super) struct Attempt<'a> {
     pub(super) config: &'a EffectiveConfig,
     pub(super) routes: &'a Routes,
     pub(super) credential: Option<&'a Credential<'a>>,
+}
+
+/// How a request was sent again after connections through tunnels broke.
+#[derive(Default)]
+struct Resends {
+    count: usize,
+    /// Whether the last one has found no destination yet.
+    is_due: bool,
 }
 
 /// A request that may be sent more than once.
@@ -81,7 +89,7 @@ impl Forwarder {
             Some(monitor) => in_flight::or_revoked(exchange, pin!(monitor.unhealthy())).await?,
             None => 0,
         };
-        let (began, mut pause, mut resends) = (Instant::now(), RECONNECT_PAUSES.0, 0);
+        let (began, mut pause, mut resends) = (Instant::now(), RECONNECT_PAUSES.0, Resends::default());
         loop {
             let serving = self.sessions.connections().serving(&attempt.route.uid).cloned();
             let serving = serving.as_ref().map_or(&[][..], |serving| serving);
@@ -91,7 +99,7 @@ impl Forwarder {
             };
             let sent = self.try_each(exchange, attempt, destinations, replayable, &mut resends).await?;
             let is_disconnected = matches!(&sent, Err(SendError::Connect(error)) if tunnel::is_disconnected(error));
-            if !is_disconnected || began.elapsed() + pause > RECONNECT_WAIT {
+            if !(is_disconnected || resends.is_due) || began.elapsed() + pause > RECONNECT_WAIT {
                 return Ok(sent);
             }
             in_flight::or_revoked(exchange, pin!(tokio::time::sleep(pause))).await?;
@@ -101,14 +109,15 @@ impl Forwarder {
 
     /// Tries destinations until one was reached. Once any part of the request was sent, no other one is tried, with one
     /// exception: a client accepts a connection before it dials its upstream, and may vanish at any time. So if its
-    /// connection breaks without a response, a request that is safe to repeat goes to another destination.
+    /// connection breaks without a response, a request that is safe to repeat goes to another destination, or to the
+    /// same one if there is no other: its client may be moving to another node.
     async fn try_each(
         &self,
         exchange: &mut Exchange,
         attempt: &Attempt<'_>,
         mut destinations: Destinations<'_>,
         replayable: &ReplayableRequest,
-        resends: &mut usize,
+        resends: &mut Resends,
     ) -> Result<Result<Response, SendError>, Rejection> {
         // Enough time for one upstream that doesn't answer, and for another one.
         let connect_by = Instant::now() + self.connect_timeout * 3 / 2;
@@ -116,6 +125,7 @@ impl Forwarder {
         let mut failure = None;
         while let Some((index, guard)) = self.endpoints.choose(destinations.len(), |at| destinations[at].key(), now) {
             let destination = destinations.swap_remove(index);
+            resends.is_due = false;
             let upstream = destination.upstream;
             exchange.request.upstream_session = destination.via.map(|serving| serving.session.clone());
             let mut request = replayable.copy();
@@ -154,8 +164,8 @@ impl Forwarder {
                 Err(SendError::Closed | SendError::Io(_)) => {
                     guard.broken(now);
                     let is_safe = replayable.is_whole && replayable.head.method.is_idempotent();
-                    if destination.via.is_some() && is_safe && *resends < RESENDS_MAX {
-                        *resends += 1;
+                    if destination.via.is_some() && is_safe && resends.count < RESENDS_MAX {
+                        *resends = Resends { count: resends.count + 1, is_due: true };
                         failure = Some(sent);
                         continue;
                     }

@@ -91,6 +91,29 @@ async fn garbage_and_half_answers_are_failures() {
 }
 
 #[tokio::test]
+async fn a_safe_request_is_sent_to_the_only_client_three_times_at_most() {
+    let cluster = Cluster::start().await;
+    let login = cluster.api.login("host", of_clients(), &[]).await;
+    cluster.api.apply(&[served("svc", "http://inside.test", json!({}))]).await;
+    let mut client = open(&cluster.api.with(&login.access), serving_all()).await.unwrap().carry();
+    let answer = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+    for (last, expected) in [(Some(answer), (204, "")), (None, (502, "UPSTREAM_CLOSED"))] {
+        let mut connection = cluster.connect().await;
+        connection.send(get("svc", "/").bytes()).await;
+        for answer in [None, None, last] {
+            let mut stream = soon("the gateway's connection", client.accepted.recv()).await.unwrap();
+            assert!(soon("the request", stream.read(&mut [0; 4096])).await.unwrap() > 0);
+            match answer {
+                Some(answer) => stream.write_all(answer).await.unwrap(),
+                None => stream.abort(),
+            }
+        }
+        assert_eq!(connection.answer().await.short(), expected);
+        assert!(client.accepted.is_empty());
+    }
+}
+
+#[tokio::test]
 async fn a_client_that_floods_and_never_reads_holds_up_nobody() {
     let (cluster, upstream) = (with_metrics().await, Upstream::ok().await);
     let Some(machine) = Machine::of(&cluster, "host").await else { return };
