@@ -54,7 +54,7 @@ def schemaless_crd(group, kind):
 def the_api_server_accepts_what_is_rendered(cluster):
     cluster.create([schemaless_crd("cert-manager.io", "Certificate"), schemaless_crd("monitoring.coreos.com", "ServiceMonitor")])
     namespace(cluster, "octelium")
-    cluster.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    wait_for("the CRDs", lambda: cluster.kubectl("wait", "--for=condition=Established", "crd", "--all"))
     cluster.kubectl(*STRICT_DRY_RUN, "--filename", CRDS, "--filename", MANIFESTS)
     cluster.kubectl(*STRICT_DRY_RUN, "--filename=-", stdin=template("--values", ALL_OPTIONS))
 

@@ -6,7 +6,8 @@ use std::{
 };
 
 use crate::{
-    nodes::{free, three_at, voters},
+    nodes::{three_at, voters},
+    ports::free,
     support::{
         cluster::DOMAIN,
         http::{Connection, get},
@@ -49,12 +50,12 @@ async fn waiting(data: &Path, more: &[&str]) -> (String, tokio::process::Child) 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_disk_is_missing_waits_for_it() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let places = [free(), free(), free()];
+    let places = [free(), free(), free()].map(|place| place.to_string());
     let mut members = three_at(&places).await;
     members[2].process.take().unwrap().kill().await;
 
     let unmounted = tempfile::tempdir().unwrap();
-    let metrics = free();
+    let metrics = free().to_string();
     let at_home = ["--cluster-listen", &places[2], "--metrics-listen", &metrics];
     let (status, mut child) = waiting(unmounted.path(), &at_home).await;
     assert!(status.contains(&format!("looks for its node {} at this address", members[2].id())), "{status}");

@@ -106,8 +106,8 @@ async fn a_service_is_reached_over_http2_with_and_without_tls() {
         let refused = call(&client, request("GET", "svc", "/"), b"").await;
         assert_eq!((refused.status, refused.code()), (401, "UNAUTHENTICATED"));
     }
-    let record =
-        cluster.record("the request", |record| record["entry"]["info"]["http"]["httpVersion"] == "HTTP2").await;
+    let record = cluster.record("the request", |record| record["host"] == full("svc")).await;
+    assert_eq!(record["entry"]["info"]["http"]["httpVersion"], "HTTP2", "{record}");
     assert_eq!(record["entry"]["info"]["http"]["response"]["code"], 200, "{record}");
 }
 
@@ -123,8 +123,8 @@ async fn a_target_may_have_the_characters_that_curl_leaves_unescaped() {
     let (settings, headers) = ([0, 0, 0, 4, 0, 0, 0, 0, 0], [0, 0, block.len() as u8, 1, 5, 0, 0, 0, 1]);
     let mut stream = TcpStream::connect(cluster.http).await.unwrap();
     stream.write_all(&[&octelium_http2::PREFACE[..], &settings, &headers, &block].concat()).await.unwrap();
-    let record =
-        cluster.record("the request", |record| record["entry"]["info"]["http"]["httpVersion"] == "HTTP2").await;
+    let record = cluster.record("the request", |record| record["host"] == full("svc")).await;
+    assert_eq!(record["entry"]["info"]["http"]["httpVersion"], "HTTP2", "{record}");
     assert_eq!(record["entry"]["info"]["http"]["response"]["code"], 200, "{record}");
     assert_eq!(upstream.only().target, TARGET);
 }

@@ -10,6 +10,7 @@ use crate::support::{
     cluster::Cluster,
     http::{Connection, full, get},
     manifest::service,
+    soon,
     upstream::{Reply, Upstream},
 };
 
@@ -21,10 +22,10 @@ async fn upload(cluster: &Cluster) -> (Connection, TcpStream) {
     let mut caller = cluster.connect().await;
     let headers = format!("Authorization: Bearer {token}\r\nExpect: 100-continue\r\nContent-Length: 5");
     caller.send(format!("PUT / HTTP/1.1\r\nHost: {}\r\n{headers}\r\n\r\n", full("svc"))).await;
-    let (mut upstream, _) = listener.accept().await.unwrap();
+    let (mut upstream, _) = soon("the gateway's connection", listener.accept()).await.unwrap();
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
-        head.push(upstream.read_u8().await.unwrap().into());
+        head.push(soon("the head", upstream.read_u8()).await.unwrap().into());
     }
     assert!(head.contains("\r\nexpect: 100-continue\r\n"), "{head}");
     (caller, upstream)
@@ -36,7 +37,8 @@ async fn an_upstream_rejects_an_upload_before_it_is_sent() {
     let (mut caller, mut upstream) = upload(&cluster).await;
     upstream.write_all(b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n").await.unwrap();
     assert_eq!(caller.answer().await.short(), (413, ""));
-    assert_eq!(upstream.read(&mut [0]).await.unwrap(), 0, "a connection that still owes a body isn't reused");
+    let read = soon("the connection's end", upstream.read(&mut [0])).await.unwrap();
+    assert_eq!(read, 0, "a connection that still owes a body isn't reused");
 }
 
 #[tokio::test]
@@ -48,7 +50,7 @@ async fn an_upload_goes_through_whether_the_upstream_asks_for_it_or_not() {
         assert_eq!(caller.answer().await.status, 100);
         caller.send("hello").await;
         let mut body = [0; 5];
-        upstream.read_exact(&mut body).await.unwrap();
+        soon("the body", upstream.read_exact(&mut body)).await.unwrap();
         assert_eq!(&body, b"hello");
         upstream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
         assert_eq!(caller.answer().await.status, 204);
@@ -63,7 +65,7 @@ async fn an_early_success_starts_the_upload() {
     assert_eq!(caller.answer().await.status, 100);
     caller.send("hello").await;
     let mut body = [0; 5];
-    upstream.read_exact(&mut body).await.unwrap();
+    soon("the body", upstream.read_exact(&mut body)).await.unwrap();
     upstream.write_all(&body).await.unwrap();
     assert_eq!(caller.answer().await.text(), "hello");
 }

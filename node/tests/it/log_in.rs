@@ -5,6 +5,7 @@ use std::{fs, time::SystemTime};
 use octelium_api::core::{Credential, ListSessionOptions};
 use octelium_node::config::Settings;
 use serde_json::{Value, json};
+use tokio::io::AsyncReadExt;
 
 use crate::{
     octeliumctl::shell,
@@ -12,7 +13,7 @@ use crate::{
         cluster::{Cluster, DOMAIN},
         http::{Connection, get},
         manifest::service,
-        process, soon, until,
+        process, soon,
     },
 };
 
@@ -65,7 +66,9 @@ async fn a_session_that_nothing_keeps_ends_with_its_command() {
         [(&["get", "user", "--watch"][..], "INT", 0), (&["get", "user", "--watch"], "TERM", 143)]
     {
         let mut child = shell.command(arguments, &memory).spawn().unwrap();
-        until("the log-in", async || (sessions(&cluster).await > before).then_some(())).await;
+        // The node has the Session a moment before the program has its tokens.
+        soon("the first row", child.stdout.as_mut().unwrap().read_u8()).await.unwrap();
+        assert_eq!(sessions(&cluster).await, before + 1, "{signal}");
         process::send(&child, signal).await;
         let status = soon("the end of octeliumctl", child.wait()).await.unwrap();
         assert_eq!(status.code(), Some(code), "{signal}");

@@ -49,6 +49,7 @@ mod opa;
 mod plugin_order;
 mod plugins;
 mod policy;
+mod ports;
 mod process;
 mod promises;
 mod rate_limit;

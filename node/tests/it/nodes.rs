@@ -13,13 +13,16 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{
-    api::Api,
-    cluster::DOMAIN,
-    http::{Connection, get},
-    manifest::{resource, service, workload},
-    process::{Process, run},
-    soon, until,
+use crate::{
+    ports::free,
+    support::{
+        api::Api,
+        cluster::DOMAIN,
+        http::{Connection, get},
+        manifest::{resource, service, workload},
+        process::{Process, run},
+        soon, until,
+    },
 };
 
 const ALONE: &[&str] = &["--cluster-listen", "127.0.0.1:0", "--voter-grace", "3s"];
@@ -92,13 +95,11 @@ pub async fn three_at(places: &[String; 3]) -> Vec<Member> {
         let invitation = members[0].invitation("10m").await;
         members.push(Member::start(&[ALONE[0], place, "--join", &invitation]).await);
     }
-    voters(&members[0].api(&members[0]).await, 3).await;
+    let api = members[0].api(&members[0]).await;
+    voters(&api, 3).await;
+    // A later change makes their promotion durable.
+    api.apply(&[resource("Group", "settled", json!({}))]).await;
     members
-}
-
-/// An address that nobody has now.
-pub fn free() -> String {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 /// Waits until all of them go by what was applied.
@@ -191,7 +192,7 @@ async fn three_nodes_are_one_cluster_and_survive_the_loss_of_any() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_have_good_certificates_before_they_meet() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let places = [free(), free(), free()];
+    let places = [free(), free(), free()].map(|place| place.to_string());
     let mut members = three_at(&places).await;
     for member in &mut members {
         member.process.take().unwrap().kill().await;
@@ -222,7 +223,7 @@ async fn a_node_that_waits_for_the_others_says_so() {
         assert!(std::process::Command::new("kill").args(["-s", name, &third]).status().unwrap().success());
     };
     signal("STOP");
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = free();
     let health = async |path: &str| Connection::plain(free).await.call(&get("node", path)).await;
     let others = async {
         until("the port", async || tokio::net::TcpStream::connect(free).await.ok()).await;
@@ -394,8 +395,8 @@ async fn nobody_is_taken_in_without_a_good_token() {
     refused(&["--join", &format!("{token}@127.0.0.1:1")], "connecting").await;
     refused(&["--join", token], "must be TOKEN@HOST:PORT").await;
     let mut forged = token.to_owned();
-    let last = if forged.ends_with('A') { 'B' } else { 'A' };
-    forged.replace_range(forged.len() - 2..forged.len() - 1, &last.to_string());
+    let at = forged.len() - 2;
+    forged.replace_range(at..=at, if token.as_bytes()[at] == b'A' { "B" } else { "A" });
     refused(&["--join", &format!("{forged}@{address}")], "is not the one that was made").await;
     until("the end of the short token", async || (made.elapsed().as_secs() >= 2).then_some(())).await;
     refused(&["--join", &short], "has expired").await;
@@ -515,7 +516,8 @@ async fn strangers_get_no_further_than_the_door() {
         let request = http::Request::post(format!("https://node{path}")).header("octelium-node", "1").body(()).unwrap();
         client = client.ready().await.unwrap();
         let (response, mut sending) = client.send_request(request, false).unwrap();
-        sending.send_data(bytes::Bytes::copy_from_slice(body.as_bytes()), true).unwrap();
+        // A refusal may have closed the stream already.
+        sending.send_data(bytes::Bytes::copy_from_slice(body.as_bytes()), true).ok();
         let response = soon("an answer", response).await.unwrap();
         assert_eq!(response.status(), expected, "{path} {body:?}");
     }

@@ -3,7 +3,6 @@
 use std::{
     fs,
     io::Write,
-    net::TcpListener,
     path::{Path, PathBuf},
 };
 
@@ -141,10 +140,7 @@ impl Quickstart {
     /// `port`: any that is free, if `None`.
     async fn start(data: &Path, port: Option<u16>, more: &[&str]) -> Self {
         // Nodes take the ports after the first one's, and those a hundred above.
-        let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        let any = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let suits = |port: &u16| *port < 65_000 && (0..3).all(|n| is_free(port + n) && is_free(port + 100 + n));
-        let port = port.or_else(|| std::iter::repeat_with(any).find(suits)).unwrap();
+        let port = port.unwrap_or_else(|| crate::ports::reserve(200));
         let (out, errors) = (data.with_extension("out"), data.with_extension("errors"));
         let number = port.to_string();
         let arguments = [&["quickstart", "--port", &number, "--data-dir", data.to_str().unwrap()], more].concat();
@@ -640,16 +636,18 @@ async fn the_access_log_leaves_room_for_the_state() {
     }
     drop(file);
     let errors = || fs::read_to_string(disk.path().join("errors")).unwrap();
+    let mut asked = 0;
     until("that records are lost", async || {
         assert_eq!(ask("/during").await, 404);
+        asked += 1;
         errors().contains("accessLogFreeBytesMin").then_some(())
     })
     .await;
     // Changes go on.
     node.api().await.apply(&[workload("alice")]).await;
-    let before = lost_records(&node).await;
     assert_eq!(ask("/lost").await, 404);
-    until("the loss", async || (lost_records(&node).await > before).then_some(())).await;
+    // The login, the change and that request have a record each.
+    until("the loss of all", async || (lost_records(&node).await == asked + 3).then_some(())).await;
     fs::remove_file(&ballast).unwrap();
     until("records again", async || {
         assert_eq!(ask("/after").await, 404);

@@ -21,7 +21,7 @@ use relay::Relay;
 
 /// A place that is free now, and a way to it.
 async fn far(milliseconds: u64) -> (String, Relay) {
-    let place = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let place = crate::ports::free();
     let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
     let relay = Relay::start(anywhere, place, Duration::from_millis(milliseconds), 1).await.unwrap();
     (place.to_string(), relay)

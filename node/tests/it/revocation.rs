@@ -118,7 +118,9 @@ impl Slow {
 
 async fn http2(cluster: &Cluster) -> SendRequest<Bytes> {
     let io = TcpStream::connect(cluster.http).await.unwrap();
-    let (client, connection) = soon("the handshake", h2::client::handshake(io)).await.unwrap();
+    // By default, `h2` gives a connection up once it holds some 130 small frames that nobody has read.
+    let handshake = h2::client::Builder::new().data_frame_budget(16 << 20).handshake(io);
+    let (client, connection) = soon("the handshake", handshake).await.unwrap();
     tokio::spawn(async move { connection.await.ok() });
     client
 }
@@ -202,7 +204,6 @@ impl<'a> Open<'a> {
 
     /// All of it ends, what has begun without a clean end, what hasn't with this refusal.
     async fn ended(mut self, status: u16, code: &str) {
-        // The stream is read meanwhile: a client of `h2` gives a connection up whose small frames it doesn't read.
         let ended = async {
             loop {
                 if let Err(error) = next(&mut self.h2).await {
@@ -313,7 +314,6 @@ async fn what_is_under_way_ends_with_its_session() {
     let bob = cluster.api.login("bob", json!({}), &[]).await;
     let shared = http2(&cluster).await;
     let mut of_bob = events_over(&shared, "svc", "/bob/h2", &bob.access).await;
-    // Read all the time, as a client of `h2` gives a connection up whose small frames it doesn't read.
     let seen = Arc::new(AtomicUsize::new(0));
     let mut reading = JoinSet::new();
     reading.spawn({

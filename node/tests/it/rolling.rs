@@ -30,7 +30,7 @@ use crate::{
     },
 };
 
-const SETTINGS: &[&str] = &["--metrics-listen", "127.0.0.1:0", "--drain-delay", "400ms"];
+const SETTINGS: &[&str] = &["--metrics-listen", "127.0.0.1:0", "--drain-delay", "2s"];
 /// So often the balancer looks at the nodes: some times within their `drainDelay`.
 const LOOK_EVERY: Duration = Duration::from_millis(40);
 const CHUNKS: usize = 6;

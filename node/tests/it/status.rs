@@ -11,8 +11,9 @@ use tokio::process::Command;
 use tonic::Code;
 
 use crate::{
-    nodes::{Member, free, three, three_at, voters},
+    nodes::{Member, three, three_at, voters},
     octeliumctl::binary,
+    ports::free,
     support::{cluster::DOMAIN, process::run, until},
 };
 
@@ -44,6 +45,11 @@ async fn a_node_without_a_majority_tells_who_is_missing() {
     );
     assert_eq!(whole["id"], members[2].id().as_str());
 
+    // It comes back at another port, and can restore the majority only if it can be elected.
+    until("the second node to have the whole log", async || {
+        (status(&members[1]).await["appliedIndex"].as_u64()? >= whole["logIndex"].as_u64()?).then_some(())
+    })
+    .await;
     for member in &mut members[..2] {
         member.process.take().unwrap().kill().await;
     }
@@ -105,7 +111,7 @@ async fn a_node_without_a_majority_tells_who_is_missing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_waits_at_its_start_tells_for_what() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let places = [free(), free(), free()];
+    let places = [free(), free(), free()].map(|place| place.to_string());
     let mut members = three_at(&places).await;
     for member in &mut members {
         member.process.take().unwrap().kill().await;

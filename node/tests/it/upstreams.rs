@@ -62,7 +62,7 @@ async fn every_failure_of_an_upstream_has_its_code() {
             stream.write_all(b"220 ready\r\n").await.unwrap();
         }
     });
-    let refuses = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let refuses = crate::ports::free();
     cluster
         .api
         .apply(&[
@@ -230,7 +230,7 @@ async fn an_https_upstream_must_prove_itself() {
 #[tokio::test]
 async fn an_address_that_does_not_answer_costs_no_request() {
     let upstream = Upstream::ok().await;
-    let refuses = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let refuses = crate::ports::free();
     // Its queue holds one connection, which nobody takes: the next ones hear nothing.
     let silent = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     silent.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();

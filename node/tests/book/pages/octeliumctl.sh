@@ -10,3 +10,7 @@ export EDITOR='sed -i s/shop/sales/'
 
 # after: curl
 expect '"method": "GET"'
+
+# before: octeliumctl logout
+check_launched
+stop --watch

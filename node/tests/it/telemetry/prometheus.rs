@@ -7,7 +7,7 @@ use tokio::{net::TcpStream, process::Command};
 
 use super::{anonymous, closed_port, cluster_config, failures::until_sum, limited, page, with_metrics};
 use crate::{
-    nodes::free,
+    ports::free,
     support::{
         collector::assert_has,
         http::{Connection, get, post},
@@ -43,7 +43,7 @@ async fn every_panel_has_data_an_alert_fires_and_promtool_is_content() {
         "scrape_configs": [{ "job_name": "octelium", "static_configs": [{ "targets": [target] }] }],
     });
     fs::write(directory.path().join("config.yaml"), config.to_string()).unwrap();
-    let address: SocketAddr = free().parse().unwrap();
+    let address = free();
     let mut command = Command::new(programs.join("prometheus"));
     command.args(["--config.file=config.yaml", "--storage.tsdb.path=data", "--log.level=error"]);
     command.arg(format!("--web.listen-address={address}")).current_dir(&directory).stdin(Stdio::null());

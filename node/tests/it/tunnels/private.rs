@@ -23,7 +23,7 @@ use super::{
     served,
 };
 use crate::{
-    nodes::free,
+    ports::free,
     streams::{until_received, upgrade, websocket_echo},
     support::{
         api::by_name,
@@ -59,7 +59,7 @@ async fn a_published_service_is_called_as_the_tunnels_user_whatever_the_request_
     cluster.api.apply(&[namespace, open, private("orders.payments", &upstream.url(), only(&rules))]).await;
     let admin = cluster.api.login("admin", of_clients(), &[]).await.access;
 
-    let local: SocketAddr = free().parse().unwrap();
+    let local = free();
     let _client = machine.connect(&["--publish", &format!("orders.payments:{}", local.port())]).await;
     let (mut connection, host) = (Connection::plain(local).await, format!("localhost:{}", local.port()));
     let body = vec![7; 1 << 20];
@@ -94,7 +94,7 @@ async fn one_client_reaches_what_another_serves_until_its_session_is_locked() {
     let alice = Machine::of(&cluster, "alice").await.unwrap();
     let for_all = json!({ "isPublic": false, "isAnonymous": false, "authorization": { "policies": ["allow-all"] } });
     cluster.api.apply(&[served("chat", &websocket_echo().await, for_all)]).await;
-    let local: SocketAddr = free().parse().unwrap();
+    let local = free();
     let _serving = host.connect(&["--serve", "chat"]).await;
     let calling = alice.connect(&["-p", &format!("chat:{local}")]).await;
 
@@ -176,7 +176,7 @@ async fn resolver() -> SocketAddr {
 
 #[tokio::test]
 async fn the_name_server_knows_services_and_forwards_the_rest() {
-    let resolvers = Some(vec![free(), resolver().await.to_string()]);
+    let resolvers = Some(vec![free().to_string(), resolver().await.to_string()]);
     let cluster = Cluster::with(Settings { tunnel_resolvers: resolvers, ..Settings::default() }).await;
     cluster.api.apply(&[private("web", "http://127.0.0.1:9", json!({ "port": 8080 }))]).await;
     let alice = cluster.api.with(&cluster.api.login("alice", of_clients(), &[]).await.access);

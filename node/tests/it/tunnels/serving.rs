@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{program::Machine, served};
 use crate::{
     grpc::peers::{HI, Server, unary},
-    nodes::free,
+    ports::free,
     streams::{until_received, upgrade, websocket_echo},
     support::{
         api::deletion,
