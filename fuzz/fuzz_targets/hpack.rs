@@ -58,11 +58,13 @@ fn size_updates(mut block: &[u8]) -> usize {
 
 /// Whether `h2` resets this request although HTTP allows it.
 fn is_beyond_h2(request: &Message) -> bool {
+    let has = |name: &str| request.fields.contains_key(name.as_bytes());
     let values = |name: &str| request.fields.get(name.as_bytes()).into_iter().flatten();
     request.line.split_once(' ').is_some_and(|(_, target)| target.parse::<PathAndQuery>().is_err())
         || values("host").any(|host| Authority::try_from(&host[..]).is_err())
-        || values("te").any(|te| te != "trailers")
-        || values("content-length").any(|length| length.len() > 19)
+        // `h2` takes these in one spelling only, and doesn't drop blanks around them.
+        || has("te")
+        || has("content-length")
 }
 
 fuzz_target!(|input: &[u8]| {

@@ -206,8 +206,9 @@ pub fn fields<'a>(lines: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Fields {
     fields
 }
 
+/// The same of a map, without the blanks at the ends of values, which `h2` keeps.
 pub fn map_fields(map: &HeaderMap) -> Fields {
-    fields(map.iter().map(|(name, value)| (name.as_ref(), value.as_bytes())))
+    fields(map.iter().map(|(name, value)| (name.as_ref(), value.as_bytes().trim_ascii())))
 }
 
 /// A request or response, as far as it has been delivered.

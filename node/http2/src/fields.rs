@@ -7,7 +7,7 @@ use octelium_http1::shared::decimal;
 
 use crate::error::ConnectionError;
 use crate::flood_guard::Flood;
-use crate::hpack::{FIELD_OVERHEAD, Field};
+use crate::hpack::{FIELD_OVERHEAD, Field, trim_blanks};
 use crate::limits::HEADER_LIST_SLACK;
 
 const METHOD: u8 = 1;
@@ -35,8 +35,6 @@ pub(crate) struct Fields {
     /// The first `content-length`, if it is a number.
     pub(crate) length: Option<u64>,
     pub(crate) cookies: usize,
-    /// Whether a value begins or ends with a space.
-    pub(crate) has_padding: bool,
     /// Whether the list exceeds its limit. Later fields aren't kept.
     pub(crate) is_too_long: bool,
     /// The pseudo-headers that were seen.
@@ -68,7 +66,8 @@ impl Fields {
 
     fn push_header(&mut self, name: &[u8], value: &[u8]) {
         self.has_headers = true;
-        self.has_padding |= matches!(value, [b' ' | b'\t', ..] | [.., b' ' | b'\t']);
+        // RFC 9113 §8.2.1 forbids blanks at the ends, but curl and grpc-go send them. HTTP/1.1 drops them too.
+        let value = trim_blanks(value);
         match self.headers.append_valid(name, value) {
             HeaderKind::ContentLength => self.length = self.length.or(decimal(value)),
             HeaderKind::Other => self.is_malformed |= name == b"te" && !value.eq_ignore_ascii_case(b"trailers"),

@@ -56,8 +56,6 @@ pub(crate) struct State {
 pub(crate) struct ResponseHead {
     pub(crate) status: StatusCode,
     pub(crate) headers: Headers,
-    /// Whether a value begins or ends with a space.
-    pub(crate) has_padding: bool,
     /// Bytes of the body that follows, if known.
     pub(crate) length: Option<u64>,
 }

@@ -115,12 +115,9 @@ fn response(
 }
 
 /// Checks the head as strictly as over HTTP/1.1.
-fn check(ResponseHead { headers, has_padding, .. }: &ResponseHead, limits: &PoolLimits) -> Result<(), SendError> {
+fn check(ResponseHead { headers, .. }: &ResponseHead, limits: &PoolLimits) -> Result<(), SendError> {
     if headers.len() > limits.headers_max {
         return Err(SendError::Framing("too many headers"));
-    }
-    if *has_padding {
-        return Err(SendError::Framing("header value begins or ends with a space"));
     }
     let mut lengths = headers.get_all("content-length");
     let Some(length) = lengths.next() else { return Ok(()) };

@@ -179,7 +179,6 @@ fn response(state: &mut State, fields: Fields, is_last: bool) -> bool {
     if is_last && state.expected.is_some_and(|expected| expected > 0) {
         return false;
     }
-    state.head =
-        Some(ResponseHead { status, headers: fields.headers, has_padding: fields.has_padding, length: state.expected });
+    state.head = Some(ResponseHead { status, headers: fields.headers, length: state.expected });
     true
 }

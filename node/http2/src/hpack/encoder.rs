@@ -83,6 +83,8 @@ impl BlockWriter<'_> {
 
     /// Adds a field. Its name is in lower case.
     pub(crate) fn field(&mut self, name: &[u8], value: &[u8]) {
+        // Rules and scripts can make such values, for which strict peers reset the stream.
+        let value = super::trim_blanks(value);
         let Encoder { table, inserted, slots, seen, .. } = self.encoder;
         let hash = hash(name, value);
         let choices = [(hash >> 8) as usize % SLOTS, (hash >> 16) as usize % SLOTS];

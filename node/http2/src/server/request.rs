@@ -33,16 +33,13 @@ fn bad_request(reason: &'static str) -> MalformedRequest {
 
 pub(super) fn check(fields: Fields, limits: &Limits) -> Result<RequestHead, MalformedRequest> {
     let has_authority = fields.has_authority();
-    let Fields { mut headers, method, default_port, path, cookies, has_padding, is_too_long, .. } = fields;
+    let Fields { mut headers, method, default_port, path, cookies, is_too_long, .. } = fields;
     if is_too_long {
         return Err(reject(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "header list is too long"));
     }
     // It has no meaning once a connection is HTTP/2, and isn't for anybody behind it.
     if headers.contains_key("http2-settings") {
         return Err(bad_request("http2-settings within HTTP/2"));
-    }
-    if has_padding {
-        return Err(bad_request("header value begins or ends with a space"));
     }
     // Each cookie may be a field of its own for the sake of compression (RFC 9113 §8.2.3).
     if cookies > 1 {
@@ -145,11 +142,12 @@ mod tests {
 
     #[test]
     fn a_request_looks_as_over_http1() {
-        let cases: [(&str, &str, Lines, &str, &[&str]); 8] = [
+        let cases: [(&str, &str, Lines, &str, &[&str]); 9] = [
             ("GET", "https://a.test/x?y=1", &[], "/x?y=1", &["host: a.test"]),
             ("GET", "https://a.test/`?q=up{job=\"x\"}<>", &[], "/`?q=up{job=\"x\"}<>", &["host: a.test"]),
             ("GET", "https://a.test/", &[("host", "A.test:443")], "/", &["host: A.test:443"]),
             ("GET", "https://a.test/x?y#z#", &[], "/x?y", &["host: a.test"]),
+            ("GET", "https://a.test/", &[("x", " y z\t"), ("e", " ")], "/", &["host: a.test", "x: y z", "e: "]),
             ("GET", "/x", &[("host", "a.test:80")], "/x", &["host: a.test:80"]),
             ("GET", "http://[::1]:80/x", &[("host", "[::1]")], "/x", &["host: [::1]"]),
             ("OPTIONS", "*", &[("host", "a.test")], "*", &["host: a.test"]),
@@ -179,7 +177,7 @@ mod tests {
     #[test]
     fn what_has_two_readings_is_refused() {
         let long = format!("https://a.test/{}", "a".repeat(9000));
-        let cases: [(&str, &str, Lines, u16, &str); 23] = [
+        let cases: [(&str, &str, Lines, u16, &str); 21] = [
             ("GET", "/x", &[], 400, "host is missing"),
             ("GET", "https://user@a.test/x", &[], 400, "authority is malformed"),
             ("GET", "https://a.test:/x", &[], 400, "authority is malformed"),
@@ -194,8 +192,6 @@ mod tests {
             ("G T", "https://a.test/", &[], 400, "method is not a token"),
             ("GET", "https://a.test/a b", &[], 400, "target has a byte that is not printable ASCII"),
             ("GET", "https://a.test/", &[("x", "y"); 120], 431, "too many headers"),
-            ("GET", "https://a.test/", &[("x", " y")], 400, "header value begins or ends with a space"),
-            ("GET", "https://a.test/", &[("x", "y\t")], 400, "header value begins or ends with a space"),
             ("GET", "https://a.test/", &[("http2-settings", "AAMAAABk")], 400, "http2-settings within HTTP/2"),
             ("POST", "https://a.test/", &[("content-length", "+1")], 400, "content-length is not one number"),
             ("POST", "https://a.test/", &[("content-length", "1, 1")], 400, "content-length is not one number"),

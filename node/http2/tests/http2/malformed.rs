@@ -82,7 +82,6 @@ fn a_malformed_head_never_reaches_the_handler() {
         ("a path without slash", request(&[M, S, A, (":path", "a")]), Made::Reset(PROTOCOL_ERROR)),
         ("an asterisk", request(&[M, S, A, (":path", "*")]), Made::Status(400)),
         ("another scheme", request(&[M, (":scheme", "ftp"), A, P]), Made::Status(400)),
-        ("a padded value", raw(b"x", b" y"), Made::Status(400)),
         ("CONNECT", request(&[(":method", "CONNECT"), (":authority", "a.test:443")]), Made::Status(501)),
         ("a method in lower case", request(&[(":method", "delete"), S, A, P]), Made::Status(400)),
         ("a long path", request(&[M, S, A, (":path", &format!("/{}", "a".repeat(9000)))]), Made::Status(414)),

@@ -294,6 +294,19 @@ fn a_connection_that_goes_away_finishes_and_is_used_no_more() {
 }
 
 #[test]
+fn blanks_at_the_ends_of_values_are_dropped() {
+    run(async {
+        let head = frame(HEADERS, END_HEADERS, 1, &block(&[(":status", "200"), ("x", " a b\t")]));
+        let trailers = frame(HEADERS, END_HEADERS | END_STREAM, 1, &block(&[("grpc-message", "no such user: ")]));
+        let (pool, dial) = (Pool::new(PoolLimits::default()), raw(vec![[head, trailers].concat()]));
+        let mut response = pool.send("k", &dial, request("GET", "/", Body::empty())).await.unwrap();
+        assert_eq!(response.headers()["x"], "a b");
+        assert_eq!(response.body_mut().next().await, None);
+        assert_eq!(response.body_mut().take_trailers().unwrap()["grpc-message"], "no such user:");
+    });
+}
+
+#[test]
 fn a_malformed_response_is_not_passed_on() {
     let head = |fields: &[(&str, &str)]| frame(HEADERS, END_HEADERS, 1, &block(fields));
     const S: (&str, &str) = (":status", "200");
@@ -304,7 +317,6 @@ fn a_malformed_response_is_not_passed_on() {
         ("two statuses", ended(&[S, S], b"abc")),
         ("connection", ended(&[S, ("connection", "close")], b"abc")),
         ("transfer-encoding", ended(&[S, ("transfer-encoding", "chunked")], b"abc")),
-        ("a padded value", ended(&[S, ("x", " y")], b"abc")),
         ("two lengths", ended(&[S, ("content-length", "3"), ("content-length", "4")], b"abc")),
         ("a longer body", ended(&[S, ("content-length", "2")], b"abc")),
         ("a shorter body", ended(&[S, ("content-length", "4")], b"abc")),
