@@ -87,11 +87,8 @@ fn one_host(headers: &mut Headers, has_authority: bool, default_port: u16) -> Re
     Ok(name)
 }
 
-/// Path and query. A fragment is cut off.
-fn target(mut path: Vec<u8>, method: &Method, limits: &Limits) -> Result<String, MalformedRequest> {
-    if path.contains(&b'#') {
-        path.truncate(path.iter().take_while(|byte| **byte != b'#').count());
-    }
+/// Path and query.
+fn target(path: Vec<u8>, method: &Method, limits: &Limits) -> Result<String, MalformedRequest> {
     if path.len() > limits.target_bytes_max {
         return Err(reject(StatusCode::URI_TOO_LONG, "path is too long"));
     }
@@ -142,11 +139,10 @@ mod tests {
 
     #[test]
     fn a_request_looks_as_over_http1() {
-        let cases: [(&str, &str, Lines, &str, &[&str]); 9] = [
+        let cases: [(&str, &str, Lines, &str, &[&str]); 8] = [
             ("GET", "https://a.test/x?y=1", &[], "/x?y=1", &["host: a.test"]),
             ("GET", "https://a.test/`?q=up{job=\"x\"}<>", &[], "/`?q=up{job=\"x\"}<>", &["host: a.test"]),
             ("GET", "https://a.test/", &[("host", "A.test:443")], "/", &["host: A.test:443"]),
-            ("GET", "https://a.test/x?y#z#", &[], "/x?y", &["host: a.test"]),
             ("GET", "https://a.test/", &[("x", " y z\t"), ("e", " ")], "/", &["host: a.test", "x: y z", "e: "]),
             ("GET", "/x", &[("host", "a.test:80")], "/x", &["host: a.test:80"]),
             ("GET", "http://[::1]:80/x", &[("host", "[::1]")], "/x", &["host: [::1]"]),
@@ -177,7 +173,7 @@ mod tests {
     #[test]
     fn what_has_two_readings_is_refused() {
         let long = format!("https://a.test/{}", "a".repeat(9000));
-        let cases: [(&str, &str, Lines, u16, &str); 21] = [
+        let cases: [(&str, &str, Lines, u16, &str); 22] = [
             ("GET", "/x", &[], 400, "host is missing"),
             ("GET", "https://user@a.test/x", &[], 400, "authority is malformed"),
             ("GET", "https://a.test:/x", &[], 400, "authority is malformed"),
@@ -188,6 +184,7 @@ mod tests {
             ("GET", "ftp://a.test/x", &[], 400, "scheme is neither http nor https"),
             ("GET", "*", &[("host", "a.test")], 400, "path does not begin with a slash"),
             ("GET", &long, &[], 414, "path is too long"),
+            ("GET", "https://a.test/x?y#z", &[], 400, "target has a fragment"),
             ("TRACE", "https://a.test/", &[], 501, "TRACE is not supported"),
             ("G T", "https://a.test/", &[], 400, "method is not a token"),
             ("GET", "https://a.test/a b", &[], 400, "target has a byte that is not printable ASCII"),
