@@ -43,8 +43,7 @@ pub fn is_forwarded(name: &[u8]) -> bool {
 
 /// Sets the headers without telling who calls: protocol, host and port are those that callers use, addresses are
 /// placeholders. `number` differs for each request. The caller's own headers were removed before.
-pub fn obfuscate(headers: &mut Headers, route: &Route, port: Option<u16>, is_tls: bool, number: u64) {
-    let is_https = route.is_public || is_tls;
+pub fn obfuscate(headers: &mut Headers, route: &Route, port: Option<u16>, is_https: bool, number: u64) {
     headers.append_with(&FORWARDED, |value| {
         value.extend_from_slice(b"for=_octelium-");
         value.extend_from_slice(&hex::digits(number)[..8]);

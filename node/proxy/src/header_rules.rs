@@ -130,7 +130,7 @@ pub fn request(rules: Option<&HeaderRules>, exchange: &Exchange, route: &Route, 
                 headers,
                 route,
                 exchange.request.port,
-                exchange.request.peer.is_tls,
+                exchange.request.peer.is_https,
                 exchange.request.trace.span_id,
             );
         }

@@ -318,10 +318,10 @@ async fn the_mode_decides_what_the_upstream_learns_about_where_a_request_came_fr
                 assert!(!seen.text().contains("192.0.2."), "{seen:?}");
                 assert_eq!(sent(&seen, "x-forwarded-for"), ["10.0.0.1"]);
                 assert_eq!(sent(&seen, "x-real-ip"), ["10.0.0.1"]);
-                assert_eq!(sent(&seen, "x-forwarded-proto"), ["https"], "a public Service is reached over https");
+                assert_eq!(sent(&seen, "x-forwarded-proto"), ["http"]);
                 assert_eq!(sent(&seen, "x-forwarded-host"), ["svc.octelium.test"]);
                 let parts: Vec<_> = sent(&seen, "forwarded")[0].split(';').collect();
-                let [of, by, "proto=https", "host=svc.octelium.test"] = parts[..] else { panic!("{parts:?}") };
+                let [of, by, "proto=http", "host=svc.octelium.test"] = parts[..] else { panic!("{parts:?}") };
                 let made_up = |text: &str, name: &str, digits: usize| {
                     let text = text.strip_prefix(&format!("{name}=_octelium-")).unwrap_or_else(|| panic!("{text}"));
                     assert!(text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit()), "{text}");
@@ -331,8 +331,9 @@ async fn the_mode_decides_what_the_upstream_learns_about_where_a_request_came_fr
                 for name in ["X-Forwarded-Port", "X-Forwarded-Server", "X-Forwarded-Prefix"] {
                     assert_eq!(sent(&seen, name), [""; 0], "{name}");
                 }
-                assert_eq!(cluster.call(&call).await.status, 200);
+                assert_eq!(cluster.connect_tls("svc").await.call(&call).await.status, 200);
                 let again = upstream.only();
+                assert_eq!(sent(&again, "x-forwarded-proto"), ["https"]);
                 let other: Vec<_> = sent(&again, "forwarded")[0].split(';').collect();
                 assert!(other[0] != of && other[1] == by, "{parts:?} {other:?}");
             }
