@@ -204,6 +204,14 @@ fn token(headers: &Headers) -> Result<&str, String> {
     }
 }
 
+/// Whether a request shows a token, valid or not.
+pub(crate) fn has_token(headers: &Headers) -> bool {
+    let is_bearer = |value: &[u8]| value.get(..7).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer "));
+    headers.get_all(HEADER).any(|value| !value.is_empty())
+        || cookie(headers).is_some()
+        || headers.get_all("authorization").any(is_bearer)
+}
+
 fn cookie(headers: &Headers) -> Option<&str> {
     let values = headers.get_all("cookie").filter_map(|value| std::str::from_utf8(value).ok());
     let mut pairs = values.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));

@@ -6,6 +6,7 @@ use octelium_http::{Body, Headers, Response};
 pub use octelium_http::{Code, Rejection};
 
 use super::{
+    authenticate,
     exchange::{Exchange, Request},
     hex, plugins,
 };
@@ -17,6 +18,8 @@ pub const ERROR: HeaderName = HeaderName::from_static("x-octelium-error");
 /// Set on what the gateway refused, so that it isn't taken for the upstream's answer.
 const UNAUTHORIZED: HeaderName = HeaderName::from_static("x-octelium-unauthorized");
 const SERVER: HeaderValue = HeaderValue::from_static("octelium");
+const CHALLENGE: HeaderValue = HeaderValue::from_static(r#"Bearer realm="octelium""#);
+const INVALID_TOKEN: HeaderValue = HeaderValue::from_static(r#"Bearer realm="octelium", error="invalid_token""#);
 const HSTS: HeaderValue = HeaderValue::from_static("max-age=2592000");
 
 /// The format of an error response.
@@ -89,7 +92,9 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
         headers.append(&UNAUTHORIZED, &HeaderValue::from_static("true"));
     }
     if rejection.code.status() == StatusCode::UNAUTHORIZED {
-        headers.append(&header::WWW_AUTHENTICATE, &HeaderValue::from_static("Bearer realm=\"octelium\""));
+        // Clients renew their token on this error. A request without a token gets none (RFC 6750 §3.1).
+        let is_invalid = rejection.code != Code::Unauthenticated || authenticate::has_token(&exchange.request.headers);
+        headers.append(&header::WWW_AUTHENTICATE, &if is_invalid { INVALID_TOKEN } else { CHALLENGE });
     }
     headers.append(&header::CACHE_CONTROL, &HeaderValue::from_static("no-store"));
     let is_told = rejection.response.as_ref().is_some_and(|configured| plugins::refusal(configured, &mut response));

@@ -116,7 +116,8 @@ async fn what_is_no_access_token_of_this_cluster_is_401() {
         }
         let answer = cluster.call(&call).await;
         assert_eq!(answer.short(), (401, "UNAUTHENTICATED"), "{what}");
-        assert_eq!(answer.header("www-authenticate"), Some("Bearer realm=\"octelium\""), "{what}");
+        let error = if token.is_empty() { "" } else { r#", error="invalid_token""# };
+        assert_eq!(answer.header("www-authenticate").unwrap(), format!(r#"Bearer realm="octelium"{error}"#), "{what}");
         assert_eq!(answer.header("x-octelium-unauthorized"), Some("true"), "{what}");
         assert_eq!(answer.header("cache-control"), Some("no-store"), "{what}");
         assert!(answer.text().starts_with("UNAUTHENTICATED: The request has no valid credential."), "{what}");
