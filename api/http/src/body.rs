@@ -20,6 +20,9 @@ pub enum BodyError {
     /// The peer closed before the body was complete, or the exchange that it belonged to is over.
     #[error("connection closed within the body")]
     Closed,
+    /// The peer reset its HTTP/2 stream with this error code (RFC 9113 §7).
+    #[error("the stream was reset with error code {0}")]
+    Reset(u32),
     /// The peer sent nothing for too long.
     #[error("no body bytes within the timeout")]
     Timeout,
@@ -48,7 +51,7 @@ impl BodyError {
         match self {
             Self::Framing(_) => Code::UpstreamMalformed,
             Self::Timeout => Code::UpstreamTimeout,
-            Self::Closed | Self::Io(_) => Code::UpstreamClosed,
+            Self::Closed | Self::Reset(_) | Self::Io(_) => Code::UpstreamClosed,
             Self::Request => Code::BodyBroken,
             Self::Withdrawn => Code::AccessWithdrawn,
             Self::Plugin(code, _) => code,

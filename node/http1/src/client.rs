@@ -51,6 +51,9 @@ pub enum SendError {
     /// The upstream closed before a whole response head.
     #[error("connection closed before a response")]
     Closed,
+    /// An HTTP/2 upstream reset the stream with this error code (RFC 9113 §7).
+    #[error("the stream was reset with error code {0} before a response")]
+    Reset(u32),
     /// The response isn't valid HTTP/1, or the request can't be written as such.
     #[error("message framing: {0}")]
     Framing(&'static str),

@@ -64,6 +64,13 @@ impl BodyWriter {
                 return Poll::Ready(self.send_end(Some(trailers)));
             }
             Err(StreamError::Timeout | StreamError::Body(BodyError::Withdrawn)) => Reason::CANCEL,
+            // gRPC has a status for each of these. Other codes describe the connection that the body came from.
+            Err(StreamError::Body(BodyError::Reset(code)))
+                if let reason @ (Reason::CANCEL | Reason::ENHANCE_YOUR_CALM | Reason::INADEQUATE_SECURITY) =
+                    Reason(*code) =>
+            {
+                reason
+            }
             Err(StreamError::Body(_)) => Reason::INTERNAL_ERROR,
         };
         self.stream.with(|connection, state| connection.reset(state, reason, Aborted::Reset));

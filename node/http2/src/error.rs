@@ -21,6 +21,7 @@ impl Reason {
     pub(crate) const CANCEL: Self = Self(8);
     pub(crate) const COMPRESSION_ERROR: Self = Self(9);
     pub(crate) const ENHANCE_YOUR_CALM: Self = Self(11);
+    pub(crate) const INADEQUATE_SECURITY: Self = Self(12);
 }
 
 /// Why a connection can't go on.
@@ -53,8 +54,10 @@ impl From<Flood> for ConnectionError {
 /// Why a stream was closed before both of its messages had ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Aborted {
-    /// One of the two ends gave it up.
+    /// This end gave it up.
     Reset,
+    /// The peer gave it up.
+    PeerReset(Reason),
     /// The peer says that it did nothing with the request (RFC 9113 §8.7).
     Unprocessed,
     /// The peer broke the protocol's rules.
@@ -67,6 +70,7 @@ impl From<Aborted> for BodyError {
     fn from(aborted: Aborted) -> Self {
         match aborted {
             Aborted::Reset | Aborted::Unprocessed => Self::Closed,
+            Aborted::PeerReset(Reason(code)) => Self::Reset(code),
             Aborted::Malformed => Self::Framing("the body breaks HTTP/2's rules"),
             Aborted::Io(kind) => Self::Io(kind),
         }

@@ -23,7 +23,7 @@ use octelium_actors::{
     router::{Choice, EffectiveConfig, Route, Routes, Scheme, UpstreamAuth},
     sessions::Sessions,
 };
-use octelium_http::{Headers, Interims, Request, Response};
+use octelium_http::{BodyError, Headers, Interims, Request, Response};
 use octelium_http1::{Pool, SendError};
 use octelium_http2::SendOptions;
 use octelium_plugins::path;
@@ -190,7 +190,12 @@ impl Forwarder {
             exchange.request.timeline.end(ending(&sent));
             sent
         };
-        let mut response = sent.map_err(|error| Rejection::new(code(&error), error.to_string()))?;
+        let mut response = sent.map_err(|error| {
+            if let SendError::Reset(reset) | SendError::RequestBody(BodyError::Reset(reset)) = error {
+                grpc::note_reset(&mut exchange.request, reset);
+            }
+            Rejection::new(code(&error), error.to_string())
+        })?;
         if let Some(expectation) = expectation.filter(|_| response.status.is_success()) {
             interims::release_body(&expectation, &mut response).await?;
         }
@@ -301,7 +306,7 @@ fn code(error: &SendError) -> Code {
         SendError::Connect(error) if tunnel::is_disconnected(error) => Code::UpstreamDisconnected,
         SendError::Connect(_) => Code::UpstreamUnreachable,
         SendError::ConnectTimeout | SendError::HeadTimeout => Code::UpstreamTimeout,
-        SendError::Closed | SendError::Io(_) => Code::UpstreamClosed,
+        SendError::Closed | SendError::Reset(_) | SendError::Io(_) => Code::UpstreamClosed,
         SendError::Framing(_) => Code::UpstreamMalformed,
         SendError::RequestBody(error) => error.code_in_request(),
     }

@@ -32,6 +32,8 @@ pub struct Call {
     protocol: Protocol,
     /// When its `grpc-timeout` is over.
     deadline: Option<Instant>,
+    /// The HTTP/2 error code with which the upstream or the caller reset it.
+    reset: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,8 +102,15 @@ pub(crate) fn begin(request: &mut Request, routes: &Routes) -> Option<Instant> {
     }
     let timeout = request.headers.get_one("grpc-timeout").and_then(timeout::parse);
     let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-    request.grpc = Some(Call { protocol, deadline });
+    request.grpc = Some(Call { protocol, deadline, reset: None });
     deadline
+}
+
+/// Notes the HTTP/2 error code of a reset, which decides the status of a call.
+pub(crate) fn note_reset(request: &mut Request, code: u32) {
+    if let Some(call) = &mut request.grpc {
+        call.reset = Some(code);
+    }
 }
 
 /// Refuses what a Service of mode GRPC can't serve. Every request to one must name a method, whatever its content type:

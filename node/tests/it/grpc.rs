@@ -165,19 +165,33 @@ async fn failures_of_the_upstream_are_statuses() {
         .await;
     for (host, path, expected) in [
         ("down", "/a.B/Say", (14, "UPSTREAM_UNREACHABLE")),
-        ("svc", "/a.B/Drop", (14, "UPSTREAM_CLOSED")),
         ("svc", "/a.B/Page", (14, "the response is not gRPC")),
         ("svc", "/a.B/Empty", (13, "UPSTREAM_MALFORMED")),
         ("svc", "/a.B/NoStatus", (13, "UPSTREAM_MALFORMED")),
     ] {
         assert_eq!(unary(&cluster, host, path, &[]).await.status(), expected, "{path}");
     }
-    let (response, mut stream) = open(&cluster, "svc", "/a.B/Reset", &[], false).await;
-    let mut response = soon("a response", response).await.unwrap();
-    assert_eq!(soon("a message", response.body_mut().data()).await.unwrap().unwrap(), HI);
-    stream.send_data(Default::default(), true).unwrap();
-    assert_eq!(Ended::of(response).await.status(), (14, "UPSTREAM_CLOSED"));
-    assert_eq!(record_of(&cluster, "Reset").await["grpcStatus"], 14);
+}
+
+#[tokio::test]
+async fn a_reset_gets_the_status_of_its_error_code() {
+    let (cluster, server) = start(json!({})).await;
+    for (code, status) in [(0, 13), (1, 13), (2, 13), (7, 14), (8, 1), (11, 8), (12, 7)] {
+        let ended = unary(&cluster, "svc", &format!("/a.B/ResetAtOnce{code}"), &[]).await;
+        assert_eq!(ended.status(), (status, "UPSTREAM_CLOSED"), "{code}");
+        let (response, mut stream) = open(&cluster, "svc", &format!("/a.B/Reset{code}"), &[], false).await;
+        let mut response = soon("a response", response).await.unwrap();
+        assert_eq!(soon("a message", response.body_mut().data()).await.unwrap().unwrap(), HI);
+        stream.send_data(Default::default(), true).unwrap();
+        assert_eq!(Ended::of(response).await.status(), (status, "UPSTREAM_CLOSED"), "{code}");
+        assert_eq!(record_of(&cluster, &format!("Reset{code}")).await["grpcStatus"], status);
+    }
+    // A caller that cancels before the response has broken nothing.
+    server.seen.lock().clear();
+    let (_response, mut stream) = open(&cluster, "svc", "/a.B/Hang", &[], false).await;
+    until("the call arrives", async || server.seen.lock().pop()).await;
+    stream.send_reset(h2::Reason::CANCEL);
+    assert_eq!(record_of(&cluster, "Hang").await["grpcStatus"], 1);
 }
 
 #[tokio::test]

@@ -36,6 +36,7 @@ impl From<Aborted> for FailedAttempt {
     fn from(aborted: Aborted) -> Self {
         let error = match aborted {
             Aborted::Reset | Aborted::Unprocessed => SendError::Closed,
+            Aborted::PeerReset(reason) => SendError::Reset(reason.0),
             Aborted::Malformed => SendError::Framing("response breaks HTTP/2's rules"),
             Aborted::Io(kind) => SendError::Io(kind.into()),
         };

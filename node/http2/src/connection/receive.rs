@@ -160,7 +160,11 @@ impl Connection {
         self.check_begun(id)?;
         if let Some(state) = self.stream(id) {
             let state = &mut *state.borrow_mut();
-            state.abort(if reason == Reason::REFUSED_STREAM { Aborted::Unprocessed } else { Aborted::Reset });
+            state.abort(if reason == Reason::REFUSED_STREAM {
+                Aborted::Unprocessed
+            } else {
+                Aborted::PeerReset(reason)
+            });
             self.remove_if_closed(state);
         }
         Ok(())

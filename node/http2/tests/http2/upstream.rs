@@ -272,7 +272,9 @@ fn a_request_that_the_upstream_refused_untouched_is_sent_once_more() {
             let sent = Pool::new(PoolLimits::default()).send("k", &dial, request("POST", "/", body)).await;
             match sent {
                 Ok(response) => assert!(succeeds && response.status() == 200, "{what}"),
-                Err(error) => assert!(!succeeds && matches!(error, SendError::Closed), "{what}: {error}"),
+                Err(error) => {
+                    assert!(!succeeds && matches!(error, SendError::Closed | SendError::Reset(2)), "{what}: {error}")
+                }
             }
         });
     }

@@ -161,7 +161,7 @@ impl Forwarder {
                     }
                     break;
                 }
-                Err(SendError::Closed | SendError::Io(_)) => {
+                Err(SendError::Closed | SendError::Reset(_) | SendError::Io(_)) => {
                     guard.broken(now);
                     let is_safe = replayable.is_whole && replayable.head.method.is_idempotent();
                     if destination.via.is_some() && is_safe && resends.count < RESENDS_MAX {

@@ -82,7 +82,13 @@ fn failure(call: Call, exchange: &mut Exchange) -> Status {
     {
         *rejection = Rejection::new(Code::RequestTimeout, "the call's grpc-timeout is over");
     }
-    Status::of_refusal(rejection.code, exchange.request.id)
+    let mut status = Status::of_refusal(rejection.code, exchange.request.id);
+    if let (Code::UpstreamClosed | Code::BodyBroken, Some(Call { reset: Some(reset), .. })) =
+        (rejection.code, exchange.request.grpc)
+    {
+        status.code = Status::code_of_reset(reset);
+    }
+    status
 }
 
 /// The messages of a response. Whatever ends them, trailers with a status follow.
@@ -113,7 +119,12 @@ impl Source for CallBody {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         match ready!(self.guarded.poll_next(cx)) {
             Some(Ok(bytes)) => return Poll::Ready(Some(Ok(bytes))),
-            Some(Err(_)) => self.fail(),
+            Some(Err(error)) => {
+                if let BodyError::Reset(reset) = error {
+                    super::note_reset(&mut self.guarded.exchange.request, reset);
+                }
+                self.fail();
+            }
             None => self.end(),
         }
         Poll::Ready(None)

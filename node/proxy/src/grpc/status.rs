@@ -100,6 +100,17 @@ impl Status {
         }
     }
 
+    /// The status code for a reset with this HTTP/2 error code, as in the table of `PROTOCOL-HTTP2.md`.
+    pub(super) fn code_of_reset(reset: u32) -> u32 {
+        match reset {
+            0x7 => UNAVAILABLE,
+            0x8 => CANCELLED,
+            0xb => RESOURCE_EXHAUSTED,
+            0xc => PERMISSION_DENIED,
+            _ => INTERNAL,
+        }
+    }
+
     /// The status in the head of a response.
     pub(super) fn from_headers(headers: &Headers) -> Option<Self> {
         Self::parse(headers.get("grpc-status")?, headers.get("grpc-message"))

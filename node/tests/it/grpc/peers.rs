@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use h2::{Reason, RecvStream, SendStream, client::ResponseFuture, server::SendResponse};
+use h2::{RecvStream, SendStream, client::ResponseFuture, server::SendResponse};
 use http::{HeaderMap, Request, Response};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -66,7 +66,10 @@ impl Server {
         let response = Response::builder().header("content-type", "application/grpc+proto");
         let (response, is_all) = match method {
             "Hang" => return poll_fn(|cx| respond.poll_reset(cx)).await.map(drop),
-            "Drop" => return Ok(()),
+            _ if let Some(code) = method.strip_prefix("ResetAtOnce") => {
+                respond.send_reset(code.parse::<u32>().unwrap().into());
+                return Ok(());
+            }
             "Fail" => (response.header("grpc-status", "3").header("grpc-message", "no%20good"), true),
             "Empty" => (response, true),
             "Page" => (Response::builder().status(503).header("content-type", "text/html"), false),
@@ -89,8 +92,8 @@ impl Server {
         }
         let status = match method {
             "NoStatus" => return stream.send_data(Bytes::new(), true),
-            "Reset" => {
-                stream.send_reset(Reason::INTERNAL_ERROR);
+            _ if let Some(code) = method.strip_prefix("Reset") => {
+                stream.send_reset(code.parse::<u32>().unwrap().into());
                 return Ok(());
             }
             "FailLate" => 9,
