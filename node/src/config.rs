@@ -533,6 +533,7 @@ impl Settings {
         )?;
         set_number(&mut limits.head_bytes_max, "headBytesMax", self.head_bytes_max, 256..=1 << 20)?;
         set_number(&mut limits.headers_max, "headersMax", self.headers_max, 1..=1000)?;
+        (limits.trailers_max, limits.trailer_bytes_max) = (limits.headers_max, limits.head_bytes_max);
         let mut pool = PoolLimits::default();
         set_duration(&mut pool.connect_timeout, "upstreamConnectTimeout", self.upstream_connect_timeout)?;
         set_duration(&mut pool.response_head_timeout, "upstreamHeadTimeout", self.upstream_head_timeout)?;

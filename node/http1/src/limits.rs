@@ -42,8 +42,8 @@ impl Default for Limits {
             head_bytes_max: 64 * KIB,
             headers_max: 100,
             chunk_extension_bytes_max: 256,
-            trailers_max: 32,
-            trailer_bytes_max: 8 * KIB,
+            trailers_max: 100,
+            trailer_bytes_max: 64 * KIB,
             head_timeout: Duration::from_secs(10),
             // Balancers keep theirs for up to ten minutes, and must be the first to close.
             idle_timeout: Duration::from_secs(650),
@@ -108,8 +108,8 @@ impl Default for PoolLimits {
             headers_max: 128,
             interim_responses_max: 1000,
             chunk_extension_bytes_max: 256,
-            trailers_max: 32,
-            trailer_bytes_max: 8 * KIB,
+            trailers_max: 128,
+            trailer_bytes_max: 64 * KIB,
         }
     }
 }

@@ -52,7 +52,7 @@ impl Default for Limits {
             header_list_bytes_max: 64 << 10,
             headers_max: 100,
             target_bytes_max: 8 << 10,
-            trailers_max: 32,
+            trailers_max: 100,
             resets_max: 1000,
             control_frames_per_second_max: 100,
             window_updates_max: 1000,

@@ -61,6 +61,8 @@ async fn h_a9_messages_and_statuses_pass_and_are_recorded() {
     }
     assert_eq!(server.seen.lock()[0]["te"], "trailers");
     assert_eq!(unary(&cluster, "svc", "/NoPackage/Say", &[]).await.status(), (0, ""));
+    let ended = unary(&cluster, "svc", "/a.B/ManyTrailers", &[]).await;
+    assert_eq!((ended.status(), ended.trailers.len()), ((0, ""), 101));
 }
 
 #[tokio::test]
@@ -262,14 +264,14 @@ async fn calls_go_to_the_endpoints_that_are_serving() {
         let balance = json!({ "endpoints": [{ "url": first.url }, { "url": second.url }], "grpcHealthCheck": check });
         anonymous(name, "", json!({ "upstream": { "url": null, "loadbalance": balance } }))
     };
-    cluster.api.apply(&[balanced("svc", "orders"), balanced("none-serves", "other")]).await;
-    for (serving, draining) in [(&first, &second), (&second, &first)] {
-        serving.is_serving.store(true, Ordering::SeqCst);
-        draining.is_serving.store(false, Ordering::SeqCst);
+    cluster.api.apply(&[balanced("svc", "orders"), balanced("none-serves", "other"), balanced("stock", "stock")]).await;
+    for (host, serving, draining) in [("svc", &first, &second), ("svc", &second, &first), ("stock", &first, &second)] {
+        serving.is_serving.store(host == "svc", Ordering::SeqCst);
+        draining.is_serving.store(host != "svc", Ordering::SeqCst);
         until("all calls go to one endpoint", async || {
             draining.seen.lock().clear();
             for _ in 0..25 {
-                assert_eq!(unary(&cluster, "svc", "/a.B/Say", &[]).await.status(), (0, ""));
+                assert_eq!(unary(&cluster, host, "/a.B/Say", &[]).await.status(), (0, ""));
             }
             draining.seen.lock().is_empty().then_some(())
         })

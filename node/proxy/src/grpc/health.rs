@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::{
     PREFIX_BYTES,
-    status::{PERMISSION_DENIED, Status, UNAUTHENTICATED, UNIMPLEMENTED},
+    status::{OK, PERMISSION_DENIED, Status, UNAUTHENTICATED, UNIMPLEMENTED},
 };
 use crate::forward::connect::Connector;
 
@@ -50,10 +50,14 @@ async fn check(pool: &Pool, connector: &Connector<'_>, upstream: &Upstream, serv
         .header(header::USER_AGENT, "octelium")
         .body(Body::full([&[0][..], &length, &message].concat()));
     let response = pool.send(connector.pool_key(), connector, request.ok()?).await.ok()?;
-    if let Some(status) = Status::from_trailers(response.headers()) {
-        // Such a server is alive, and won't tell more.
-        return Some(matches!(status.code, UNIMPLEMENTED | UNAUTHENTICATED | PERMISSION_DENIED));
+    let (head, mut body) = response.into_parts();
+    let mut bytes = Vec::new();
+    while let Some(piece) = body.next().await {
+        bytes.extend_from_slice(&piece.ok().filter(|piece| bytes.len() + piece.len() <= RESPONSE_BYTES_MAX)?);
     }
-    let bytes = response.into_body().collect(RESPONSE_BYTES_MAX).await.ok()?;
-    Some(HealthCheckResponse::decode(bytes.get(PREFIX_BYTES..)?).ok()?.status == SERVING)
+    match Status::from_trailers(&body.take_trailers().unwrap_or(head.headers))?.code {
+        OK => Some(HealthCheckResponse::decode(bytes.get(PREFIX_BYTES..)?).ok()?.status == SERVING),
+        // Such a server is alive, and won't tell more.
+        code => Some(matches!(code, UNIMPLEMENTED | UNAUTHENTICATED | PERMISSION_DENIED)),
+    }
 }

@@ -29,7 +29,7 @@ pub struct Server {
     /// The headers of all calls but health checks.
     pub seen: Mutex<Vec<HeaderMap>>,
     pub cancelled: AtomicUsize,
-    /// Whether the service `orders` is serving. No other is.
+    /// Whether the service `orders` is serving. No other is. If not, a check of `stock` ends with UNIMPLEMENTED in its trailers.
     pub is_serving: AtomicBool,
 }
 
@@ -76,11 +76,14 @@ impl Server {
             _ => (response, false),
         };
         let mut stream = respond.send_response(response.body(()).unwrap(), is_all)?;
+        let mut is_unknown = false;
         while let Some(data) = messages.data().await {
             let data = data.inspect_err(|_| {
                 self.cancelled.fetch_add(1, Ordering::SeqCst);
             })?;
+            is_unknown |= data.ends_with(b"\x0a\x05stock") && !self.is_serving.load(Ordering::SeqCst);
             let reply = match method {
+                "Check" if is_unknown => continue,
                 "Check" if self.is_serving.load(Ordering::SeqCst) && data.ends_with(b"\x0a\x06orders") => {
                     vec![0, 0, 0, 0, 2, 8, 1]
                 }
@@ -97,9 +100,14 @@ impl Server {
                 return Ok(());
             }
             "FailLate" => 9,
+            "Check" if is_unknown => 12,
             _ => 0,
         };
-        stream.send_trailers(HeaderMap::from_iter([("grpc-status".parse().unwrap(), status.into())]))
+        let mut trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), status.into())]);
+        if method == "ManyTrailers" {
+            trailers.extend((0..100).map(|at| (format!("x-{at}").parse::<http::HeaderName>().unwrap(), at.into())));
+        }
+        stream.send_trailers(trailers)
     }
 }
 
