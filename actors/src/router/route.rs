@@ -177,6 +177,18 @@ pub struct Upstream {
     pub pool_key: Arc<str>,
 }
 
+impl Upstream {
+    /// The same server over HTTP/1.1, with connections of its own.
+    pub fn over_http1(&self) -> Self {
+        Self {
+            is_http2: false,
+            tls: Arc::new(Tls { is_http2: false, ..Tls::clone(&self.tls) }),
+            pool_key: format!("http/1.1 {}", self.pool_key).into(),
+            ..self.clone()
+        }
+    }
+}
+
 /// The scheme of an upstream's URL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[allow(missing_docs, reason = "the schemes explain themselves")]

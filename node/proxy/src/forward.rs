@@ -20,7 +20,7 @@ use std::{borrow::Cow, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
 use http::{HeaderName, HeaderValue, StatusCode, Version, header};
 use octelium_actors::{
-    router::{Choice, EffectiveConfig, Route, Routes, Scheme, UpstreamAuth},
+    router::{Choice, EffectiveConfig, Route, Routes, Scheme, Upstream, UpstreamAuth},
     sessions::Sessions,
 };
 use octelium_http::{BodyError, Headers, Interims, Request, Response};
@@ -179,6 +179,8 @@ impl Forwarder {
             Box::pin(self.send_with_retries(exchange, &attempt, delivery, request)).await?
         } else {
             exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
+            let for_upgrade = for_upgrade(upstream, &request);
+            let upstream = for_upgrade.as_deref().unwrap_or(upstream);
             let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
             let sent = if upstream.is_http2 {
                 let sending = pin!(self.over_http2(connector.pool_key(), &connector, request));
@@ -222,6 +224,8 @@ impl Forwarder {
         routes: &Routes,
         request: Request,
     ) -> Result<Result<Response, SendError>, Rejection> {
+        let for_upgrade = for_upgrade(upstream, &request);
+        let upstream = for_upgrade.as_deref().unwrap_or(upstream);
         let mut connector = self.dialer.connector(upstream, routes, &self.secrets)?;
         connector.via = via.map(|serving| (&*self.tunnels, &*serving.listener));
         let key: &str = match via {
@@ -234,7 +238,6 @@ impl Forwarder {
         Ok(self.pool.send(key, &connector, request).await)
     }
 
-    /// WebSocket over HTTP/2 (RFC 8441) isn't offered: such a request is sent without the upgrade.
     fn over_http2(
         &self,
         key: &str,
@@ -248,6 +251,11 @@ impl Forwarder {
         let options = SendOptions { is_https: upstream.scheme == Scheme::Https, is_call: upstream.is_grpc };
         self.http2.forward(key, connector, request, options)
     }
+}
+
+/// What replaces an HTTP/2 upstream for a WebSocket: few servers offer those over HTTP/2 (RFC 8441).
+fn for_upgrade(upstream: &Upstream, request: &Request) -> Option<Box<Upstream>> {
+    (request.wants_websocket && upstream.is_http2).then(|| Box::new(upstream.over_http1()))
 }
 
 /// Copies the headers that the access log shows. The originals move on to the upstream.
