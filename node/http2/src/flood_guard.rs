@@ -19,6 +19,11 @@ const WINDOW_UPDATES_PER_DATA: u64 = 2;
 const EMPTY_PER_HEADERS: u32 = 2;
 const EMPTY_PER_DATA: u32 = 1;
 
+/// A caller that gives a stream up sooner than this never wanted a response.
+const SHORT_WAIT: Duration = Duration::from_millis(1);
+/// A caller that has waited this long may always give up.
+const LONG_WAIT: Duration = Duration::from_millis(100);
+
 /// What a client does too much of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Flood {
@@ -44,7 +49,9 @@ pub enum Flood {
 
 /// The counts of one connection.
 pub(crate) struct FloodGuard {
+    /// Of streams that waited for less than [`SHORT_WAIT`], and for less than [`LONG_WAIT`].
     resets: TokenBucket,
+    early_resets: TokenBucket,
     faults: TokenBucket,
     control: RateLimit,
     empty: RateLimit,
@@ -61,11 +68,12 @@ pub(crate) struct FloodGuard {
 impl FloodGuard {
     pub(crate) fn new(limits: &Limits) -> Self {
         let since = Instant::now();
-        let bucket = || TokenBucket { max: limits.resets_max, taken: 0, since };
+        let bucket = |max, seconds| TokenBucket { max, period: Duration::from_secs(seconds), taken: 0, since };
         let rate = || RateLimit { max: limits.control_frames_per_second_max, count: 0, since };
         Self {
-            resets: bucket(),
-            faults: bucket(),
+            resets: bucket(limits.resets_max, 60),
+            early_resets: bucket(limits.resets_max.saturating_mul(10), 10),
+            faults: bucket(limits.resets_max, 60),
             control: rate(),
             empty: rate(),
             window_updates: limits.window_updates_max,
@@ -87,16 +95,30 @@ impl FloodGuard {
             DATA if content > 0 || head.has(END_STREAM) => {
                 self.empty.count = self.empty.count.saturating_sub(EMPTY_PER_DATA);
             }
-            // The header block has its own limits.
-            CONTINUATION => {}
-            RST_STREAM if self.complete > 0 => self.complete -= 1,
-            RST_STREAM => allow(self.resets.take(), Flood::Resets)?,
+            // A header block has its own limits, and a reset is counted with its stream.
+            CONTINUATION | RST_STREAM => {}
             PING if self.is_ping_free => self.is_ping_free = false,
             SETTINGS | PING | GOAWAY => allow(self.control.count(), Flood::Control)?,
             WINDOW_UPDATE => self.window_updates = self.window_updates.checked_sub(1).ok_or(Flood::WindowUpdates)?,
             _ => allow(self.empty.count(), Flood::Empty)?,
         }
         Ok(())
+    }
+
+    /// Counts a reset from the peer. `waited`: for how long its stream had been waiting for a response.
+    ///
+    /// The limit on open streams bounds the work of those that wait long. A flood resets its streams early to get around it.
+    pub(crate) fn count_reset(&mut self, waited: Duration) -> Result<(), Flood> {
+        let is_allowed = match waited {
+            _ if waited >= LONG_WAIT => true,
+            _ if self.complete > 0 => {
+                self.complete -= 1;
+                true
+            }
+            _ if waited >= SHORT_WAIT => self.early_resets.take(),
+            _ => self.resets.take(),
+        };
+        if is_allowed { Ok(()) } else { Err(Flood::Resets) }
     }
 
     /// Counts a stream on which the peer broke the rules.
@@ -117,9 +139,10 @@ impl FloodGuard {
     }
 }
 
-/// Allows `max` at once, and `max` more in each minute.
+/// Allows `max` at once, and `max` more in each period.
 struct TokenBucket {
     max: u64,
+    period: Duration,
     taken: u64,
     since: Instant,
 }
@@ -132,7 +155,7 @@ impl TokenBucket {
         }
         // The clock is read only now.
         let passed = self.since.elapsed().as_millis();
-        let back = u64::try_from(passed * u128::from(self.max) / 60_000).unwrap_or(u64::MAX);
+        let back = u64::try_from(passed * u128::from(self.max) / self.period.as_millis()).unwrap_or(u64::MAX);
         if back > 0 {
             self.taken = self.taken.saturating_sub(back);
             self.since = Instant::now();

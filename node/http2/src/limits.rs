@@ -23,8 +23,8 @@ pub struct Limits {
     pub target_bytes_max: usize,
     /// Trailer fields of a body.
     pub trailers_max: usize,
-    /// Streams that a client may give up on one connection beyond those that were answered, and as many on which it
-    /// may break the rules. As many more are allowed each minute.
+    /// Streams that a client may give up at once on one connection (`flood_guard.rs`), and as many on which it may break
+    /// the rules. As many more are allowed each minute.
     pub resets_max: u64,
     /// SETTINGS and PING frames in a second, and as many frames that carry nothing (empty DATA, PRIORITY, unknown types).
     pub control_frames_per_second_max: u32,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use octelium_http::Headers;
 use octelium_http1::shared::keep_waker;
+use tokio::time::Instant;
 
 use crate::connection::{Connection, Shared};
 use crate::error::Aborted;
@@ -26,8 +27,8 @@ pub(crate) struct State {
 
     /// Negative if the peer has made its windows smaller.
     pub(crate) send_window: i64,
-    /// Whether a server has sent its response's final head.
-    pub(crate) has_responded: bool,
+    /// When a server got the request, until it sends the response's final head.
+    pub(crate) unanswered_since: Option<Instant>,
     /// Whether our message has ended.
     pub(crate) is_sent: bool,
     /// Whether the sender waits for capacity. It is also woken when the stream is aborted.
@@ -68,7 +69,7 @@ impl State {
             aborted: None,
             is_active: false,
             send_window: send_window.into(),
-            has_responded: false,
+            unanswered_since: None,
             is_sent: false,
             is_blocked: false,
             sender: None,

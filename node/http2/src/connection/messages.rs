@@ -1,7 +1,7 @@
 //! Receives the frames of messages: heads, bodies and trailers (RFC 9113 §8.1).
 
 use http::StatusCode;
-use octelium_http1::MalformedRequest;
+use octelium_http1::{MalformedRequest, clock};
 
 use super::{Arrival, Connection, Role};
 use crate::error::{Aborted, ConnectionError, Reason};
@@ -70,6 +70,7 @@ impl Connection {
         {
             let state = &mut *shared.borrow_mut();
             (state.expected, state.is_received) = (fields.length, is_last);
+            state.unanswered_since = Some(clock::now());
         }
         self.arrivals.push(Arrival::Request(shared, fields));
         Ok(())

@@ -1,5 +1,9 @@
 //! Splits what the peer sends into frames, and handles those that aren't part of a message.
 
+use std::time::Duration;
+
+use octelium_http1::clock;
+
 use super::{Connection, Role};
 use crate::PREFACE;
 use crate::error::{Aborted, ConnectionError, Reason};
@@ -158,8 +162,10 @@ impl Connection {
 
     fn peer_reset(&mut self, id: u32, reason: Reason) -> Result<(), ConnectionError> {
         self.check_begun(id)?;
+        let mut waited = Duration::ZERO;
         if let Some(state) = self.stream(id) {
             let state = &mut *state.borrow_mut();
+            waited = state.unanswered_since.map_or(Duration::MAX, |since| clock::now() - since);
             state.abort(if reason == Reason::REFUSED_STREAM {
                 Aborted::Unprocessed
             } else {
@@ -167,7 +173,7 @@ impl Connection {
             });
             self.remove_if_closed(state);
         }
-        Ok(())
+        Ok(self.flood_guard.count_reset(waited)?)
     }
 
     fn settings(&mut self, head: Head, payload: &[u8]) -> Result<(), ConnectionError> {

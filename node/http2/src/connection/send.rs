@@ -42,7 +42,9 @@ impl Connection {
 
     /// Sends an interim response, unless the final one is out. A hint is dropped if the client doesn't read.
     pub(crate) fn send_interim(&mut self, state: &mut State, status: StatusCode, headers: &Headers) {
-        if !state.has_responded && (status == StatusCode::CONTINUE || self.outbox.held() < SEND_BUDGET_BYTES) {
+        if state.unanswered_since.is_some()
+            && (status == StatusCode::CONTINUE || self.outbox.held() < SEND_BUDGET_BYTES)
+        {
             let sent = self.send_headers(state, false, |block| {
                 block.status(status);
                 headers.iter().for_each(|(name, value)| block.field(name, value));

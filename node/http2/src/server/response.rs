@@ -24,7 +24,7 @@ pub(super) fn send_head(
     let has_body = !only_describes && length != Some(0);
     remove_connection_options(&mut headers);
     stream.with(|connection, state| {
-        state.has_responded = true;
+        state.unanswered_since = None;
         connection.send_headers(state, !has_body, |block| {
             block.status(status);
             // HTTP/2 forbids what belongs to a connection (RFC 9113 §8.2.2).

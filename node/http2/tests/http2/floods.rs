@@ -180,6 +180,36 @@ fn what_may_be_given_up_comes_back_with_time() {
 }
 
 #[test]
+fn cancelling_is_no_flood() {
+    run(async {
+        let handler = act(async |_: Request<Body>| text(ticks(usize::MAX, Duration::from_nanos(1))));
+        let mut peer = Peer::new(handler, Limits { resets_max: 10, ..Limits::default() }).await;
+        for stream in (1..200).step_by(2) {
+            peer.send(&get(stream)).await;
+            peer.expect(HEADERS).await;
+            peer.send(&reset(stream)).await;
+        }
+        peer.send(&frame(PING, 0, 0, &[7; 8])).await;
+        peer.expect(PING).await;
+    });
+    // Deadlines that pass before the response. Many streams at once with a very short one are a flood all the same.
+    for (streams, millis, is_flood) in [(1, 2, false), (10, 20, false), (500, 100, false), (100, 2, true)] {
+        run(async {
+            let handler = act(async |_: Request<Body>| std::future::pending().await);
+            let mut peer = Peer::new(handler, Limits { streams_max: 500, ..Limits::default() }).await;
+            let id = |round: usize, at: usize| (2 * (round * streams + at) + 1) as u32;
+            for round in 0..15_000 / streams {
+                peer.send(&repeat(streams, |at| get(id(round, at)))).await;
+                tokio::time::sleep(Duration::from_millis(millis)).await;
+                peer.send(&repeat(streams, |at| reset(id(round, at)))).await;
+            }
+            peer.send(&frame(PING, 0, 0, &[7; 8])).await;
+            assert_eq!(peer.next().await.unwrap().kind, if is_flood { GOAWAY } else { PING }, "{streams} {millis}");
+        });
+    }
+}
+
+#[test]
 fn there_are_never_more_streams_than_allowed() {
     run(async {
         let handler = act(async |_: Request<Body>| std::future::pending().await);
