@@ -210,7 +210,7 @@ pub struct Settings {
     /// Maximum number of headers in a request [default: 100]
     #[arg(long, env = "OCTELIUM_NODE_HEADERS_MAX", value_name = "N")]
     pub headers_max: Option<usize>,
-    /// Maximum number of concurrent streams on an HTTP/2 connection [default: 100]
+    /// Maximum number of concurrent streams on an HTTP/2 connection [default: 1000]
     #[arg(long, env = "OCTELIUM_NODE_HTTP2_STREAMS_MAX", value_name = "N")]
     pub http2_streams_max: Option<usize>,
     /// Maximum size of the headers of an HTTP/2 request, counting 32 extra bytes for each [default: 65536]

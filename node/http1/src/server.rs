@@ -74,6 +74,10 @@ pub trait Handler {
     /// happens over HTTP/2 only.
     fn given_up(&self, _request: Request) {}
 
+    /// Reports that an HTTP/2 connection has as many streams as it may. Its client holds further requests back, so
+    /// nothing else shows this.
+    fn stream_limit_reached(&self) {}
+
     /// Reports whether bytes for the client are still on their way, which may be long after a response's body has
     /// ended.
     fn sending(&self, _is_so: bool) {}

@@ -47,6 +47,8 @@ pub(crate) enum Arrival {
     Request(SharedState, Fields),
     /// It was reset or ignored, and only needs its record.
     Refused(MalformedRequest),
+    /// The stream before this was the last one that the connection has room for.
+    LimitReached,
 }
 
 /// A connection as its task and its streams hold it.
@@ -64,6 +66,8 @@ pub(crate) struct Connection {
     role: Role,
     streams_max: usize,
     header_list_bytes_max: usize,
+    /// What is left of [`Limits::heads_bytes_max`].
+    heads_bytes_left: usize,
     pub(crate) outbox: Outbox,
     encoder: Encoder,
     decoder: Decoder,
@@ -125,6 +129,7 @@ impl Connection {
             role,
             streams_max: limits.streams_max as usize,
             header_list_bytes_max: limits.header_list_bytes_max as usize,
+            heads_bytes_left: limits.heads_bytes_max(),
             outbox: Outbox::default(),
             encoder: Encoder::default(),
             decoder: Decoder::default(),
@@ -243,6 +248,7 @@ impl Connection {
         let is_answered = self.role == Role::Server && state.is_sent;
         self.reset(state, if is_answered { Reason::NO_ERROR } else { Reason::CANCEL }, Aborted::Reset);
         self.discard_body(state);
+        self.heads_bytes_left += state.head_bytes;
         self.streams_in_use -= 1;
         if self.streams_in_use == 0 && self.role == Role::Client {
             self.unused_since = clock::now();

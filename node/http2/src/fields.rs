@@ -41,7 +41,8 @@ pub(crate) struct Fields {
     pseudo: u8,
     has_headers: bool,
     is_malformed: bool,
-    bytes: usize,
+    /// The size of the list (RFC 9113 §6.5.2).
+    pub(crate) bytes: usize,
 }
 
 impl Fields {

@@ -43,10 +43,17 @@ pub struct Limits {
     pub write_timeout: Duration,
 }
 
+impl Limits {
+    /// Bytes of the header lists of all streams of a connection. HPACK lets a client fill each for a few bytes.
+    pub(crate) fn heads_bytes_max(&self) -> usize {
+        (self.streams_max as usize / 10).max(100).saturating_mul(self.header_list_bytes_max as usize)
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            streams_max: 100,
+            streams_max: 1000,
             stream_window_bytes: 64 << 10,
             connection_window_bytes: 1 << 20,
             header_list_bytes_max: 64 << 10,

@@ -141,6 +141,10 @@ where
                     self.handler.refused(&malformed, b"");
                     continue;
                 }
+                Arrival::LimitReached => {
+                    self.handler.stream_limit_reached();
+                    continue;
+                }
             };
             self.begun += 1;
             let head = request::check(fields, self.limits).map_err(|malformed| {

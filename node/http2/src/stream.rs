@@ -21,6 +21,8 @@ pub(crate) type SharedState = Rc<RefCell<State>>;
 pub(crate) struct State {
     pub(crate) id: u32,
     handles: u32,
+    /// What its request's head takes of [`Limits::heads_bytes_max`](crate::Limits::heads_bytes_max).
+    pub(crate) head_bytes: usize,
     pub(crate) aborted: Option<Aborted>,
     /// Set whenever we send a part of a body. One direction of a gRPC call may be silent for as long as the other isn't.
     pub(crate) is_active: bool,
@@ -66,6 +68,7 @@ impl State {
         Rc::new(RefCell::new(Self {
             id,
             handles: 0,
+            head_bytes: 0,
             aborted: None,
             is_active: false,
             send_window: send_window.into(),

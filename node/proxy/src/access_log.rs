@@ -12,7 +12,7 @@ use std::{
     cell::{Cell, RefCell},
     rc::Rc,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use octelium_api::Reference;
@@ -33,6 +33,8 @@ use super::{
 pub const BUFFER_BYTES: usize = 128 << 10;
 /// How long a record may wait in a worker.
 pub const FLUSH_EVERY: Duration = Duration::from_millis(100);
+
+const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The event names of OTLP log records.
 const FINAL_EVENT: &str = "octelium.access";
@@ -57,6 +59,7 @@ struct Inner {
     sink: Option<Box<dyn Sink>>,
     buffer: RefCell<Vec<u8>>,
     is_cut: Cell<bool>,
+    warned_at: Cell<Option<Instant>>,
     recorder: Recorder,
     region: Option<Reference>,
 }
@@ -88,7 +91,15 @@ impl AccessLog {
         recorder: Recorder,
         region: Option<Reference>,
     ) -> Self {
-        Self(Rc::new(Inner { counts, sink, buffer: RefCell::default(), is_cut: Cell::new(false), recorder, region }))
+        Self(Rc::new(Inner {
+            counts,
+            sink,
+            buffer: RefCell::default(),
+            is_cut: Cell::new(false),
+            warned_at: Cell::new(None),
+            recorder,
+            region,
+        }))
     }
 
     /// Hands over what is buffered.
@@ -121,6 +132,19 @@ impl AccessLog {
                     |out| record::refused(out, id, now, peer, malformed),
                 );
             });
+        }
+    }
+
+    /// Counts an HTTP/2 connection that has reached its limit of streams, and warns of it now and then.
+    pub fn stream_limit_reached(&self, peer: &Peer) {
+        self.0.counts.stream_limit_reached();
+        let now = Instant::now();
+        if self.0.warned_at.get().is_none_or(|at| now - at >= WARN_EVERY) {
+            self.0.warned_at.set(Some(now));
+            tracing::warn!(
+                client = &*peer.ip,
+                "an HTTP/2 connection has reached http2StreamsMax, so its further requests wait; raise the setting or use more connections"
+            );
         }
     }
 

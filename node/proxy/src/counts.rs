@@ -22,11 +22,16 @@ pub(crate) fn class(status: Option<u16>) -> usize {
 pub struct Counts {
     by_class: [AtomicU64; CLASSES.len()],
     by_code: [AtomicU64; Code::ALL.len()],
+    stream_limits: AtomicU64,
 }
 
 impl Default for Counts {
     fn default() -> Self {
-        Self { by_class: Default::default(), by_code: std::array::from_fn(|_| AtomicU64::new(0)) }
+        Self {
+            by_class: Default::default(),
+            by_code: std::array::from_fn(|_| AtomicU64::new(0)),
+            stream_limits: AtomicU64::new(0),
+        }
     }
 }
 
@@ -37,6 +42,11 @@ impl Counts {
         if let Some(code) = refused {
             add_one(&self.by_code[code as usize]);
         }
+    }
+
+    /// Counts an HTTP/2 connection that has reached its limit of streams.
+    pub fn stream_limit_reached(&self) {
+        add_one(&self.stream_limits);
     }
 }
 
@@ -61,6 +71,11 @@ impl Totals {
     pub fn by_class(&self) -> [u64; CLASSES.len()] {
         let workers = self.0.lock();
         std::array::from_fn(|class| workers.iter().map(|counts| counts.by_class[class].load(Relaxed)).sum())
+    }
+
+    /// How often an HTTP/2 connection has reached its limit of streams.
+    pub fn stream_limits(&self) -> u64 {
+        self.0.lock().iter().map(|counts| counts.stream_limits.load(Relaxed)).sum()
     }
 
     /// Refused requests by their code, in the order of [`Code::ALL`].

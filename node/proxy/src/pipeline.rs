@@ -94,6 +94,10 @@ impl Handler for Connection {
         self.proxy.access_log.refused(self.proxy.next_id(), &self.peer, malformed);
     }
 
+    fn stream_limit_reached(&self) {
+        self.proxy.access_log.stream_limit_reached(&self.peer);
+    }
+
     fn sending(&self, is_so: bool) {
         self.permit.set_sending(is_so);
     }

@@ -392,3 +392,24 @@ async fn h_a6_an_upstream_may_speak_http2() {
     cluster.api.apply(&[service("secure", "", with_tls(old.port()))]).await;
     assert_eq!(cluster.call(&get("secure", "/").token(&token)).await.short(), (502, "UPSTREAM_UNREACHABLE"));
 }
+
+#[tokio::test]
+async fn a_connection_that_reaches_its_stream_limit_is_reported() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = ["--http2-streams-max", "2", "--metrics-listen", "127.0.0.1:0"];
+    let node = crate::support::process::Process::start(directory.path(), &settings, &[]).await.unwrap();
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let anonymous = json!({ "isAnonymous": true, "authorization": null });
+    node.api().await.apply(&[service("svc", &format!("http://{}", silent.local_addr().unwrap()), anonymous)]).await;
+    let mut client = plain(node.http).await;
+    let mut open = Vec::new();
+    for expected in [0.0, 1.0] {
+        let response = client.send_request(request("GET", "svc", "/"), true).unwrap();
+        open.push((response, soon("the request", silent.accept()).await.unwrap()));
+        let mut metrics = crate::support::http::Connection::plain(node.metrics.unwrap()).await;
+        let text = metrics.call(&crate::support::http::get("metrics", "/metrics")).await.text();
+        assert_eq!(crate::metrics::value(&text, "octelium_http2_stream_limit_reached_total"), expected);
+    }
+    drop(open);
+    assert!(node.signal("TERM").await.errors.contains("has reached http2StreamsMax"));
+}

@@ -61,18 +61,23 @@ impl Connection {
             self.refuse(StatusCode::BAD_REQUEST, "request breaks HTTP/2's rules");
             return Ok(self.flood_guard.count_fault()?);
         }
-        if self.streams.len() >= self.streams_max {
+        let head_bytes = fields.bytes.min(self.header_list_bytes_max);
+        if self.streams.len() >= self.streams_max || head_bytes > self.heads_bytes_left {
             self.send_reset(id, Reason::REFUSED_STREAM);
             self.refuse(StatusCode::TOO_MANY_REQUESTS, "more streams at once than allowed");
             return Ok(());
         }
+        self.heads_bytes_left -= head_bytes;
         let shared = self.add_stream(id);
         {
             let state = &mut *shared.borrow_mut();
             (state.expected, state.is_received) = (fields.length, is_last);
-            state.unanswered_since = Some(clock::now());
+            (state.head_bytes, state.unanswered_since) = (head_bytes, Some(clock::now()));
         }
         self.arrivals.push(Arrival::Request(shared, fields));
+        if self.streams.len() == self.streams_max {
+            self.arrivals.push(Arrival::LimitReached);
+        }
         Ok(())
     }
 

@@ -224,6 +224,23 @@ fn there_are_never_more_streams_than_allowed() {
     });
 }
 
+#[test]
+fn many_streams_can_not_all_have_the_largest_head() {
+    run(async {
+        let handler = act(async |_: Request<Body>| std::future::pending().await);
+        let mut peer = Peer::new(handler, Limits { header_list_bytes_max: 4096, ..Limits::default() }).await;
+        let head = crate::support::with(&GET, &[("x", &"y".repeat(3880))]);
+        let large = |stream| frame(HEADERS, END_STREAM | END_HEADERS, stream, &head);
+        peer.send(&repeat(101, |at| large(2 * at as u32 + 1))).await;
+        let refused = peer.next().await.unwrap();
+        assert_eq!((refused.stream, refused.code()), (201, 7));
+        peer.send(&reset(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        peer.send(&[large(203), frame(PING, 0, 0, &[7; 8])].concat()).await;
+        assert_eq!(peer.next().await.unwrap().kind, PING);
+    });
+}
+
 /// What gRPC does for each message, unless its last PING is still under way.
 async fn measure(peer: &mut Peer) {
     peer.send(&[frame(WINDOW_UPDATE, 0, 0, &4_u32.to_be_bytes()), frame(PING, 0, 0, &[2; 8])].concat()).await;

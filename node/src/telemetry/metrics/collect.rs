@@ -70,6 +70,11 @@ impl Sources {
             "Connections that were closed at once, by the setting that says so",
             &refused,
         );
+        out.counter(
+            "octelium.http2_stream_limit_reached",
+            "How often a caller's connection reached http2StreamsMax",
+            self.totals.stream_limits(),
+        );
         out.gauge(
             "octelium.requests_under_way",
             "Requests of callers whose answers aren't complete",
