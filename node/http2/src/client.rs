@@ -3,6 +3,7 @@
 mod connection;
 mod exchange;
 mod request;
+mod watchdog;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -177,7 +178,10 @@ impl Pool {
             upstream.connections.borrow_mut().push(connection.clone());
             Ok(connection)
         };
-        timeout(self.0.limits.connect_timeout, dialed).await.unwrap_or(Err(SendError::ConnectTimeout))
+        // If a new connection is silent too, the upstream may just be busy, and answer on the old one in time.
+        let suspect =
+            || upstream.first(|connection| connection.has_capacity(has_body)).ok_or(SendError::ConnectTimeout);
+        timeout(self.0.limits.connect_timeout, dialed).await.unwrap_or_else(|_| suspect())
     }
 
     /// Called before one more connection is added: closes the unused ones if there are too many.
@@ -194,8 +198,13 @@ impl Pool {
 impl Upstream {
     /// The first connection that can take a stream, so that later connections become idle and are closed.
     fn find(&self, has_body: bool) -> Option<Rc<PooledConnection>> {
+        self.first(|connection| connection.has_capacity(has_body) && !connection.is_suspect())
+    }
+
+    /// The first open connection that `fits`.
+    fn first(&self, fits: impl Fn(&PooledConnection) -> bool) -> Option<Rc<PooledConnection>> {
         let mut connections = self.connections.borrow_mut();
-        while let Some(index) = connections.iter().position(|connection| connection.has_capacity(has_body)) {
+        while let Some(index) = connections.iter().position(|connection| fits(connection)) {
             if connections[index].is_open() {
                 return Some(connections[index].clone());
             }

@@ -12,6 +12,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::Deref;
 use std::rc::Rc;
+use std::time::Duration;
 
 use octelium_http1::{MalformedRequest, clock};
 use tokio::time::Instant;
@@ -34,6 +35,9 @@ pub(crate) use send::Capacity;
 pub(crate) const SEND_BUDGET_BYTES: usize = 256 << 10;
 /// Streams that we reset and whose last frames may still come.
 const RESET_STREAMS_MAX: usize = 1000;
+
+/// An upstream that has been silent for this long is probed when one of its streams is given up.
+const SUSPECT_SILENCE: Duration = Duration::from_millis(100);
 
 /// Which end of the connection the gateway is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +81,7 @@ pub(crate) struct Connection {
     /// The open streams, in the order of their ids.
     streams: VecDeque<(u32, SharedState)>,
     /// The highest id that the client has used.
-    last_id: u32,
+    pub(crate) last_id: u32,
     reset_ids: VecDeque<u32>,
     /// What a server has yet to hand to its handler.
     pub(crate) arrivals: Vec<Arrival>,
@@ -118,6 +122,9 @@ pub(crate) struct Peer {
     /// The payload of its last answer to a PING.
     pub(crate) pong: Option<[u8; 8]>,
     pub(crate) bytes_read: u64,
+    /// When an upstream last sent anything, and whether it was probed since.
+    pub(crate) heard_at: Instant,
+    pub(crate) is_probed: bool,
 }
 
 impl Connection {
@@ -157,6 +164,8 @@ impl Connection {
                 goes_away: false,
                 pong: None,
                 bytes_read: 0,
+                heard_at: clock::now(),
+                is_probed: false,
             },
             final_id: None,
             is_abandoned: false,
@@ -245,6 +254,9 @@ impl Connection {
 
     /// Called when a stream's last handle is gone. A server that has answered needs no more of the request (RFC 9113 §8.1).
     pub(crate) fn drop_stream(&mut self, state: &mut State) {
+        if self.role == Role::Client && !state.is_closed() && clock::now() - self.peer.heard_at >= SUSPECT_SILENCE {
+            self.probe();
+        }
         let is_answered = self.role == Role::Server && state.is_sent;
         self.reset(state, if is_answered { Reason::NO_ERROR } else { Reason::CANCEL }, Aborted::Reset);
         self.discard_body(state);
@@ -255,6 +267,14 @@ impl Connection {
             if self.is_spent() {
                 self.outbox.wake_writer();
             }
+        }
+    }
+
+    /// Makes the peer send something. Not by PING: gRPC servers end a connection after a few of those.
+    pub(crate) fn probe(&mut self) {
+        self.peer.is_probed = true;
+        if !self.windows.awaits_acknowledgement() {
+            self.send_settings(&[]);
         }
     }
 

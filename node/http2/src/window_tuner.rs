@@ -65,6 +65,10 @@ impl WindowTuner {
         self.settings_sent_at = Some(Instant::now());
     }
 
+    pub(crate) fn awaits_acknowledgement(&self) -> bool {
+        self.settings_sent_at.is_some()
+    }
+
     pub(crate) fn settings_acknowledged(&mut self) {
         if let Some(sent_at) = self.settings_sent_at.take() {
             let took = sent_at.elapsed();
@@ -90,7 +94,7 @@ impl WindowTuner {
     /// Grows the windows if it may, and returns by how much: a stream's and the connection's. `streams`: how many streams
     /// must be able to use a whole window at the same time.
     pub(crate) fn grow(&mut self, streams: usize) -> Option<(u32, u32)> {
-        if self.settings_sent_at.is_some() || self.stream >= STREAM_BYTES_MAX {
+        if self.awaits_acknowledgement() || self.stream >= STREAM_BYTES_MAX {
             return None;
         }
         let stream = self.stream.saturating_mul(2).min(STREAM_BYTES_MAX);

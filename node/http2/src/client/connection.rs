@@ -12,6 +12,7 @@ use octelium_http1::{PoolLimits, SendError, clock};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
+use super::watchdog::Watchdog;
 use crate::Limits;
 use crate::connection::{Connection, Role, SEND_BUDGET_BYTES, Shared};
 use crate::error::{Aborted, Reason};
@@ -77,8 +78,15 @@ impl PooledConnection {
             }
             Err(_) => return Err(SendError::Framing("the upstream doesn't speak HTTP/2")),
         }
+        let mut watchdog = Watchdog::new(&shared.borrow(), limits.response_head_timeout);
         tokio::task::spawn_local(async move {
-            let why = poll_fn(|cx| poll_turn(&mut wire, cx)).await;
+            let why = poll_fn(|cx| match poll_turn(&mut wire, cx) {
+                Poll::Pending => {
+                    watchdog.poll(&mut wire.connection.borrow_mut(), cx).map(|()| Aborted::Io(io::ErrorKind::TimedOut))
+                }
+                ended => ended,
+            })
+            .await;
             wire.connection.borrow_mut().end(why);
             wire.close(LINGER).await;
         });
@@ -89,6 +97,11 @@ impl PooledConnection {
     /// Whether new streams may be begun, now or later.
     pub(super) fn is_open(&self) -> bool {
         self.shared.borrow().takes_streams() && !self.is_retired.get() && clock::now() < self.expires_at
+    }
+
+    /// Whether the upstream has yet to answer a probe.
+    pub(super) fn is_suspect(&self) -> bool {
+        self.shared.borrow().peer.is_probed
     }
 
     pub(super) fn has_capacity(&self, has_body: bool) -> bool {

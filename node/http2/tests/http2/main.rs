@@ -13,5 +13,6 @@ mod lifetime;
 mod malformed;
 mod random;
 mod responses;
+mod silence;
 mod support;
 mod upstream;

@@ -19,13 +19,13 @@ use crate::support::{
 };
 
 /// Dials upstreams that `make` starts on the far end.
-struct Dial<F> {
+pub struct Dial<F> {
     make: F,
-    dialed: Cell<usize>,
+    pub dialed: Cell<usize>,
 }
 
 impl<F: Fn(DuplexStream)> Dial<F> {
-    fn new(make: F) -> Self {
+    pub fn new(make: F) -> Self {
         Self { make, dialed: Cell::new(0) }
     }
 }
@@ -90,11 +90,11 @@ fn answering(answer: impl FnMut(u32) -> Option<Vec<u8>> + 'static) -> Dial<impl 
     })
 }
 
-fn request(method: &str, path: &str, body: impl Into<Body>) -> Request<Body> {
+pub fn request(method: &str, path: &str, body: impl Into<Body>) -> Request<Body> {
     Request::builder().method(method).uri(path).header("host", "a.test").body(body.into()).unwrap()
 }
 
-async fn all(response: Response<Body>) -> Result<Vec<u8>, String> {
+pub async fn all(response: Response<Body>) -> Result<Vec<u8>, String> {
     response.into_body().collect(1 << 20).await.map(|body| body.to_vec()).map_err(|error| error.to_string())
 }
 
