@@ -95,6 +95,8 @@ pub(crate) struct Connection {
     pub(crate) peer: Peer,
     /// The last stream id of our final GOAWAY.
     final_id: Option<u32>,
+    /// Streams that we have reset.
+    pub(crate) resets_sent: u64,
     /// Whether a client's pool has dropped the connection.
     pub(crate) is_abandoned: bool,
     pub(crate) has_ended: bool,
@@ -168,6 +170,7 @@ impl Connection {
                 is_probed: false,
             },
             final_id: None,
+            resets_sent: 0,
             is_abandoned: false,
             has_ended: false,
         };
@@ -244,6 +247,7 @@ impl Connection {
 
     fn send_reset(&mut self, id: u32, reason: Reason) {
         frame::write(self.outbox.frames(), frame::RST_STREAM, 0, id, &reason.0.to_be_bytes());
+        self.resets_sent += 1;
         if self.role == Role::Server {
             if self.reset_ids.len() == RESET_STREAMS_MAX {
                 self.reset_ids.pop_front();

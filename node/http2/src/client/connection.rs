@@ -30,6 +30,9 @@ const CONTROL_FRAMES_MAX: u32 = 10_000;
 const WINDOW_BYTES_MIN: i64 = 16 << 10;
 /// With more bytes than this that the upstream hasn't taken, a connection gets no more streams.
 const OUTBOX_BYTES_MAX: usize = 2 * SEND_BUDGET_BYTES;
+/// After this many resets a connection gets no more streams. Upstreams take many for a flood and end the connection, with the
+/// streams of other callers. The streams that are open may add as many again.
+const RESETS_MAX: u64 = 100;
 /// How long the upstream may take to close after our GOAWAY.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -96,7 +99,11 @@ impl PooledConnection {
 
     /// Whether new streams may be begun, now or later.
     pub(super) fn is_open(&self) -> bool {
-        self.shared.borrow().takes_streams() && !self.is_retired.get() && clock::now() < self.expires_at
+        let connection = self.shared.borrow();
+        connection.takes_streams()
+            && connection.resets_sent < RESETS_MAX
+            && !self.is_retired.get()
+            && clock::now() < self.expires_at
     }
 
     /// Whether the upstream has yet to answer a probe.

@@ -445,6 +445,28 @@ fn uploads_that_are_answered_early_end_no_other_stream() {
     });
 }
 
+#[test]
+fn one_caller_who_cancels_ends_no_other_stream() {
+    run(async {
+        let dial = good(Limits { resets_max: 200, ..Limits::default() }, async |request: Request<Body>| {
+            if request.uri().path() == "/hang" {
+                std::future::pending::<()>().await;
+            }
+            text(ticks(1, Duration::from_secs(10)))
+        });
+        let pool = Pool::new(PoolLimits::default());
+        let other = pool.send("k", &dial, request("GET", "/", Body::empty())).await.unwrap();
+        for _ in 0..5000 {
+            tokio::select! {
+                biased;
+                _ = pool.send("k", &dial, request("GET", "/hang", Body::empty())) => panic!("nobody answers it"),
+                () = async { for _ in 0..5 { tokio::task::yield_now().await } } => {}
+            }
+        }
+        assert_eq!(all(other).await.unwrap(), b"tick");
+    });
+}
+
 /// One byte at a time, without an end.
 struct Crumbs(usize);
 
