@@ -19,13 +19,19 @@ use tokio::time::{Instant, timeout};
 use connection::PooledConnection;
 use request::RequestHead;
 
+/// How often a request is sent again because its connection had served its last one. Of a full connection's streams, at least
+/// one is served each time.
+const ROTATIONS_MAX: usize = connection::STREAMS_MAX;
+
 /// How a request is sent.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct SendOptions {
+#[derive(Clone, Copy, Default)]
+pub struct SendOptions<'a> {
     /// Whether its scheme is `https`.
     pub is_https: bool,
     /// Whether it is a gRPC call. Its server sends the head with the first message, which may take as long as any other.
     pub is_call: bool,
+    /// Gives a streamed body again from its start, if that was kept.
+    pub replay: Option<&'a dyn Fn() -> Option<Body>>,
 }
 
 /// Upstream connections of one thread; clones share them. Must be used within a `LocalSet`: each connection is a task.
@@ -57,8 +63,9 @@ impl Pool {
     /// `Host` becomes `:authority`; the caller sets it. The engine owns `Content-Length`, `Expect` and what belongs to a
     /// connection.
     ///
-    /// A request whose body can be sent twice is sent once more if the upstream didn't begin it (REFUSED_STREAM, GOAWAY, or a
-    /// connection that had ended before), or if it is idempotent and the connection closed without another byte.
+    /// A request whose body can be sent twice is sent again if the upstream didn't begin it (REFUSED_STREAM, GOAWAY, or a
+    /// connection that had ended before), or if it is idempotent and the connection closed without another byte. That
+    /// happens once, not counting connections that went away after they had served others.
     ///
     /// # Errors
     /// Why there is no response.
@@ -67,14 +74,15 @@ impl Pool {
         key: &str,
         connect: &C,
         mut request: Request,
-        options: SendOptions,
+        options: SendOptions<'_>,
     ) -> Result<Response, SendError> {
         let limits = &self.0.limits;
         let head_timeout =
             if options.is_call { limits.event_stream_idle_timeout } else { limits.response_head_timeout };
         let mut body = std::mem::take(&mut request.body);
         let head = RequestHead::new(&request, options.is_https)?;
-        let (has_body, mut again) = (!body.is_end(), body.replay());
+        let (has_body, whole) = (!body.is_end(), body.as_whole());
+        let (mut rotations_left, mut resends_left) = (ROTATIONS_MAX, 1);
         loop {
             let connection = match self.find(key, has_body) {
                 Some(connection) => connection,
@@ -82,10 +90,17 @@ impl Pool {
                 None => Box::pin(self.dial(key, connect, has_body)).await?,
             };
             // The stream begins before anything else runs, so nobody can take its place.
-            match exchange::send(&connection, &head, body, head_timeout, limits).await {
+            let failed = match exchange::send(&connection, &head, body, head_timeout, limits).await {
                 Ok(response) => return Ok(response),
-                Err(failed) => body = again.take().filter(|_| failed.is_retryable).ok_or(failed.error)?,
+                Err(failed) => failed,
+            };
+            let left =
+                if connection.shared.borrow().peer.has_rotated { &mut rotations_left } else { &mut resends_left };
+            if !failed.is_retryable || *left == 0 {
+                return Err(failed.error);
             }
+            *left -= 1;
+            body = whole.clone().map(Body::full).or_else(|| options.replay?()).ok_or(failed.error)?;
         }
     }
 
@@ -99,31 +114,22 @@ impl Pool {
         connect: &C,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, SendError> {
-        self.send_converted(key, connect, request, false).await
+        self.send_with(key, connect, request, SendOptions::default()).await
     }
 
-    /// The same for a gRPC call.
+    /// The same with options, of which the `Uri` sets `is_https`.
     ///
     /// # Errors
     /// Why there is no response.
-    pub async fn send_call<C: Connect>(
+    pub async fn send_with<C: Connect>(
         &self,
         key: &str,
         connect: &C,
         request: http::Request<Body>,
-    ) -> Result<http::Response<Body>, SendError> {
-        self.send_converted(key, connect, request, true).await
-    }
-
-    async fn send_converted<C: Connect>(
-        &self,
-        key: &str,
-        connect: &C,
-        request: http::Request<Body>,
-        is_call: bool,
+        options: SendOptions<'_>,
     ) -> Result<http::Response<Body>, SendError> {
         let (parts, body) = request.into_parts();
-        let options = SendOptions { is_https: parts.uri.scheme() == Some(&Scheme::HTTPS), is_call };
+        let options = SendOptions { is_https: parts.uri.scheme() == Some(&Scheme::HTTPS), ..options };
         let target = parts.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let request = Request { headers: Headers::from(&parts.headers), body, ..Request::new(parts.method, target) };
         let Response { status, headers, body, .. } = self.forward(key, connect, request, options).await?;

@@ -121,6 +121,8 @@ pub(crate) struct Peer {
     pub(crate) streams_max: usize,
     stream_window: u32,
     pub(crate) goes_away: bool,
+    /// Whether its GOAWAY accepted some streams and not others.
+    pub(crate) has_rotated: bool,
     /// The payload of its last answer to a PING.
     pub(crate) pong: Option<[u8; 8]>,
     pub(crate) bytes_read: u64,
@@ -164,6 +166,7 @@ impl Connection {
                 streams_max: usize::MAX,
                 stream_window: FIRST_WINDOW,
                 goes_away: false,
+                has_rotated: false,
                 pong: None,
                 bytes_read: 0,
                 heard_at: clock::now(),

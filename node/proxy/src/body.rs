@@ -100,6 +100,11 @@ pub fn reserve(request: &exchange::Request) -> Box<dyn octelium_plugins::Reserva
     Box::new(Reservation::of(request))
 }
 
+/// An empty reservation for a copy that is useful but not needed.
+pub fn reserve_spare(request: Option<&exchange::Request>) -> Box<dyn octelium_plugins::Reservation> {
+    Box::new(request.map_or(Reservation { bytes: 0, address_usage: None }, Reservation::of))
+}
+
 /// Buffers the body if `reads` or the Service's settings ask for it.
 ///
 /// # Errors

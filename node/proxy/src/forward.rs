@@ -8,6 +8,7 @@ mod empty_body;
 pub mod endpoints;
 mod health;
 mod interims;
+pub(crate) mod recording;
 pub mod resolver;
 pub(crate) mod retry;
 pub mod tcp;
@@ -23,7 +24,7 @@ use octelium_actors::{
     router::{Choice, EffectiveConfig, Route, Routes, Scheme, Upstream, UpstreamAuth},
     sessions::Sessions,
 };
-use octelium_http::{BodyError, Headers, Interims, Request, Response};
+use octelium_http::{Body, BodyError, Headers, Interims, Request, Response};
 use octelium_http1::{Pool, SendError};
 use octelium_http2::SendOptions;
 use octelium_plugins::path;
@@ -33,11 +34,12 @@ use self::{
     connect::{Connector, Dialer},
     destinations::Destination,
     endpoints::Endpoints,
+    recording::Recording,
     tunnel::Tunnels,
 };
 use super::{
     access_log::AccessLog,
-    cors,
+    body, cors,
     exchange::{Exchange, Target},
     grpc, header_rules, in_flight,
     respond::{self, Code, Rejection},
@@ -167,7 +169,7 @@ impl Forwarder {
             target,
             version: Version::HTTP_11,
             headers,
-            body: trailers::strip(std::mem::take(&mut exchange.request.body), upstream.is_http2),
+            body: std::mem::take(&mut exchange.request.body),
             wants_websocket: exchange.request.wants_websocket,
             interims: std::mem::take(&mut exchange.request.interims),
         };
@@ -183,9 +185,15 @@ impl Forwarder {
             let upstream = for_upgrade.as_deref().unwrap_or(upstream);
             let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
             let sent = if upstream.is_http2 {
-                let sending = pin!(self.over_http2(connector.pool_key(), &connector, request));
+                let recording = record(exchange, &mut request, true);
+                if let Some(body) = recording.as_ref().and_then(Recording::body) {
+                    request.body = body;
+                }
+                let replay = || recording.as_ref()?.body();
+                let sending = pin!(self.over_http2(connector.pool_key(), &connector, request, &replay));
                 in_flight::or_revoked(exchange, sending).await?
             } else {
+                request.body = trailers::strip(std::mem::take(&mut request.body));
                 let sending = pin!(self.pool.send(connector.pool_key(), &connector, request));
                 in_flight::or_revoked(exchange, sending).await?
             };
@@ -223,6 +231,7 @@ impl Forwarder {
         Destination { upstream, via }: Destination<'_>,
         routes: &Routes,
         request: Request,
+        replay: &dyn Fn() -> Option<Body>,
     ) -> Result<Result<Response, SendError>, Rejection> {
         let for_upgrade = for_upgrade(upstream, &request);
         let upstream = for_upgrade.as_deref().unwrap_or(upstream);
@@ -233,7 +242,7 @@ impl Forwarder {
             None => connector.pool_key(),
         };
         if upstream.is_http2 {
-            return Ok(self.over_http2(key, &connector, request).await);
+            return Ok(self.over_http2(key, &connector, request, replay).await);
         }
         Ok(self.pool.send(key, &connector, request).await)
     }
@@ -243,14 +252,23 @@ impl Forwarder {
         key: &str,
         connector: &Connector<'_>,
         mut request: Request,
+        replay: &dyn Fn() -> Option<Body>,
     ) -> impl Future<Output = Result<Response, SendError>> {
         let upstream = connector.upstream;
         if upstream.is_grpc {
             request.interims = Interims::default();
         }
-        let options = SendOptions { is_https: upstream.scheme == Scheme::Https, is_call: upstream.is_grpc };
+        let options =
+            SendOptions { is_https: upstream.scheme == Scheme::Https, is_call: upstream.is_grpc, replay: Some(replay) };
         self.http2.forward(key, connector, request, options)
     }
+}
+
+/// Takes a streamed body out of a request. Only over HTTP/2 can an upstream say that it never began one, so only then is its
+/// start kept.
+fn record(exchange: &Exchange, request: &mut Request, is_http2: bool) -> Option<Recording> {
+    let reservation = || is_http2.then(|| body::reserve_spare(Some(&exchange.request)));
+    request.body.as_whole().is_none().then(|| Recording::new(std::mem::take(&mut request.body), reservation()))
 }
 
 /// What replaces an HTTP/2 upstream for a WebSocket: few servers offer those over HTTP/2 (RFC 8441).

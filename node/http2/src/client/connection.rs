@@ -10,7 +10,7 @@ use std::time::Duration;
 use octelium_http1::shared::Timer;
 use octelium_http1::{PoolLimits, SendError, clock};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::watchdog::Watchdog;
 use crate::Limits;
@@ -19,7 +19,7 @@ use crate::error::{Aborted, Reason};
 use crate::wire::{ReadEnd, Wire};
 
 /// Streams on one connection; the upstream may want fewer.
-const STREAMS_MAX: usize = 100;
+pub(super) const STREAMS_MAX: usize = 100;
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 /// Window for all streams: different callers share a connection, and one who doesn't read must not stop the others.
 const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX as u32 * STREAM_WINDOW_BYTES;
@@ -90,6 +90,11 @@ impl PooledConnection {
                 ended => ended,
             })
             .await;
+            if matches!(why, Aborted::Io(io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)) {
+                // A write may fail before the upstream's last frames were read: responses, and which streams it never began.
+                wire.connection.borrow_mut().peer.goes_away = true;
+                timeout(LINGER, poll_fn(|cx| wire.poll_read(cx, || {}))).await.ok();
+            }
             wire.connection.borrow_mut().end(why);
             wire.close(LINGER).await;
         });

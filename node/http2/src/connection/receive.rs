@@ -220,7 +220,9 @@ impl Connection {
         let &[a, b, c, d, ..] = payload.first_chunk::<8>().ok_or(WRONG_SIZE)?;
         self.peer.goes_away = true;
         if self.role == Role::Client {
-            let processed = self.streams.partition_point(|(id, _)| *id <= frame::u31([a, b, c, d]));
+            let last_id = frame::u31([a, b, c, d]);
+            self.peer.has_rotated = (1..self.last_id).contains(&last_id);
+            let processed = self.streams.partition_point(|(id, _)| *id <= last_id);
             self.streams.drain(processed..).for_each(|(_, state)| state.borrow_mut().abort(Aborted::Unprocessed));
         }
         Ok(())

@@ -280,6 +280,25 @@ fn a_request_that_the_upstream_refused_untouched_is_sent_once_more() {
     }
 }
 
+/// As nginx with `keepalive_requests 2`.
+#[test]
+fn requests_move_on_from_connections_that_serve_only_a_few() {
+    run(async {
+        let goaway = frame(GOAWAY, 0, 0, &[0, 0, 0, 3, 0, 0, 0, 0]);
+        let dial = answering(move |stream| match stream {
+            1 => Some(ok(1)),
+            3 => Some([goaway.clone(), ok(3)].concat()),
+            _ => Some(Vec::new()),
+        });
+        let pool = Pool::new(PoolLimits::default());
+        let streamed = || Some(Body::with_trailers("abc".into(), Some(HeaderMap::new())));
+        let options = SendOptions { replay: Some(&streamed), ..SendOptions::default() };
+        let sends = (0..40).map(|_| pool.send_with("k", &dial, request("POST", "/", streamed().unwrap()), options));
+        futures_util::future::try_join_all(sends).await.unwrap();
+        assert_eq!(dial.dialed.get(), 20);
+    });
+}
+
 #[test]
 fn a_connection_that_goes_away_finishes_and_is_used_no_more() {
     run(async {
@@ -587,7 +606,7 @@ fn the_head_of_a_grpc_response_may_take_as_long_as_a_message() {
             let mut call = request("POST", "/", full("abc"));
             call.headers_mut().insert("content-type", "application/grpc".parse().unwrap());
             let pool = Pool::new(PoolLimits::default());
-            let sent = if is_call { pool.send_call("k", &dial, call).await } else { pool.send("k", &dial, call).await };
+            let sent = pool.send_with("k", &dial, call, SendOptions { is_call, ..SendOptions::default() }).await;
             assert_eq!(sent.is_ok(), arrives, "{is_call} {seconds}");
         });
     }

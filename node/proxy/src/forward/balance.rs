@@ -1,20 +1,18 @@
 //! Balances requests over upstreams and connected Sessions that serve the same.
 
 use std::{
-    cell::RefCell,
     pin::pin,
-    rc::Rc,
-    task::{Context, Poll},
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
-use http::{HeaderMap, header};
+use http::header;
 use octelium_actors::router::{Delivery, EffectiveConfig, Route, Routes};
-use octelium_http::{Body, BodyError, Request, Response, Source};
+use octelium_http::{Body, Request, Response};
 use octelium_http1::SendError;
 
-use super::{Forwarder, destinations::Destinations, ending, tunnel, upstream_auth::Credential};
+use super::{
+    Forwarder, destinations::Destinations, ending, record, recording::Recording, tunnel, upstream_auth::Credential,
+};
 use crate::{exchange::Exchange, header_rules, in_flight, respond::Rejection, telemetry::timeline::Operation};
 
 /// How long a request waits for a client whose tunnel can't be reached while its Session still counts as connected. The
@@ -43,36 +41,40 @@ struct Resends {
 
 /// A request that may be sent more than once.
 pub(super) struct ReplayableRequest {
-    /// The request without its `Host` header and its body.
+    /// The request without its `Host` header, and without its body if that is streamed.
     pub(super) head: Request,
-    body: Rc<RefCell<Body>>,
-    /// Whether the whole body can be sent again, however much of it was sent before.
-    pub(super) is_whole: bool,
+    streamed: Option<Recording>,
 }
 
 impl ReplayableRequest {
-    pub(super) fn new(mut head: Request) -> Self {
+    pub(super) fn new(exchange: &Exchange, mut head: Request, delivery: &Delivery) -> Self {
         head.headers.remove(header::HOST);
-        let body = std::mem::take(&mut head.body);
-        // Checked before the first attempt: a stream that was read to its end looks like an empty body.
-        let is_whole = body.replay().is_some();
-        Self { head, body: Rc::new(RefCell::new(body)), is_whole }
+        let streamed = record(exchange, &mut head, delivery.endpoints.iter().any(|upstream| upstream.is_http2));
+        Self { head, streamed }
     }
 
-    /// The request for one attempt. A streamed body is shared: it is whole for the next attempt if this one doesn't
-    /// begin to read it.
-    fn copy(&self) -> Request {
-        let body = self.body.borrow().replay();
-        Request {
+    /// Whether the whole body can be sent again, however much of it was sent before.
+    pub(super) fn is_whole(&self) -> bool {
+        self.streamed.is_none()
+    }
+
+    /// The body from its start, unless that is lost.
+    fn body(&self) -> Option<Body> {
+        self.streamed.as_ref().map_or_else(|| self.head.body.replay(), Recording::body)
+    }
+
+    /// The request for one attempt.
+    fn copy(&self) -> Option<Request> {
+        Some(Request {
             method: self.head.method.clone(),
             host: String::new(),
             target: self.head.target.clone(),
             version: self.head.version,
             headers: self.head.headers.clone(),
-            body: body.unwrap_or_else(|| Body::from_source(SharedBody(self.body.clone()))),
+            body: self.body()?,
             wants_websocket: self.head.wants_websocket,
             interims: self.head.interims.clone(),
-        }
+        })
     }
 }
 
@@ -128,7 +130,7 @@ impl Forwarder {
             resends.is_due = false;
             let upstream = destination.upstream;
             exchange.request.upstream_session = destination.via.map(|serving| serving.session.clone());
-            let mut request = replayable.copy();
+            let Some(mut request) = replayable.copy() else { break };
             header_rules::set_host(
                 attempt.config.headers.as_ref(),
                 exchange,
@@ -144,8 +146,9 @@ impl Forwarder {
                 credential.sign(&request.method, &request.target, &mut request.headers);
             }
             exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
-            let sent =
-                in_flight::or_revoked(exchange, pin!(self.send_once(destination, attempt.routes, request))).await??;
+            let replay = || replayable.body();
+            let sending = pin!(self.send_once(destination, attempt.routes, request, &replay));
+            let sent = in_flight::or_revoked(exchange, sending).await??;
             exchange.request.timeline.end(ending(&sent));
             now = Instant::now();
             match &sent {
@@ -163,7 +166,7 @@ impl Forwarder {
                 }
                 Err(SendError::Closed | SendError::Reset(_) | SendError::Io(_)) => {
                     guard.broken(now);
-                    let is_safe = replayable.is_whole && replayable.head.method.is_idempotent();
+                    let is_safe = replayable.is_whole() && replayable.head.method.is_idempotent();
                     if destination.via.is_some() && is_safe && resends.count < RESENDS_MAX {
                         *resends = Resends { count: resends.count + 1, is_due: true };
                         failure = Some(sent);
@@ -175,26 +178,5 @@ impl Forwarder {
             return Ok(sent);
         }
         Ok(failure.unwrap_or(Err(SendError::Closed)))
-    }
-}
-
-/// Lets an attempt read a body that stays available to the next attempt.
-struct SharedBody(Rc<RefCell<Body>>);
-
-impl Source for SharedBody {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
-        self.0.borrow_mut().poll_next(cx)
-    }
-
-    fn length(&self) -> Option<u64> {
-        self.0.borrow().length()
-    }
-
-    fn take_trailers(&mut self) -> Option<HeaderMap> {
-        self.0.borrow_mut().take_trailers()
-    }
-
-    fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
-        self.0.borrow_mut().poll_progress(cx)
     }
 }

@@ -29,7 +29,7 @@ impl Forwarder {
         if delivery.retry.is_some() {
             request.body = body::buffer_for_retry(exchange, attempt.route, request.body).await?;
         }
-        let mut replayable = ReplayableRequest::new(request);
+        let mut replayable = ReplayableRequest::new(exchange, request, delivery);
         let began = Instant::now();
         let (mut attempts, mut pause) = (0, Duration::ZERO);
         loop {
@@ -81,7 +81,7 @@ fn should_retry(retry: &Retry, replayable: &ReplayableRequest, sent: &Result<Res
     };
     let is_asked = retry.statuses.contains(&status) || (retry.server_errors && status.is_server_error());
     let is_harmless = matches!(status.as_u16(), 502..=504) && replayable.head.method.is_idempotent();
-    (is_asked || is_harmless) && replayable.is_whole
+    (is_asked || is_harmless) && replayable.is_whole()
 }
 
 /// The pause that the upstream asks for by `Retry-After`: seconds, or until a date (RFC 9110 §10.2.3).

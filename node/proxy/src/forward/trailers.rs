@@ -6,11 +6,10 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use octelium_http::{Body, BodyError, Source};
 
-/// The same body, without trailers.
-pub fn strip(body: Body, is_http2: bool) -> Body {
-    // A body in memory has no trailers. Over HTTP/1.1, none can follow a body of known length.
-    let has_none = if is_http2 { body.replay().is_some() } else { body.length().is_some() };
-    if has_none { body } else { Body::from_source(WithoutTrailers(body)) }
+/// The same body without trailers, for HTTP/1.1. Other bodies lose them in a [`Recording`](super::recording::Recording).
+pub fn strip(body: Body) -> Body {
+    // None can follow a body of known length.
+    if body.length().is_some() { body } else { Body::from_source(WithoutTrailers(body)) }
 }
 
 struct WithoutTrailers(Body);

@@ -5,9 +5,13 @@ use std::{rc::Rc, sync::Arc};
 use http::{HeaderValue, Method, Request, Response, Uri, header};
 use octelium_actors::router::{Routes, Upstream, compile};
 use octelium_http::Body;
+use octelium_http2::SendOptions;
 pub use octelium_plugins::ext_proc::{Endpoint, Opening};
 
-use crate::{Proxy, forward::Forwarder};
+use crate::{
+    Proxy, body,
+    forward::{Forwarder, recording::Recording},
+};
 
 const METHOD_PATH: &str = "/envoy.service.ext_proc.v3.ExternalProcessor/Process";
 
@@ -32,7 +36,8 @@ pub async fn call(
     let (upstream, uri) = compiled.downcast_ref::<Target>().expect("it is set here alone").as_ref()?;
     let Forwarder { dialer, secrets, http2, .. } = &proxy.forwarder;
     let connector = dialer.connector(upstream, &routes, secrets).map_err(|rejection| rejection.cause)?;
-    let mut request = Request::new(messages);
+    let recording = Recording::new(messages, Some(body::reserve_spare(None)));
+    let mut request = Request::new(recording.body().expect("nothing was read yet"));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = uri.clone();
     request.headers_mut().extend([
@@ -40,5 +45,6 @@ pub async fn call(
         (header::CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
         (header::TE, HeaderValue::from_static("trailers")),
     ]);
-    http2.send_call(connector.pool_key(), &connector, request).await.map_err(|error| error.to_string())
+    let options = SendOptions { is_call: true, replay: Some(&|| recording.body()), ..SendOptions::default() };
+    http2.send_with(connector.pool_key(), &connector, request, options).await.map_err(|error| error.to_string())
 }
