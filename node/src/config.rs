@@ -241,7 +241,7 @@ pub struct Settings {
     #[arg(long, env = "OCTELIUM_NODE_UPSTREAM_BODY_IDLE_TIMEOUT", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub upstream_body_idle_timeout: Option<String>,
-    /// Idle timeout within an event stream (`text/event-stream`), and within gRPC over HTTP/2 [default: 1h]
+    /// Idle timeout within a live stream, such as server-sent events or a gRPC call [default: 1h]
     #[arg(long, env = "OCTELIUM_NODE_EVENT_STREAM_IDLE_TIMEOUT", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub event_stream_idle_timeout: Option<String>,
@@ -544,7 +544,7 @@ impl Settings {
         let per_upstream = self.upstream_idle_per_upstream_max;
         set_number(&mut pool.idle_per_key_max, "upstreamIdlePerUpstreamMax", per_upstream, 0..=100_000)?;
         set_number(&mut pool.idle_max, "upstreamIdleMax", self.upstream_idle_max, 0..=100_000)?;
-        pool.write_timeout = limits.write_timeout;
+        (pool.write_timeout, limits.live_idle_timeout) = (limits.write_timeout, pool.event_stream_idle_timeout);
         let request_timeout = match self.request_timeout {
             None => None,
             set => {
@@ -614,8 +614,7 @@ impl Settings {
             resets_max: self.http2_resets_max,
             control_frames_max: self.http2_control_frames_max,
         };
-        let mut http2 = http2.check(&limits)?;
-        http2.live_idle_timeout = pool.event_stream_idle_timeout;
+        let http2 = http2.check(&limits)?;
         let mut resolve: HashMap<String, Vec<SocketAddr>> = HashMap::new();
         for rule in self.resolve.unwrap_or_default() {
             let (host, address) = parse_resolve(&rule)?;
@@ -686,6 +685,7 @@ impl Http2 {
             head_timeout: limits.head_timeout,
             idle_timeout: limits.idle_timeout,
             body_idle_timeout: limits.body_idle_timeout,
+            live_idle_timeout: limits.live_idle_timeout,
             write_timeout: limits.write_timeout,
             ..octelium_http2::Limits::default()
         };

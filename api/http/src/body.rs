@@ -96,6 +96,9 @@ pub trait Source {
         false
     }
 
+    /// Called before the source is dropped because its recipient has taken nothing for too long.
+    fn stalled(&mut self) {}
+
     /// Called while the reader of this body is held up elsewhere, for work that must go on meanwhile. An error ends the body
     /// at once.
     fn poll_progress(&mut self, _cx: &mut Context<'_>) -> Result<(), BodyError> {
@@ -195,6 +198,13 @@ impl Body {
         match &mut self.kind {
             Kind::Source(source) => source.take_error_trailers(),
             _ => None,
+        }
+    }
+
+    /// See [`Source::stalled`].
+    pub fn stalled(&mut self) {
+        if let Kind::Source(source) = &mut self.kind {
+            source.stalled();
         }
     }
 

@@ -6,6 +6,7 @@ mod body;
 pub mod buffer_pool;
 mod headers;
 mod interim;
+mod live;
 mod message;
 mod rejection;
 

@@ -25,6 +25,8 @@ pub struct Limits {
     pub idle_timeout: Duration,
     /// Waiting time between two reads of a request body.
     pub body_idle_timeout: Duration,
+    /// The same for a live stream, whose reader may pause as long.
+    pub live_idle_timeout: Duration,
     /// How long a write may make no progress.
     pub write_timeout: Duration,
     /// How long the answer may pause for a client that has closed its side of the connection: it may still read, or be gone.
@@ -48,6 +50,7 @@ impl Default for Limits {
             // Balancers keep theirs for up to ten minutes, and must be the first to close.
             idle_timeout: Duration::from_secs(650),
             body_idle_timeout: Duration::from_secs(60),
+            live_idle_timeout: Duration::from_secs(3600),
             write_timeout: Duration::from_secs(60),
             half_closed_timeout: Duration::from_secs(5),
             upgraded_idle_timeout: Duration::from_secs(3600),
@@ -73,7 +76,7 @@ pub struct PoolLimits {
     pub response_head_timeout: Duration,
     /// Waiting time between two reads of a response body.
     pub body_idle_timeout: Duration,
-    /// The same for an event stream (`text/event-stream`), which may be silent for long.
+    /// The same for a live stream, which may be silent for long.
     pub event_stream_idle_timeout: Duration,
     /// How long a write may make no progress.
     pub write_timeout: Duration,
@@ -133,6 +136,15 @@ impl Limits {
 }
 
 impl PoolLimits {
+    /// How long a response's head may take, and a write of the request. The server of a call sends the head with its first
+    /// message, and reads when it wants to.
+    pub fn timeouts(&self, is_call: bool) -> (Duration, Duration) {
+        match is_call {
+            true => (self.event_stream_idle_timeout, self.event_stream_idle_timeout.max(self.write_timeout)),
+            false => (self.response_head_timeout, self.write_timeout),
+        }
+    }
+
     pub(crate) fn chunks(&self) -> ChunkLimits {
         ChunkLimits {
             extension_bytes_max: self.chunk_extension_bytes_max,

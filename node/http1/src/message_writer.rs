@@ -70,6 +70,11 @@ impl MessageWriter {
         self.body.finish(cx);
     }
 
+    /// Tells the body's source that the peer has taken nothing for too long.
+    pub(crate) fn stalled(&mut self) {
+        self.body.stalled();
+    }
+
     /// Whether the body was pulled completely, so that only writing is left.
     pub(crate) fn has_whole_body(&self) -> bool {
         self.ended

@@ -23,7 +23,7 @@ use crate::head::framing::BodyLength;
 use crate::head::request::{self, RequestHead};
 use crate::head::{Scan, Scanned};
 use crate::limits::Limits;
-use crate::message_writer::{MessageWriter, WriteError};
+use crate::message_writer::{Framing, MessageWriter, WriteError};
 use crate::outbox::Outbox;
 use crate::upgrade::{Tunnel, TunnelTimeouts, UpgradedStream};
 use crate::waker;
@@ -113,7 +113,6 @@ where
         is_deferred: Cell::new(false),
         waker: RefCell::default(),
         interim_bytes: Cell::new(0),
-        body_idle_timeout: limits.body_idle_timeout,
         write_timeout: limits.write_timeout,
     };
     let mut connection = Connection { shared: Rc::new(shared), limits, drain: drain.watch(), served: 0 };
@@ -141,7 +140,6 @@ struct Shared<IO> {
     waker: RefCell<Option<Waker>>,
     /// Bytes of interim responses to the current request.
     interim_bytes: Cell<usize>,
-    body_idle_timeout: Duration,
     write_timeout: Duration,
 }
 
@@ -288,7 +286,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
             wants_websocket,
         } = head;
         let is_head = method == Method::HEAD;
-        let body = self.request_body(body_length, expects_continue);
+        let body = self.request_body(body_length, expects_continue, &headers);
         let interims = match version {
             Version::HTTP_11 => Interims::new(self.shared.clone(), self.served),
             // HTTP/1.0 has none (RFC 9110 §15.2).
@@ -346,7 +344,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
     }
 
     /// Prepares the wire to read the request's body.
-    fn request_body(&mut self, body_length: BodyLength, expects_continue: bool) -> Body {
+    fn request_body(&mut self, body_length: BodyLength, expects_continue: bool, headers: &Headers) -> Body {
         self.shared.exchange.set(self.served);
         let decoder = match body_length {
             BodyLength::Unspecified => Decoder::Done(None),
@@ -358,7 +356,12 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
         self.shared.body_held.set(has_body);
         self.shared.wants_continue.set(has_body && expects_continue);
         self.shared.interim_bytes.set(0);
-        if has_body { Body::from_source(RequestBody::new(self.shared.clone())) } else { Body::empty() }
+        if !has_body {
+            return Body::empty();
+        }
+        let is_live = body_length == BodyLength::Chunked && headers.is_live();
+        let idle_timeout = if is_live { self.limits.live_idle_timeout } else { self.limits.body_idle_timeout };
+        Body::from_source(RequestBody::new(self.shared.clone(), idle_timeout))
     }
 
     async fn respond(
@@ -380,6 +383,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
 
         let mut out = Outbox::new();
         let framing = respond::write_head(&mut out, &response, is_head, version, &mut keep);
+        let is_live = matches!(framing, Framing::Chunked | Framing::UntilClose) && response.headers.is_live();
         let mut writer = MessageWriter::new(out, response.body, framing);
         drop(response.headers);
         if keep && poll_fn(|cx| Poll::Ready(self.shared.queue(&mut writer, cx))).await {
@@ -395,10 +399,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
         if !self.shared.pending.borrow().is_done() {
             poll_fn(|cx| self.shared.poll_write_pending(cx)).await?;
         }
+        let Limits { write_timeout, live_idle_timeout, .. } = *self.limits;
+        let write_timeout = if is_live { live_idle_timeout.max(write_timeout) } else { write_timeout };
         let mut written = 0;
         let sent = poll_fn(|cx| {
-            let sent =
-                writer.poll(cx, |out, cx| self.shared.wire.borrow_mut().poll_write(out, cx, self.limits.write_timeout));
+            let sent = writer.poll(cx, |out, cx| self.shared.wire.borrow_mut().poll_write(out, cx, write_timeout));
             if writer.out.written() > written {
                 written = writer.out.written();
                 self.shared.wire.borrow_mut().read_timer.clear();
@@ -410,6 +415,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
             }
         })
         .await;
+        if matches!(&sent, Some(Err(WriteError::Io(error))) if error.kind() == io::ErrorKind::TimedOut) {
+            writer.stalled();
+        }
         // Dropping the response's body also drops what it held, such as the request's body on its way upstream.
         drop(writer);
         match sent {

@@ -1,5 +1,6 @@
 //! Sends a body as fast as its recipient gives window for it.
 
+use std::io;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,15 +18,15 @@ use crate::stream::Stream;
 pub(crate) enum StreamError {
     /// The recipient gave the stream up, or the connection ended.
     Closed,
-    /// The recipient gave no window within the timeout.
+    /// The recipient gave no window within the timeout, or its connection timed out.
     Timeout,
     /// The body failed or isn't as long as it says.
     Body(BodyError),
 }
 
 impl From<Aborted> for StreamError {
-    fn from(_: Aborted) -> Self {
-        Self::Closed
+    fn from(aborted: Aborted) -> Self {
+        if aborted == Aborted::Io(io::ErrorKind::TimedOut) { Self::Timeout } else { Self::Closed }
     }
 }
 
@@ -57,10 +58,13 @@ impl BodyWriter {
             // A recipient that gives the stream up meanwhile is noticed here.
             Poll::Pending => Err(ready!(self.stream.poll_aborted(cx)).into()),
         };
+        if matches!(result, Err(StreamError::Timeout)) {
+            self.body.stalled();
+        }
         let reason = match &result {
             Ok(()) | Err(StreamError::Closed) => return Poll::Ready(result),
             // Trailers need no window, so they also reach a recipient that gives none.
-            Err(StreamError::Body(_)) if let Some(trailers) = self.body.take_error_trailers() => {
+            Err(_) if let Some(trailers) = self.body.take_error_trailers() => {
                 return Poll::Ready(self.send_end(Some(trailers)));
             }
             Err(StreamError::Timeout | StreamError::Body(BodyError::Withdrawn)) => Reason::CANCEL,

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use http::Method;
 use http::uri::{PathAndQuery, Scheme};
 use octelium_http::{Body, Headers, Request, Response};
 use octelium_http1::{Connect, PoolLimits, SendError};
@@ -28,7 +29,7 @@ const ROTATIONS_MAX: usize = connection::STREAMS_MAX;
 pub struct SendOptions<'a> {
     /// Whether its scheme is `https`.
     pub is_https: bool,
-    /// Whether it is a gRPC call. Its server sends the head with the first message, which may take as long as any other.
+    /// Whether it is a call, whatever its content type says (see [`Headers::is_call`]).
     pub is_call: bool,
     /// Gives a streamed body again from its start, if that was kept.
     pub replay: Option<&'a dyn Fn() -> Option<Body>>,
@@ -77,8 +78,7 @@ impl Pool {
         options: SendOptions<'_>,
     ) -> Result<Response, SendError> {
         let limits = &self.0.limits;
-        let head_timeout =
-            if options.is_call { limits.event_stream_idle_timeout } else { limits.response_head_timeout };
+        let is_call = options.is_call || request.method == Method::POST && request.headers.is_call();
         let mut body = std::mem::take(&mut request.body);
         let head = RequestHead::new(&request, options.is_https)?;
         let (has_body, whole) = (!body.is_end(), body.as_whole());
@@ -90,7 +90,7 @@ impl Pool {
                 None => Box::pin(self.dial(key, connect, has_body)).await?,
             };
             // The stream begins before anything else runs, so nobody can take its place.
-            let failed = match exchange::send(&connection, &head, body, head_timeout, limits).await {
+            let failed = match exchange::send(&connection, &head, body, is_call, limits).await {
                 Ok(response) => return Ok(response),
                 Err(failed) => failed,
             };

@@ -109,18 +109,3 @@ impl Drop for Incoming {
         self.stream.with(|connection, state| connection.discard_body(state));
     }
 }
-
-/// Whether a body is a stream of events or of gRPC messages, which may be far apart.
-pub(crate) fn is_live(headers: &Headers) -> bool {
-    is_grpc(headers) || has_type(headers, b"text/event-stream")
-}
-
-/// Whether a body consists of gRPC messages.
-pub(crate) fn is_grpc(headers: &Headers) -> bool {
-    has_type(headers, b"application/grpc")
-}
-
-fn has_type(headers: &Headers, prefix: &[u8]) -> bool {
-    let start = headers.get("content-type").and_then(|found| found.get(..prefix.len()));
-    start.is_some_and(|start| start == prefix || start.eq_ignore_ascii_case(prefix))
-}

@@ -37,7 +37,7 @@ pub struct Limits {
     pub idle_timeout: Duration,
     /// Waiting time between two parts of a request's body.
     pub body_idle_timeout: Duration,
-    /// The same for gRPC and event streams, whose messages may be far apart.
+    /// The same for live streams, whose messages may be far apart, and whose readers may pause as long.
     pub live_idle_timeout: Duration,
     /// How long a response may wait for window, or the connection for room to write.
     pub write_timeout: Duration,

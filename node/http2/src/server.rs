@@ -64,6 +64,12 @@ pub enum ServeError {
     Silent(&'static str),
 }
 
+impl ServeError {
+    fn is_timeout(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::TimedOut) || matches!(self, Self::Silent(_))
+    }
+}
+
 /// Serves one connection until it ends. `io` begins with the client's preface.
 ///
 /// # Errors
@@ -105,7 +111,13 @@ where
         })
         .await
     };
-    connection.borrow_mut().end(Aborted::Io(io::ErrorKind::ConnectionAborted));
+    if result.as_ref().is_err_and(ServeError::is_timeout) {
+        // The streams see why they end, for their records.
+        connection.borrow_mut().end(Aborted::Io(io::ErrorKind::TimedOut));
+        streams.tasks.run_woken();
+    } else {
+        connection.borrow_mut().end(Aborted::Io(io::ErrorKind::ConnectionAborted));
+    }
     // Requests that arrived right before the end get their records.
     streams.begin_arrivals();
     drop(streams);

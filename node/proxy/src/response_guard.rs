@@ -91,7 +91,8 @@ impl Guarded {
         let request = &mut self.exchange.request;
         if request.grpc.is_some() {
             request.timeline.responded();
-        } else if (is_logged || request.timeline.is_on()) && is_stream(response) {
+        } else if (is_logged || request.timeline.is_on()) && (response.upgrade.is_some() || response.headers.is_live())
+        {
             request.timeline.responded();
             self.log.open_stream(&mut self.exchange, &self.summary);
         }
@@ -129,15 +130,6 @@ impl Guarded {
         let code = error.code_in_response();
         self.exchange.outcome.rejection = Some(Rejection::new(code, format!("within the answer: {error}")));
     }
-}
-
-/// Whether a response may stay open for long: an upgrade, events, or a body that its sender doesn't want buffered.
-fn is_stream(response: &Response) -> bool {
-    let begins = |name: &str, with: &[u8]| {
-        let start = response.headers.get(name).and_then(|value| value.get(..with.len()));
-        start.is_some_and(|start| start.eq_ignore_ascii_case(with))
-    };
-    response.upgrade.is_some() || begins("content-type", b"text/event-stream") || begins("x-accel-buffering", b"no")
 }
 
 impl Drop for Guarded {
@@ -218,6 +210,12 @@ impl Source for Guarded {
 
     fn awaits_end(&self) -> bool {
         self.body.awaits_end()
+    }
+
+    fn stalled(&mut self) {
+        let cause =
+            "the caller stopped reading the response (writeTimeout, or eventStreamIdleTimeout for a live stream)";
+        self.exchange.outcome.rejection.get_or_insert_with(|| Rejection::new(Code::RequestTimeout, cause));
     }
 
     fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {

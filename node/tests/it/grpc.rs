@@ -6,6 +6,7 @@ pub mod peers;
 use std::{sync::atomic::Ordering, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use octelium_node::config::Settings;
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
 
@@ -210,6 +211,20 @@ async fn a_deadline_is_passed_on_and_enforced() {
         assert_eq!(Ended::of(soon("a response", response).await.unwrap()).await.status(), (4, "REQUEST_TIMEOUT"));
         assert_eq!(record_of(&cluster, method).await["error"]["cause"], "the call's grpc-timeout is over");
     }
+}
+
+#[tokio::test]
+async fn a_reader_that_pauses_too_long_is_told_and_recorded() {
+    let (write_timeout, event_stream_idle_timeout) = (Some("100ms".into()), Some("600ms".into()));
+    let settings = Settings { write_timeout, event_stream_idle_timeout, ..Settings::default() };
+    let (cluster, server) = (Cluster::with(settings).await, Server::start().await);
+    cluster.api.apply(&[anonymous("svc", &server.url, json!({}))]).await;
+    let began = std::time::Instant::now();
+    let (response, _stream) = open(&cluster, "svc", "/a.B/Flood", &[], true).await;
+    assert_eq!(Ended::of(soon("a response", response).await.unwrap()).await.status(), (4, "REQUEST_TIMEOUT"));
+    assert!(began.elapsed() >= Duration::from_millis(600), "the timeout of live streams applies");
+    let record = record_of(&cluster, "Flood").await;
+    assert!(record["error"]["cause"].as_str().unwrap().starts_with("the caller stopped reading"), "{record}");
 }
 
 #[tokio::test]

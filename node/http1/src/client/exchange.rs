@@ -47,6 +47,7 @@ pub(super) struct Exchange {
     interims: usize,
     interims_to: Interims,
     wants_websocket: bool,
+    is_call: bool,
     /// For the response's body.
     idle_timeout: Duration,
     trailers: Option<HeaderMap>,
@@ -77,6 +78,7 @@ impl Exchange {
             interims: 0,
             interims_to: request.interims.clone(),
             wants_websocket: request.wants_websocket,
+            is_call: request.method == Method::POST && request.headers.is_call(),
             trailers: None,
         }
     }
@@ -103,9 +105,6 @@ impl Exchange {
         self.keep &= head.keep_alive;
         if let Some(upstream) = &self.upstream {
             upstream.borrow_mut().keep_alive_timeout = head.headers.get("keep-alive").and_then(keep_alive_timeout);
-        }
-        if head.headers.get("content-type").is_some_and(is_event_stream) {
-            self.idle_timeout = self.pool.0.limits.event_stream_idle_timeout;
         }
         let body = self.body(method, &head);
         Response { status: head.status, headers: head.headers, body, upgrade: None }
@@ -164,7 +163,7 @@ impl Exchange {
                 // While the request is being sent, the timeouts for writing and for its body apply.
                 Poll::Pending if self.writer.is_some() => return Poll::Pending,
                 Poll::Pending => {
-                    ready!(wire.read_timer.poll_after(self.pool.0.limits.response_head_timeout, cx));
+                    ready!(wire.read_timer.poll_after(self.pool.0.limits.timeouts(self.is_call).0, cx));
                     (SendError::HeadTimeout, false)
                 }
             }));
@@ -176,8 +175,8 @@ impl Exchange {
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
         self.check_deferred(cx);
         let Some(upstream) = &self.upstream else { return Ok(()) };
-        let timeout = self.pool.0.limits.write_timeout;
         let Some(writer) = &mut self.writer else { return Ok(()) };
+        let (_, timeout) = self.pool.0.limits.timeouts(self.is_call);
         if std::mem::take(&mut self.may_defer) && writer.gather(cx) {
             match deferred_request::queue(upstream, std::mem::take(&mut writer.out), timeout, cx) {
                 Ok(()) => {
@@ -257,7 +256,12 @@ impl Exchange {
                 self.finish();
                 Body::full(body.freeze())
             }
-            None => Body::from_source(self),
+            None => {
+                if head.headers.is_live() {
+                    self.idle_timeout = self.pool.0.limits.event_stream_idle_timeout;
+                }
+                Body::from_source(self)
+            }
         }
     }
 
@@ -426,11 +430,6 @@ fn binds_connection(headers: &Headers) -> bool {
         let scheme = value.split(|byte| *byte == b' ').next().unwrap_or_default();
         scheme.eq_ignore_ascii_case(b"ntlm") || scheme.eq_ignore_ascii_case(b"negotiate")
     })
-}
-
-fn is_event_stream(content_type: &[u8]) -> bool {
-    const TYPE: &[u8] = b"text/event-stream";
-    content_type.get(..TYPE.len()).is_some_and(|start| start.eq_ignore_ascii_case(TYPE))
 }
 
 /// How long an upstream keeps an idle connection, as in `Keep-Alive: timeout=5, max=100` (RFC 2068 §19.7.1.1).

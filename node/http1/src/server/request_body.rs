@@ -3,6 +3,7 @@
 use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -16,12 +17,13 @@ const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 pub(super) struct RequestBody<IO> {
     shared: Rc<Shared<IO>>,
     exchange: u64,
+    idle_timeout: Duration,
 }
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> RequestBody<IO> {
-    pub(super) fn new(shared: Rc<Shared<IO>>) -> Self {
+    pub(super) fn new(shared: Rc<Shared<IO>>, idle_timeout: Duration) -> Self {
         let exchange = shared.exchange.get();
-        Self { shared, exchange }
+        Self { shared, exchange, idle_timeout }
     }
 
     /// Sends `100 Continue` if the client waits for it.
@@ -46,7 +48,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Source for RequestBody<IO> {
         if let Err(error) = ready!(self.poll_continue(cx)) {
             return Poll::Ready(Some(Err(error)));
         }
-        self.shared.wire.borrow_mut().poll_body(cx, self.shared.body_idle_timeout)
+        self.shared.wire.borrow_mut().poll_body(cx, self.idle_timeout)
     }
 
     fn length(&self) -> Option<u64> {

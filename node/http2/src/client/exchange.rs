@@ -16,7 +16,7 @@ use super::connection::PooledConnection;
 use super::request::RequestHead;
 use crate::body_writer::{BodyWriter, StreamError};
 use crate::error::Aborted;
-use crate::incoming::{Incoming, is_grpc, is_live};
+use crate::incoming::Incoming;
 use crate::stream::{ResponseHead, Stream};
 
 /// A request that failed.
@@ -49,10 +49,11 @@ pub(super) async fn send(
     pooled: &PooledConnection,
     head: &RequestHead<'_>,
     body: Body,
-    head_timeout: Duration,
+    is_call: bool,
     limits: &PoolLimits,
 ) -> Result<Response, FailedAttempt> {
     let (method, length) = (&head.request.method, body.length());
+    let (head_timeout, write_timeout) = limits.timeouts(is_call);
     let read = pooled.shared.borrow().peer.bytes_read;
     let state = pooled.shared.borrow_mut().begin_stream().ok_or(Aborted::Unprocessed)?;
     let stream = Stream::new(&pooled.shared, state);
@@ -62,7 +63,7 @@ pub(super) async fn send(
         connection.send_headers(state, length == Some(0), |block| head.write(block, length))
     })?;
     let mut pending = PendingResponse {
-        upload: (length != Some(0)).then(|| BodyWriter::new(stream.clone(), body, limits.write_timeout)),
+        upload: (length != Some(0)).then(|| BodyWriter::new(stream.clone(), body, write_timeout)),
         stream,
         interims: &head.request.interims,
         waiting: pooled.timers.borrow_mut().pop().unwrap_or_default(),
@@ -102,12 +103,12 @@ fn response(
     let body = if stream.state().is_at_end() {
         Body::empty()
     } else {
-        let idle_timeout = if is_live(&headers) { limits.event_stream_idle_timeout } else { limits.body_idle_timeout };
+        let idle_timeout = if headers.is_live() { limits.event_stream_idle_timeout } else { limits.body_idle_timeout };
         let mut incoming = Incoming::new(stream, length, limits.trailers_max, idle_timeout);
         match upload {
             None => Body::from_source(incoming),
             upload => {
-                incoming.is_duplex = is_grpc(&headers);
+                incoming.is_duplex = headers.is_call();
                 Body::from_source(EarlyResponse { incoming, upload })
             }
         }

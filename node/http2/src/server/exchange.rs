@@ -15,7 +15,7 @@ use super::response;
 use crate::Limits;
 use crate::body_writer::BodyWriter;
 use crate::connection::Shared;
-use crate::incoming::{Incoming, is_live};
+use crate::incoming::Incoming;
 use crate::stream::Stream;
 
 /// A client that sends nothing for this long has read the response, or has no window and learns from the reset that it
@@ -52,9 +52,12 @@ pub(super) async fn answer<H: Handler>(
     // After a success, curl goes on sending and reads nothing more: a later reset would never reach it. A refused gRPC call
     // has the status 200 too.
     let is_refusal = !status.is_success() || headers.contains_key("grpc-status");
+    let is_live = body.length().is_none() && headers.is_live();
     let Ok(has_body) = response::send_head(&stream, status, headers, &body, is_head) else { return };
     if has_body {
-        let mut writer = BodyWriter::new(stream.clone(), body, limits.write_timeout);
+        // The reader of a live stream may pause as long as its sender.
+        let timeout = if is_live { limits.live_idle_timeout.max(limits.write_timeout) } else { limits.write_timeout };
+        let mut writer = BodyWriter::new(stream.clone(), body, timeout);
         if poll_fn(|cx| writer.poll(cx)).await.is_err() {
             return;
         }
@@ -73,7 +76,7 @@ pub(super) fn request(stream: &Stream, head: RequestHead, limits: &Limits) -> Re
     let body = if stream.state().is_at_end() {
         Body::empty()
     } else {
-        let is_live = is_live(&headers);
+        let is_live = headers.is_live();
         let idle_timeout = if is_live { limits.live_idle_timeout } else { limits.body_idle_timeout };
         let mut incoming = Incoming::new(stream.clone(), length, limits.trailers_max, idle_timeout);
         incoming.expects_continue = expects_continue;

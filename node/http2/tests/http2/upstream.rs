@@ -556,7 +556,13 @@ fn an_upload_that_the_upstream_does_not_read_holds_up_no_later_one() {
 
 #[test]
 fn a_stream_of_events_or_messages_may_be_silent_for_long() {
-    let cases = [("text/event-stream; charset=utf-8", true), ("application/grpc", true), ("text/plain", false)];
+    let cases = [
+        ("text/event-stream; charset=utf-8", true),
+        ("application/grpc", true),
+        ("Application/Connect+JSON", true),
+        ("application/x-ndjson", true),
+        ("application/json", false),
+    ];
     for (content_type, lives) in cases {
         run(async {
             let dial = good(Limits::default(), async move |_: Request<Body>| {
@@ -604,9 +610,9 @@ fn the_head_of_a_grpc_response_may_take_as_long_as_a_message() {
                 Response::new(Body::empty())
             });
             let mut call = request("POST", "/", full("abc"));
-            call.headers_mut().insert("content-type", "application/grpc".parse().unwrap());
-            let pool = Pool::new(PoolLimits::default());
-            let sent = pool.send_with("k", &dial, call, SendOptions { is_call, ..SendOptions::default() }).await;
+            let content_type = if is_call { "application/connect+proto" } else { "application/json" };
+            call.headers_mut().insert("content-type", content_type.parse().unwrap());
+            let sent = Pool::new(PoolLimits::default()).send("k", &dial, call).await;
             assert_eq!(sent.is_ok(), arrives, "{is_call} {seconds}");
         });
     }

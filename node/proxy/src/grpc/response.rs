@@ -138,6 +138,11 @@ impl Source for CallBody {
         self.trailers.take()
     }
 
+    fn stalled(&mut self) {
+        self.guarded.stalled();
+        self.fail();
+    }
+
     fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
         self.guarded.poll_progress(cx).inspect_err(|_| self.fail())
     }

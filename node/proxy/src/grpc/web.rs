@@ -83,6 +83,10 @@ impl Source for Encoder {
         Poll::Ready(Some(Ok(if self.is_text { STANDARD.encode(bytes).into() } else { bytes })))
     }
 
+    fn stalled(&mut self) {
+        self.body.stalled();
+    }
+
     fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
         self.body.poll_progress(cx)
     }
