@@ -3,6 +3,7 @@
 //!
 //! Source: `PROTOCOL-HTTP2.md` and `PROTOCOL-WEB.md` of the gRPC project.
 
+pub mod connect;
 pub(crate) mod health;
 mod response;
 pub mod status;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 pub(crate) use self::response::respond;
 use crate::{
     exchange::Request,
-    respond::{Code, Rejection},
+    respond::{Code, ErrorFormat, Rejection},
 };
 
 /// Each message begins with a byte of flags and four of length.
@@ -115,11 +116,16 @@ pub(crate) fn note_reset(request: &mut Request, code: u32) {
 
 /// Refuses what a Service of mode GRPC can't serve. Every request to one must name a method, whatever its content type:
 /// the policies are written about methods.
-pub(crate) fn check(request: &Request, route: &Route) -> Result<(), Rejection> {
+pub(crate) fn check(request: &mut Request, route: &Route) -> Result<(), Rejection> {
     if route.mode != Mode::Grpc {
         return Ok(());
     }
-    if parse_path(request.target.as_str()).is_none() {
+    if request.grpc.is_none()
+        && let Some(kind) = connect::kind(request)
+    {
+        request.error_format = ErrorFormat::Connect(kind);
+    }
+    if parse_path(if connect::is_get(request) { request.target.path() } else { request.target.as_str() }).is_none() {
         return Err(Rejection::new(Code::NotFound, "the target is not /package.Service/Method"));
     }
     match request.grpc {
@@ -133,13 +139,21 @@ pub(crate) fn check(request: &Request, route: &Route) -> Result<(), Rejection> {
     }
 }
 
-/// Refuses compressed messages if a rule reads the body: the rule wouldn't see what the upstream sees.
+/// Refuses messages that are compressed or in the query if a rule reads the body: it wouldn't see what the upstream sees.
 pub(crate) fn check_encoding(request: &Request, route: &Route, reads: Reads) -> Result<(), Rejection> {
-    if reads.body
-        && route.mode == Mode::Grpc
-        && request.headers.get_all("grpc-encoding").any(|name| name != b"identity")
-    {
-        return Err(Rejection::new(Code::BodyEncoded, "a rule reads the body, which has a grpc-encoding"));
+    if route.mode != Mode::Grpc || !(reads.body || reads.body_map) {
+        return Ok(());
+    }
+    if connect::is_get(request) {
+        return Err(Rejection::new(
+            Code::NotFound,
+            "a rule reads the body, but a Connect GET has its message in the query",
+        ));
+    }
+    for header in ["grpc-encoding", "connect-content-encoding"] {
+        if reads.body && request.headers.get_all(header).any(|name| name != b"identity") {
+            return Err(Rejection::new(Code::BodyEncoded, format!("a rule reads the body, which has a {header}")));
+        }
     }
     Ok(())
 }

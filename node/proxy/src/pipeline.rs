@@ -133,7 +133,7 @@ async fn run(
         return answer;
     }
     // Before any rule: in mode GRPC they are about the method that the path names.
-    grpc::check(&exchange.request, route)?;
+    grpc::check(&mut exchange.request, route)?;
     // Plugins that need no caller run before the token is verified, which costs more.
     if !route.pre_auth.is_empty()
         && let Some(response) = Box::pin(pre_auth(proxy, exchange, route, routes, now)).await?

@@ -8,6 +8,7 @@ pub use octelium_http::{Code, Rejection};
 use super::{
     authenticate,
     exchange::{Exchange, Request},
+    grpc::connect,
     hex, plugins,
 };
 
@@ -32,6 +33,8 @@ pub enum ErrorFormat {
     Json,
     /// HTML.
     Html,
+    /// The error of a Connect call.
+    Connect(connect::Kind),
 }
 
 impl ErrorFormat {
@@ -60,18 +63,19 @@ fn explain(response: &mut Response, code: Code, id: &str, request: &Request) {
         (Code::UpstreamDisconnected, Some(route)) => &code.sentence().replace("SERVICE", &route.reference.name),
         _ => code.sentence(),
     };
-    let (status, code) = (code.status(), code.text());
+    let (status, name) = (code.status(), code.text());
     let ask = "The access log of the gateway has the reason under this decision ID";
     let (media_type, text) = match request.error_format {
-        ErrorFormat::Text => ("text/plain; charset=utf-8", [code, ": ", sentence, " ", ask, ": ", id, "\n"].concat()),
+        ErrorFormat::Text => ("text/plain; charset=utf-8", [name, ": ", sentence, " ", ask, ": ", id, "\n"].concat()),
+        ErrorFormat::Connect(kind) => return connect::explain(response, kind, code, request.id),
         ErrorFormat::Json => (
             "application/json",
-            format!("{{\"error\":\"{code}\",\"message\":\"{sentence} {ask}.\",\"decision\":\"{id}\"}}\n"),
+            format!("{{\"error\":\"{name}\",\"message\":\"{sentence} {ask}.\",\"decision\":\"{id}\"}}\n"),
         ),
         ErrorFormat::Html => (
             "text/html; charset=utf-8",
             format!(
-                "<!doctype html><title>{status}</title><h1>{status}</h1><p>{code}: {sentence}</p><p>{ask}: {id}</p>\n"
+                "<!doctype html><title>{status}</title><h1>{status}</h1><p>{name}: {sentence}</p><p>{ask}: {id}</p>\n"
             ),
         ),
     };

@@ -97,6 +97,11 @@ async fn h_d3_refusals_are_statuses() {
     // Other clients would take a 200 for a success. The same rules hold for them.
     assert_eq!(cluster.call(&post("svc", "/a.B/Denied", "{}").token(&token)).await.short(), (403, "DENIED"));
     assert_eq!(cluster.call(&get("svc", "/").token(&token)).await.short(), (404, "NOT_FOUND"));
+    // A rule about the body can't see a Connect message that is in the query or compressed.
+    let in_query = get("reads", "/a.B/Say?encoding=json&message=%7B%7D").token(&token);
+    assert_eq!(cluster.call(&in_query).await.short(), (404, "NOT_FOUND"));
+    let stream = post("reads", "/a.B/Say", HI).token(&token).header("Content-Type", "application/connect+proto");
+    assert_eq!(cluster.call(&stream.header("Connect-Content-Encoding", "gzip")).await.code(), "BODY_ENCODED");
     assert_eq!(server.seen.lock().len(), 0);
     assert_eq!(unary(&cluster, "reads", "/a.B/Say", &[identity]).await.messages, HI);
 }
