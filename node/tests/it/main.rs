@@ -71,6 +71,7 @@ mod streams;
 mod support;
 mod telemetry;
 mod tracing;
+mod transparency;
 mod tunnels;
 mod upstream_tls;
 mod upstream_tokens;
