@@ -233,16 +233,16 @@ async fn what_expires_is_refused_from_then_on() {
     let (cluster, _upstream) = open().await;
     let mut who = caller(&cluster).await;
     who.set_session(|spec| spec.expires_at = Some(soon_over())).await;
-    let answer =
-        until("the Session to expire", async || Some(who.call().await).filter(|answer| answer.status != 200)).await;
+    // The request that is under way at that moment gets another code.
+    let is_after = |answer: &Answer| answer.status != 200 && answer.code() != "SESSION_EXPIRED";
+    let answer = until("the Session to expire", async || Some(who.call().await).filter(is_after)).await;
     assert_eq!(answer.short(), (401, "UNAUTHENTICATED"));
 
     let mut who = caller(&cluster).await;
     let mut credential = cluster.api.get_credential(&who.login.credential).await;
     credential.spec.as_mut().unwrap().expires_at = Some(soon_over());
     cluster.api.core().update_credential(credential).await.unwrap();
-    let answer =
-        until("the Credential to expire", async || Some(who.call().await).filter(|answer| answer.status != 200)).await;
+    let answer = until("the Credential to expire", async || Some(who.call().await).filter(is_after)).await;
     assert_eq!(answer.short(), (401, "UNAUTHENTICATED"));
     assert_eq!(cluster.api.try_log_in(&who.login.shown, &[]).await.unwrap_err().code(), Code::Unauthenticated);
 }
