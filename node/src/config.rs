@@ -201,7 +201,7 @@ pub struct Settings {
     #[arg(long, env = "OCTELIUM_NODE_VIEW_AGE_MAX", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub view_age_max: Option<String>,
-    /// Maximum size of a request line [default: 8192]
+    /// Maximum size of a request line [default: 32768]
     #[arg(long, env = "OCTELIUM_NODE_REQUEST_LINE_BYTES_MAX", value_name = "N")]
     pub request_line_bytes_max: Option<usize>,
     /// Maximum size of the head of a request [default: 65536]

@@ -40,7 +40,8 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            request_line_bytes_max: 8 * KIB,
+            // Log-in redirects carry tokens and SAML messages. Half of the head is left for the same URL in `Referer`.
+            request_line_bytes_max: 32 * KIB,
             head_bytes_max: 64 * KIB,
             headers_max: 100,
             chunk_extension_bytes_max: 256,

@@ -8,7 +8,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use octelium_proxy::downstream::Rewind;
 use tokio::io::AsyncRead;
 
@@ -17,8 +17,6 @@ const V1: &[u8] = b"PROXY ";
 /// The longest line of version 1, CRLF included.
 const V1_BYTES_MAX: usize = 107;
 const V2_HEAD_BYTES: usize = 16;
-/// The longest header of version 2, with what the balancer adds (TLVs), which is ignored.
-const V2_BYTES_MAX: usize = 4096;
 
 /// A header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,9 +89,6 @@ fn v2(bytes: &[u8]) -> Result<Option<Header>, &'static str> {
     }
     let Some((head, rest)) = bytes.split_first_chunk::<V2_HEAD_BYTES>() else { return Ok(None) };
     let length = usize::from(u16::from_be_bytes([head[14], head[15]]));
-    if V2_HEAD_BYTES + length > V2_BYTES_MAX {
-        return Err("PROXY header is too long");
-    }
     let (is_local, family) = match (head[12], head[13]) {
         (0x20, _) => (true, 0),
         // A caller on a Unix socket has no address: it is on the balancer's machine.
@@ -132,8 +127,8 @@ pub async fn read<IO: AsyncRead + Unpin>(io: &mut Rewind<IO>) -> io::Result<Opti
         match parse(&seen) {
             Ok(None) => {}
             Ok(Some(header)) => {
-                seen.advance(header.bytes);
-                io.rewind(seen);
+                // A copy, so that the connection doesn't keep the memory of a large header.
+                io.rewind(seen[header.bytes..].into());
                 return Ok(header.source);
             }
             Err(reason) => return Err(io::Error::new(io::ErrorKind::InvalidData, reason)),
@@ -170,6 +165,7 @@ mod tests {
             (v2_header(0x21, 0x11, &v4), source("203.0.113.9:4660")),
             (v2_header(0x21, 0x11, &[&v4[..], &tlv].concat()), source("203.0.113.9:4660")),
             (v2_header(0x21, 0x21, &v6), source("[2001:db8::9]:4660")),
+            (v2_header(0x21, 0x11, &[&v4[..], &[0; 65_523]].concat()), source("203.0.113.9:4660")),
             (v2_header(0x20, 0x00, &[]), None),
             (v2_header(0x20, 0x11, &v4), None),
             (v2_header(0x21, 0x00, &tlv), None),
@@ -211,7 +207,6 @@ mod tests {
             v2_header(0x21, 0x21, &[0; 35]),
             v2_header(0x22, 0x11, &[0; 12]),
             v2_header(0x11, 0x11, &[0; 12]),
-            v2_header(0x21, 0x11, &[0; 4081]),
             b"\r\n\r\n\0\r\nQUIX\n".to_vec(),
         ];
         for bytes in cases {
@@ -221,13 +216,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_panic_and_nothing_is_wanted_for_ever(
+        fn no_bytes_panic_and_a_header_ends_within_them(
             start in prop_oneof![Just(V1.to_vec()), Just(SIGNATURE.to_vec()), Just(vec![])],
             bytes in proptest::collection::vec(any::<u8>(), 0..6000),
         ) {
             let bytes = [start, bytes].concat();
             if let Ok(parsed) = parse(&bytes) {
-                prop_assert!(parsed.is_some_and(|header| header.bytes <= bytes.len()) || bytes.len() < V2_BYTES_MAX);
+                prop_assert!(parsed.is_none_or(|header| header.bytes <= bytes.len()));
             }
         }
     }

@@ -65,7 +65,7 @@ async fn a_malformed_request_is_refused_and_closes_the_connection() {
             "target has a byte that is not printable ASCII",
         ),
         ("GET /#a HTTP/1.1\r\nHost: svc.octelium.test\r\n\r\n".to_owned(), 400, "target has a fragment"),
-        (format!("GET /{} HTTP/1.1\r\n{host}\r\n", "a".repeat(9000)), 414, "request line is too long"),
+        (format!("GET /{} HTTP/1.1\r\n{host}\r\n", "a".repeat(33_000)), 414, "request line is too long"),
         (get(&format!("X-Long: {}\r\n", "a".repeat(70_000))), 431, "head is too long"),
         (get(&"X-Many: 1\r\n".repeat(120)), 431, "too many headers"),
         (get("Expect: wonders\r\n"), 417, "expectation other than 100-continue"),

@@ -157,8 +157,8 @@ fn refused() -> Vec<(u16, Vec<u8>)> {
         (501, line("TRACE / HTTP/1.1")),
         (501, line("TRACK / HTTP/1.1")),
         // Limits and expectations.
-        (414, line(&format!("GET /{} HTTP/1.1", "a".repeat(8 * 1024)))),
-        (414, format!("GET /{}", "a".repeat(9 * 1024)).into_bytes()),
+        (414, line(&format!("GET /{} HTTP/1.1", "a".repeat(32 * 1024)))),
+        (414, format!("GET /{}", "a".repeat(33 * 1024)).into_bytes()),
         (431, with(&format!("X: {}", "a".repeat(64 * 1024)))),
         (431, with(&"X: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\r\n".repeat(700))),
         (431, with(&vec!["X: a"; 100].join("\r\n"))),
