@@ -29,6 +29,9 @@ use tokio::{
 const FORM_BYTES_MAX: usize = 100 << 10;
 /// The most changes that go on after their callers have left, for each worker.
 const DETACHED_CHANGES_MAX: usize = 256;
+/// The most log-ins that a worker of a full node runs at once. It is above the number of failed ones that the control
+/// plane holds back, so that those can't stall the queue.
+const LOGINS_MAX: usize = 128;
 /// The gRPC method by whose name policies decide who may introspect every token.
 const INTROSPECT: &str = "/octelium.control.v1.ControlService/IntrospectToken";
 
@@ -39,12 +42,19 @@ pub struct ControlEndpoints {
     runtime: Handle,
     /// Permits for changes that go on after their callers have left.
     detached_changes: Arc<Semaphore>,
+    logins: Arc<Semaphore>,
 }
 
 impl ControlEndpoints {
     /// `runtime`: where the control plane runs.
     pub fn new(control: Control, runtime: Handle) -> Self {
-        Self { control, runtime, detached_changes: Arc::new(Semaphore::new(DETACHED_CHANGES_MAX)) }
+        let [detached_changes, logins] = [DETACHED_CHANGES_MAX, LOGINS_MAX].map(|max| Arc::new(Semaphore::new(max)));
+        Self { control, runtime, detached_changes, logins }
+    }
+
+    /// Waits in the queue of log-ins for which `requestsMax` has no room.
+    pub async fn login_turn(&self) -> Option<OwnedSemaphorePermit> {
+        self.logins.clone().acquire_owned().await.ok()
     }
 
     /// The control plane itself.

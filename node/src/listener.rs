@@ -3,7 +3,6 @@
 pub mod accept;
 pub mod api;
 pub mod descriptors;
-pub mod eviction;
 pub mod proxy_protocol;
 pub mod throttled_warning;
 pub mod tls;

@@ -63,12 +63,14 @@ fn page(ring: &Ring, request: ReadAccessLogRequest, now: SystemTime) -> AccessLo
     let span = ring.read(position.unwrap_or(0), PAGE_BYTES_MAX);
     let has_gap = position.is_some_and(|position| position < span.start);
     let mut page = AccessLogPage { ring: ring.id, records: Vec::new(), next: span.start, end: span.end, has_gap };
-    for line in span.lines() {
-        let covered = (page.next - span.start) as usize;
+    let mut covered = 0;
+    for (start, line) in span.lines() {
         if covered > 0 && covered + line.len() > PAGE_BYTES_MAX {
             break;
         }
-        page.next += line.len() as u64;
+        covered += line.len();
+        page.has_gap |= position.is_some() && start > page.next;
+        page.next = start + line.len() as u64;
         if line.len() > PAGE_BYTES_MAX {
             page.has_gap = true;
         } else if record::parse(line).is_some_and(|record| selection.matches(&record)) {

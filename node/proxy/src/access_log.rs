@@ -17,7 +17,10 @@ use std::{
 
 use octelium_api::Reference;
 use octelium_http1::MalformedRequest;
-use octelium_telemetry::{Options, Recorder, otlp::LogRecord};
+use octelium_telemetry::{
+    Options, Recorder,
+    otlp::{LogRecord, SpanContext},
+};
 
 use self::{json::Json, record::Record};
 use super::{
@@ -26,6 +29,7 @@ use super::{
     exchange::{Exchange, Id, Peer},
     respond::Code,
     response_guard::ResponseSummary,
+    share::{self, Owner, Rates},
     telemetry::{self, unix_nanos},
 };
 
@@ -43,7 +47,9 @@ const OPENING_EVENT: &str = "octelium.access.open";
 /// Takes the records of a worker. No method may block.
 pub trait Sink {
     /// Takes whole records, each with its line end; what it has no room for is lost and counted.
-    fn write(&self, records: Vec<u8>);
+    ///
+    /// `is_excess`: whether they are above the rate of their callers or Services. Such records must not displace others.
+    fn write(&self, records: Vec<u8>, is_excess: bool);
 
     /// An empty buffer with room for [`BUFFER_BYTES`] and the record that fills it.
     fn buffer(&self) -> Vec<u8>;
@@ -57,7 +63,9 @@ struct Inner {
     counts: Arc<Counts>,
     /// `None`: nobody wants JSON lines.
     sink: Option<Box<dyn Sink>>,
-    buffer: RefCell<Vec<u8>>,
+    /// For usual records, and for excess ones.
+    buffers: RefCell<[Vec<u8>; 2]>,
+    rates: RefCell<Rates>,
     is_cut: Cell<bool>,
     warned_at: Cell<Option<Instant>>,
     recorder: Recorder,
@@ -66,11 +74,11 @@ struct Inner {
 
 impl Inner {
     fn flush(&self) {
-        let buffer = std::mem::take(&mut *self.buffer.borrow_mut());
-        if let Some(sink) = &self.sink
-            && !buffer.is_empty()
-        {
-            sink.write(buffer);
+        let Some(sink) = &self.sink else { return };
+        for (buffer, is_excess) in self.buffers.take().into_iter().zip([false, true]) {
+            if !buffer.is_empty() {
+                sink.write(buffer, is_excess);
+            }
         }
     }
 }
@@ -91,21 +99,15 @@ impl AccessLog {
         recorder: Recorder,
         region: Option<Reference>,
     ) -> Self {
-        Self(Rc::new(Inner {
-            counts,
-            sink,
-            buffer: RefCell::default(),
-            is_cut: Cell::new(false),
-            warned_at: Cell::new(None),
-            recorder,
-            region,
-        }))
+        let (buffers, rates, is_cut, warned_at) = Default::default();
+        Self(Rc::new(Inner { counts, sink, buffers, rates, is_cut, warned_at, recorder, region }))
     }
 
     /// Hands over what is buffered.
     pub fn flush(&self) {
         self.0.flush();
         self.0.recorder.flush();
+        self.0.rates.borrow_mut().leak(Instant::now());
     }
 
     /// Which telemetry is wanted now.
@@ -122,10 +124,11 @@ impl AccessLog {
     pub fn refused(&self, id: Id, peer: &Peer, malformed: &MalformedRequest) {
         self.0.counts.ended(Some(malformed.status.as_u16()), Some(Code::RequestMalformed));
         let now = Now::read().time;
-        self.write(|out| record::refused(out, id, now, peer, malformed));
+        let is_excess = self.is_excess(Owner { caller: share::address_key(&peer.ip), service: share::key("") });
+        self.write(is_excess, |out| record::refused(out, id, now, peer, malformed));
         if self.options().logs {
-            let log = LogRecord { time: unix_nanos(now), event: FINAL_EVENT, span: None };
-            self.0.recorder.log(|buffer| {
+            let log = self.log_record(unix_nanos(now), FINAL_EVENT, None);
+            self.0.recorder.log(is_excess, |buffer| {
                 log.write(
                     buffer,
                     |out| out.text("octelium.decision", "DENIED"),
@@ -156,18 +159,23 @@ impl AccessLog {
     /// Records an exchange that has ended.
     pub(super) fn exchange(&self, exchange: &Exchange, response: &ResponseSummary) {
         self.0.counts.ended(response.status, exchange.outcome.rejection.as_ref().map(|rejection| rejection.code));
-        if self.is_on() {
+        let is_on = self.is_on();
+        let is_excess = (is_on || exchange.request.timeline.is_on()) && self.is_excess(exchange.request.owner());
+        if is_on {
             let record = Record { exchange, response, region: self.0.region.as_ref(), ended: Some(Now::read().time) };
-            self.write(|out| record.write(out));
-            self.export(&record, FINAL_EVENT);
+            self.write(is_excess, |out| record.write(out));
+            self.export(&record, FINAL_EVENT, is_excess);
         }
-        telemetry::finish(&self.0.recorder, exchange, response);
+        telemetry::finish(&self.0.recorder, exchange, response, is_excess);
     }
 
     /// Marks an exchange as a stream, and exports its opening record. The file gets only the final one.
     pub(super) fn open_stream(&self, exchange: &mut Exchange, response: &ResponseSummary) {
         exchange.outcome.is_stream = true;
-        self.export(&Record { exchange, response, region: self.0.region.as_ref(), ended: None }, OPENING_EVENT);
+        if self.options().logs {
+            let record = Record { exchange, response, region: self.0.region.as_ref(), ended: None };
+            self.export(&record, OPENING_EVENT, self.is_excess(exchange.request.owner()));
+        }
     }
 
     /// Whether records are written anywhere.
@@ -175,27 +183,36 @@ impl AccessLog {
         self.0.sink.is_some() || self.options().logs
     }
 
-    fn export(&self, record: &Record<'_>, event: &'static str) {
+    fn is_excess(&self, owner: Owner) -> bool {
+        self.0.rates.borrow_mut().is_excess(owner)
+    }
+
+    fn log_record(&self, time: u64, event: &'static str, span: Option<SpanContext>) -> LogRecord {
+        LogRecord { time, event, span, value_chars_max: self.options().value_limits.logs }
+    }
+
+    fn export(&self, record: &Record<'_>, event: &'static str, is_excess: bool) {
         if !self.options().logs {
             return;
         }
         let request = &record.exchange.request;
         let time = unix_nanos(record.ended.unwrap_or(request.started));
-        let log = LogRecord { time, event, span: Some(request.trace.context()) };
-        self.0.recorder.log(|buffer| {
+        let log = self.log_record(time, event, Some(request.trace.context()));
+        self.0.recorder.log(is_excess, |buffer| {
             log.write(buffer, |out| telemetry::identity(out, record.exchange), |out| record.write(out));
         });
     }
 
-    fn write(&self, record: impl FnOnce(&mut Json<'_>)) {
+    fn write(&self, is_excess: bool, record: impl FnOnce(&mut Json<'_>)) {
         let Some(sink) = &self.0.sink else { return };
-        let mut buffer = self.0.buffer.borrow_mut();
+        let mut buffers = self.0.buffers.borrow_mut();
+        let buffer = &mut buffers[usize::from(is_excess)];
         if buffer.capacity() == 0 {
             *buffer = sink.buffer();
         }
-        Json::line(&mut buffer, record);
+        Json::line(buffer, record);
         let is_full = buffer.len() >= BUFFER_BYTES;
-        drop(buffer);
+        drop(buffers);
         if is_full {
             self.flush();
         }

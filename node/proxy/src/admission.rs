@@ -1,17 +1,29 @@
 //! Admits connections and requests within the limits for the process and for each address.
 
+mod eviction;
+mod table;
+#[cfg(test)]
+mod tests;
+
 use std::{
     cell::{Cell, OnceCell},
-    collections::HashMap,
     net::IpAddr,
     rc::Rc,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
 };
 
 use parking_lot::Mutex;
+use tokio::task::AbortHandle;
+
+pub use self::table::Admitted;
+use self::{eviction::Activity, table::Table};
+use crate::share::{Owner, Pool, Ticket};
+
+/// Calls of administrators that may be in flight beyond `requestsMax`.
+const ADMIN_CALLS_MAX: usize = 256;
 
 /// How many connections and requests there may be, in the process and for each address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +32,8 @@ pub struct AdmissionLimits {
     pub connections_max: usize,
     /// The same for one address.
     pub connections_per_address_max: usize,
+    /// Connections beyond those limits, by which the control API stays within reach.
+    pub spare_connections_max: usize,
     /// Requests under way at most.
     pub requests_max: usize,
     /// The same for one address.
@@ -31,6 +45,7 @@ impl Default for AdmissionLimits {
         Self {
             connections_max: 20_000,
             connections_per_address_max: 2_000,
+            spare_connections_max: 256,
             requests_max: 20_000,
             requests_per_address_max: 2_000,
         }
@@ -62,53 +77,51 @@ impl AdmissionError {
     }
 }
 
-/// Counts the connections and requests of the process. A lock is taken once for each connection, never for a request.
+/// Counts the connections and requests of the process. Locks are taken for connections, and for requests only while
+/// a pool is nearly full.
 pub struct Connections {
     limits: AdmissionLimits,
-    requests: AtomicUsize,
+    requests: Pool,
+    /// Connections with a request, which can't be evicted. They are counted only where `requestsMax` wouldn't keep one
+    /// owner from occupying all connections.
+    busy: Option<Pool>,
+    admin_calls: Pool,
     refused: [AtomicU64; AdmissionError::ALL.len()],
-    open: Mutex<OpenConnections>,
-}
-
-#[derive(Default)]
-struct OpenConnections {
-    total: usize,
-    by_address: HashMap<IpAddr, AddressEntry>,
-}
-
-#[derive(Default)]
-struct AddressEntry {
-    connections: usize,
-    usage: Arc<AddressUsage>,
+    table: Mutex<Table>,
 }
 
 /// What the callers of one address use together.
 #[derive(Default)]
 pub struct AddressUsage {
-    requests: AtomicUsize,
+    requests: Pool,
     /// Bytes of bodies that are held for them.
-    pub body_bytes: AtomicUsize,
+    pub(crate) body_bytes: Pool,
 }
 
 impl Connections {
     /// Without any connection.
     pub fn new(limits: AdmissionLimits) -> Arc<Self> {
-        Arc::new(Self { limits, requests: AtomicUsize::new(0), refused: Default::default(), open: Mutex::default() })
+        Arc::new(Self {
+            limits,
+            requests: Pool::new(),
+            busy: (limits.connections_max < limits.requests_max).then(Pool::new),
+            admin_calls: Pool::new(),
+            refused: Default::default(),
+            table: Mutex::new(Table::new(limits)),
+        })
     }
 
-    /// Counts a connection until the permit is dropped. The flag tells whether it is one too many.
-    pub fn admit(self: &Arc<Self>) -> (ConnectionPermit, bool) {
-        let mut open = self.open.lock();
-        open.total += 1;
-        let is_over = open.total > self.limits.connections_max;
-        let permit = ConnectionPermit {
+    /// A permit for a new connection, which has no place until it [enters](ConnectionPermit::enter).
+    pub fn permit(self: &Arc<Self>) -> ConnectionPermit {
+        let activity = Arc::new(Activity::new());
+        ConnectionPermit {
+            id: self.table.lock().add(activity.clone()),
             connections: self.clone(),
-            address: OnceCell::new(),
+            activity,
             usage: OnceCell::new(),
-            was_active: Cell::new(true),
-            is_sending: Cell::new(false),
-        };
-        (permit, is_over)
+            requests: Cell::new(0),
+            busy: Cell::default(),
+        }
     }
 
     /// Counts a connection that was refused.
@@ -123,171 +136,191 @@ impl Connections {
 
     /// Requests under way.
     pub fn requests_in_flight(&self) -> usize {
-        self.requests.load(Ordering::Relaxed)
+        self.requests.used() + self.admin_calls.used()
     }
 
     /// Connections now open.
     pub fn open(&self) -> usize {
-        self.open.lock().total
+        self.table.lock().len()
     }
 }
 
-/// Counts one connection until it is dropped.
+/// Counts one connection until it is dropped or evicted.
 pub struct ConnectionPermit {
     connections: Arc<Connections>,
-    /// The address for which the connection is counted, if it is, and the usage of that address.
-    address: OnceCell<IpAddr>,
+    id: u64,
+    activity: Arc<Activity>,
+    /// The usage of the address for which the connection is counted, if it is.
     usage: OnceCell<Arc<AddressUsage>>,
-    /// Whether a request began, or an answer was written, since that was last asked.
-    was_active: Cell<bool>,
-    is_sending: Cell<bool>,
+    /// Requests in flight, and while there are any, the place in [`Connections::busy`].
+    requests: Cell<usize>,
+    busy: Cell<Ticket>,
 }
 
 impl ConnectionPermit {
-    /// Counts the connection for `address`. Connections of a proxy aren't counted for its address: they belong to many
-    /// callers.
+    /// Finds a place for the connection, if need be by evicting an idle one. It is called again if a PROXY header names
+    /// the caller. `address` is `None` for a proxy, whose connections belong to many callers.
+    ///
+    /// With `is_tls`, a connection above a limit gets a spare place until its handshake tells whether it is for the
+    /// control API.
     ///
     /// # Errors
-    /// If the address has as many connections as it may have.
-    pub fn assign_to(&self, address: IpAddr, is_proxy: bool) -> Result<(), AdmissionError> {
-        if is_proxy {
-            return Ok(());
+    /// The limit that is reached.
+    pub fn enter(&self, address: Option<IpAddr>, is_tls: bool) -> Result<Admitted, AdmissionError> {
+        let mut table = self.connections.table.lock();
+        if let Some(usage) = address.and_then(|address| table.assign(self.id, address)) {
+            self.usage.set(usage).ok(); // a connection has one address
         }
-        // A caller with an IPv6 /64 has all of its addresses, so they count as one.
-        let address = match address.to_canonical() {
-            IpAddr::V6(v6) => IpAddr::V6((u128::from(v6) & !u128::from(u64::MAX)).into()),
-            v4 => v4,
-        };
-        let mut open = self.connections.open.lock();
-        let of_address = open.by_address.entry(address).or_default();
-        if of_address.connections >= self.connections.limits.connections_per_address_max {
-            return Err(AdmissionError::AddressFull);
-        }
-        of_address.connections += 1;
-        self.usage.set(of_address.usage.clone()).ok(); // set once
-        self.address.set(address).ok();
-        Ok(())
+        table.enter(self.id, is_tls)
     }
 
-    /// Whether a request began, or an answer was written, since this was last asked. A new connection counts as used.
-    pub fn was_active(&self) -> bool {
-        self.was_active.take()
+    /// Gives a connection that serves ordinary traffic a regular place, if it has a spare one.
+    ///
+    /// # Errors
+    /// The limit that is reached.
+    pub fn make_regular(&self) -> Result<Admitted, AdmissionError> {
+        self.connections.table.lock().make_regular(self.id)
     }
 
-    /// Whether bytes are being written to the caller. The requests may have ended long before.
-    pub fn is_sending(&self) -> bool {
-        self.is_sending.get()
+    /// Notes that the connection is for the control API. Near a limit it moves to a spare place, where connections to
+    /// Services can't evict it.
+    pub fn set_control(&self) {
+        self.connections.table.lock().set_control(self.id);
     }
 
-    /// See [`Self::is_sending`].
+    /// Notes that the administrator with this [key](crate::share::key) uses the connection.
+    pub fn set_admin(&self, user: u64) {
+        self.connections.table.lock().set_admin(self.id, user);
+    }
+
+    /// Sets the task that is aborted if the connection is evicted.
+    pub fn set_task(&self, task: AbortHandle) {
+        self.activity.set_task(task);
+    }
+
+    /// Notes whether bytes are being written to the caller. The requests may have ended long before.
     pub fn set_sending(&self, is_so: bool) {
-        if self.is_sending.replace(is_so) && !is_so {
-            self.was_active.set(true);
-        }
+        self.activity.set_sending(is_so);
     }
 
-    /// Counts a request until the permit is dropped.
+    /// Counts a request until the permit is dropped. The permit has yet to be [charged](RequestPermit::charge).
     ///
     /// # Errors
     /// The name of the setting whose limit is reached.
+    #[inline]
     pub fn request(self: &Rc<Self>) -> Result<RequestPermit, &'static str> {
-        let AdmissionLimits { requests_max, requests_per_address_max, .. } = self.connections.limits;
-        self.was_active.set(true);
-        // `Relaxed` is enough: no other memory is read by these counts.
-        if self.connections.requests.fetch_add(1, Ordering::Relaxed) >= requests_max {
-            self.connections.requests.fetch_sub(1, Ordering::Relaxed);
-            return Err("requestsMax");
+        let Connections { limits, requests, busy, .. } = &*self.connections;
+        let mut permit = self.begin()?;
+        if let Some(busy) = busy {
+            if self.requests.get() == 0 {
+                self.busy.set(busy.take(limits.connections_max).ok_or("connectionsMax")?);
+            }
+            self.requests.update(|requests| requests + 1);
+            permit.is_busy = true;
         }
-        let of_address = self.usage.get();
-        if of_address.is_some_and(|usage| usage.requests.fetch_add(1, Ordering::Relaxed) >= requests_per_address_max) {
-            drop(RequestPermit(self.clone()));
-            return Err("requestsPerAddressMax");
+        permit.in_all = Some(requests.take(limits.requests_max).ok_or("requestsMax")?);
+        if let Some(usage) = self.usage.get() {
+            permit.of_address =
+                Some(usage.requests.take(limits.requests_per_address_max).ok_or("requestsPerAddressMax")?);
         }
-        Ok(RequestPermit(self.clone()))
+        Ok(permit)
+    }
+
+    /// Counts an administrator's call that [`Self::request`] has no room for.
+    pub fn admin_call(self: &Rc<Self>, owner: Owner) -> Option<RequestPermit> {
+        let (mut permit, calls) = (self.begin().ok()?, &self.connections.admin_calls);
+        let ticket = permit.admin_call.insert(Box::new(calls.take(ADMIN_CALLS_MAX)?));
+        calls.charge(ticket, owner, ADMIN_CALLS_MAX).then_some(permit)
+    }
+
+    #[inline]
+    fn begin(self: &Rc<Self>) -> Result<RequestPermit, &'static str> {
+        if !self.activity.begin_request() {
+            return Err("the connection was evicted for a new one");
+        }
+        Ok(RequestPermit { connection: self.clone(), in_all: None, of_address: None, is_busy: false, admin_call: None })
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut open = self.connections.open.lock();
-        open.total -= 1;
-        let Some(address) = self.address.get() else { return };
-        if let Some(of_address) = open.by_address.get_mut(address) {
-            of_address.connections -= 1;
-            if of_address.connections == 0 {
-                open.by_address.remove(address);
-            }
-        }
+        self.connections.table.lock().remove(self.id);
     }
 }
 
 /// Counts one request until it is dropped.
-pub struct RequestPermit(Rc<ConnectionPermit>);
+pub struct RequestPermit {
+    connection: Rc<ConnectionPermit>,
+    in_all: Option<Ticket>,
+    of_address: Option<Ticket>,
+    /// Whether it counts towards [`ConnectionPermit::requests`].
+    is_busy: bool,
+    admin_call: Option<Box<Ticket>>,
+}
 
 impl RequestPermit {
     /// What the callers of its address use, if that is counted.
     pub fn address_usage(&self) -> Option<&Arc<AddressUsage>> {
-        self.0.usage.get()
+        self.connection.usage.get()
+    }
+
+    /// Whether it has a place in the reserve of a pool. Only such a permit needs to be charged.
+    #[inline]
+    pub fn is_reserved(&self) -> bool {
+        let is_reserved = |ticket: &Option<Ticket>| matches!(ticket, Some(Ticket::Uncharged | Ticket::Charged(_)));
+        is_reserved(&self.in_all)
+            || is_reserved(&self.of_address)
+            || self.is_busy && is_reserved(&Some(self.connection.busy.get()))
+    }
+
+    /// Charges the request to `owner`.
+    ///
+    /// # Errors
+    /// The name of the setting of whose pool the owner has its share already.
+    pub fn charge(&mut self, owner: Owner) -> Result<(), &'static str> {
+        let ConnectionPermit { connections, usage, requests, busy, .. } = &*self.connection;
+        let limits = &connections.limits;
+        if let Some(ticket) = &mut self.in_all
+            && !connections.requests.charge(ticket, owner, limits.requests_max)
+        {
+            return Err("requestsMax");
+        }
+        if let (Some(ticket), Some(usage)) = (&mut self.of_address, usage.get())
+            && !usage.requests.charge(ticket, owner, limits.requests_per_address_max)
+        {
+            return Err("requestsPerAddressMax");
+        }
+        // A connection is charged to the request that makes it busy.
+        if let Some(pool) = connections.busy.as_ref().filter(|_| self.is_busy && requests.get() == 1) {
+            let mut ticket = busy.get();
+            let is_within = pool.charge(&mut ticket, owner, limits.connections_max);
+            busy.set(ticket);
+            if !is_within {
+                return Err("connectionsMax");
+            }
+        }
+        Ok(())
     }
 }
 
 impl Drop for RequestPermit {
     fn drop(&mut self) {
-        self.0.connections.requests.fetch_sub(1, Ordering::Relaxed);
-        if let Some(usage) = self.0.usage.get() {
-            usage.requests.fetch_sub(1, Ordering::Relaxed);
+        let ConnectionPermit { connections, activity, usage, requests, busy, .. } = &*self.connection;
+        if let Some(ticket) = &self.in_all {
+            connections.requests.release(ticket);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn limits() -> AdmissionLimits {
-        AdmissionLimits {
-            connections_max: 3,
-            connections_per_address_max: 2,
-            requests_max: 3,
-            requests_per_address_max: 2,
+        if let (Some(ticket), Some(usage)) = (&self.of_address, usage.get()) {
+            usage.requests.release(ticket);
         }
-    }
-
-    fn admit(connections: &Arc<Connections>, address: &str, is_proxy: bool) -> Option<ConnectionPermit> {
-        let (permit, is_over) = connections.admit();
-        permit.assign_to(address.parse().expect("an address"), is_proxy).ok()?;
-        (!is_over).then_some(permit)
-    }
-
-    #[test]
-    fn places_are_limited_and_given_back() {
-        let connections = Connections::new(limits());
-        let first = admit(&connections, "192.0.2.1", false).expect("a place");
-        let _second = admit(&connections, "::ffff:192.0.2.1", false).expect("a place");
-        assert!(admit(&connections, "192.0.2.1", false).is_none(), "two for each address");
-        let _third = admit(&connections, "2001:db8::1", false).expect("a place");
-        assert!(admit(&connections, "192.0.2.9", false).is_none(), "three in all");
-        drop(first);
-        assert!(admit(&connections, "192.0.2.1", false).is_some());
-        assert_eq!(connections.open(), 2);
-        let _proxied = admit(&connections, "192.0.2.1", true).expect("a proxy's connections are those of many");
-    }
-
-    #[test]
-    fn requests_are_limited_by_address_and_in_all() {
-        let connections = Connections::new(limits());
-        let [one, same] =
-            ["192.0.2.1"; 2].map(|address| Rc::new(admit(&connections, address, false).expect("a place")));
-        let first = one.request().expect("a place");
-        let _second = same.request().expect("a place");
-        assert_eq!(one.request().err(), Some("requestsPerAddressMax"), "two for each address, over all connections");
-        drop(first);
-        let first = one.request().expect("a place");
-        let proxy = Rc::new(admit(&connections, "192.0.2.9", true).expect("a place"));
-        let _third = proxy.request().expect("a place");
-        assert_eq!(proxy.request().err(), Some("requestsMax"), "three in all");
-        drop(first);
-        let _proxied = proxy.request().expect("a place");
-        assert_eq!(proxy.request().err(), Some("requestsMax"));
+        if let Some(pool) = connections.busy.as_ref().filter(|_| self.is_busy) {
+            requests.update(|requests| requests - 1);
+            if requests.get() == 0 {
+                pool.release(&busy.take());
+            }
+        }
+        if let Some(ticket) = &self.admin_call {
+            connections.admin_calls.release(ticket);
+        }
+        activity.end_request();
     }
 }

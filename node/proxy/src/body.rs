@@ -22,6 +22,7 @@ use super::{
     exchange::{self, Exchange},
     in_flight, json_body,
     respond::{Code, Rejection},
+    share::{self, Holding, Owner, Pool},
     sigv4,
 };
 
@@ -32,7 +33,7 @@ const INLINE_BYTES_MAX: usize = 128 << 10;
 /// All buffered bodies of the process together, see [`limit_buffers`].
 static BUFFERED_BYTES_MAX: AtomicUsize = AtomicUsize::new(256 << 20);
 
-static BUFFERED_BYTES: AtomicUsize = AtomicUsize::new(0);
+static BUFFERED_BYTES: Pool = Pool::new();
 
 /// Limits the memory for buffered bodies, those of all nodes of this process together.
 pub fn limit_buffers(bytes: usize) {
@@ -41,22 +42,27 @@ pub fn limit_buffers(bytes: usize) {
 
 /// A share of the process's memory for bodies, given back when dropped.
 pub struct Reservation {
-    bytes: usize,
+    owner: Owner,
+    in_all: Holding,
     /// The usage of the caller's address, if that is counted.
-    address_usage: Option<Arc<AddressUsage>>,
+    of_address: Option<(Arc<AddressUsage>, Holding)>,
 }
 
 impl Reservation {
     /// An empty reservation for a request.
     fn of(request: &exchange::Request) -> Self {
-        Self { bytes: 0, address_usage: request.permit.as_ref().and_then(|permit| permit.address_usage().cloned()) }
+        let usage = request.permit.as_ref().and_then(|permit| permit.address_usage().cloned());
+        Self {
+            owner: request.owner(),
+            in_all: Holding::default(),
+            of_address: usage.map(|usage| (usage, Holding::default())),
+        }
     }
 
-    fn give_back(&mut self, bytes: usize) {
-        self.bytes -= bytes;
-        BUFFERED_BYTES.fetch_sub(bytes, Ordering::Relaxed);
-        if let Some(address) = &self.address_usage {
-            address.body_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    fn shrink(&mut self, bytes: usize) {
+        BUFFERED_BYTES.shrink(&mut self.in_all, self.owner, bytes);
+        if let Some((usage, holding)) = &mut self.of_address {
+            usage.body_bytes.shrink(holding, self.owner, bytes);
         }
     }
 }
@@ -64,34 +70,32 @@ impl Reservation {
 impl octelium_plugins::Reservation for Reservation {
     fn bytes_max(&self) -> usize {
         let all = BUFFERED_BYTES_MAX.load(Ordering::Relaxed);
-        if self.address_usage.is_some() { all / 2 } else { all }
+        if self.of_address.is_some() { all / 2 } else { share::unreserved(all) }
     }
 
     fn resize(&mut self, bytes: usize) -> bool {
-        let Some(more) = bytes.checked_sub(self.bytes) else {
-            self.give_back(self.bytes - bytes);
+        let before = self.in_all.amount;
+        let more @ 1.. = bytes.saturating_sub(before) else {
+            self.shrink(bytes);
             return true;
         };
-        let bytes_max = BUFFERED_BYTES_MAX.load(Ordering::Relaxed);
-        let taken = BUFFERED_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
-            used.checked_add(more).filter(|total| *total <= bytes_max)
+        let all = BUFFERED_BYTES_MAX.load(Ordering::Relaxed);
+        // An address gets half of what other addresses leave, and a reserve on top for its other callers and Services.
+        let fits_address = self.of_address.as_mut().is_none_or(|(usage, holding)| {
+            let of_others = BUFFERED_BYTES.used().saturating_sub(usage.body_bytes.used());
+            usage.body_bytes.grow(holding, self.owner, more, all.saturating_sub(of_others) / 7 * 4)
         });
-        let Ok(before) = taken else { return false };
-        self.bytes = bytes;
-        let Some(address) = &self.address_usage else { return true };
-        // No address may hold more than it leaves free. However many take all they can, there is room for another one.
-        let of_address = address.body_bytes.fetch_add(more, Ordering::Relaxed) + more;
-        let is_fair = of_address <= bytes_max - (before + more);
-        if !is_fair {
-            self.give_back(more);
+        let fits = fits_address && BUFFERED_BYTES.grow(&mut self.in_all, self.owner, more, all);
+        if !fits {
+            self.shrink(before);
         }
-        is_fair
+        fits
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.give_back(self.bytes);
+        self.shrink(0);
     }
 }
 
@@ -125,8 +129,9 @@ async fn read(exchange: &mut Exchange, settings: router::Body, reads: Reads) -> 
         true => Coding::of_body(&exchange.outcome.effects.edits.applied(&exchange.request.headers))?,
         false => None,
     };
-    let mut bytes = whole(exchange, limit).await?;
+    let (mut bytes, owner) = (whole(exchange, limit).await?, exchange.request.owner());
     if let Some(coding) = coding {
+        let _turn = share::turn(owner).await;
         // The upstream gets the decoded body too: it reads what the rules have read.
         bytes = compression::decode(coding, bytes, limit, reserve(&exchange.request)).await?;
         exchange.request.body = Body::full(bytes.clone());
@@ -135,10 +140,10 @@ async fn read(exchange: &mut Exchange, settings: router::Body, reads: Reads) -> 
     let invalid = |error| Rejection::new(Code::BodyInvalid, error);
     if reads.body_map && !bytes.is_empty() {
         let reservation = Reservation::of(&exchange.request);
-        let (map, reservation) = offload(&bytes, |bytes| parse_map(bytes, reservation)).await??;
+        let (map, reservation) = offload(owner, &bytes, |bytes| parse_map(bytes, reservation)).await??;
         (exchange.request.body_map, exchange.request.reservation) = (Some(map.map_err(invalid)?), Some(reservation));
     } else if settings.json && !bytes.is_empty() {
-        offload(&bytes, json_body::check).await?.map_err(invalid)?;
+        offload(owner, &bytes, json_body::check).await?.map_err(invalid)?;
     }
     exchange.request.buffered = Some(bytes);
     Ok(())
@@ -187,7 +192,7 @@ async fn whole(exchange: &mut Exchange, limit: usize) -> Result<Bytes, Rejection
 /// # Errors
 /// Too large or broken.
 pub async fn sha256(exchange: &mut Exchange, route: &Route) -> Result<String, Rejection> {
-    offload(&whole(exchange, route.body.bytes_max).await?, sigv4::sha256).await
+    offload(exchange.request.owner(), &whole(exchange, route.body.bytes_max).await?, sigv4::sha256).await
 }
 
 /// Parses a body as JSON and returns what `inspect` makes of it and of the depth of its nesting.
@@ -211,7 +216,7 @@ pub async fn json<T: Send + 'static>(
         let value: Result<serde_json::Value, _> = serde_json::from_slice(bytes);
         Ok(value.map(|value| inspect(&value, shape.depth)).map_err(|error| error.to_string()))
     };
-    offload(&bytes, parse).await?
+    offload(request.owner(), &bytes, parse).await?
 }
 
 /// Buffers `body` so that it can be sent again, if its length is known and there is room. Other bodies stay streams: no
@@ -238,13 +243,17 @@ pub async fn buffer_for_retry(exchange: &mut Exchange, route: &Route, mut body: 
 /// Runs `inspect` on a body, on another thread if it is large. The bytes keep their reservation as long as the work lasts, even if the caller is
 /// gone.
 async fn offload<T: Send + 'static>(
+    owner: Owner,
     bytes: &Bytes,
     inspect: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, Rejection> {
     if bytes.len() <= INLINE_BYTES_MAX {
         return Ok(inspect(bytes));
     }
-    let bytes = bytes.clone();
-    let inspecting = tokio::task::spawn_blocking(move || inspect(&bytes));
+    let (bytes, turn) = (bytes.clone(), Box::pin(share::turn(owner)).await);
+    let inspecting = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        inspect(&bytes)
+    });
     inspecting.await.map_err(|error| Rejection::new(Code::Overloaded, error.to_string()))
 }

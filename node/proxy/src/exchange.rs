@@ -27,6 +27,7 @@ use super::{
     hex,
     in_flight::RevocationGuard,
     respond::{Code, ErrorFormat, Rejection},
+    share::{self, Owner},
     telemetry::timeline::Timeline,
     trace::Trace,
 };
@@ -134,6 +135,8 @@ pub struct Request {
     pub upstream_session: Option<Arc<SessionEntry>>,
     /// Counts it among the requests in flight, until its record is written.
     pub permit: Option<RequestPermit>,
+    /// The [key](share::key) of the caller's User, once that is known.
+    pub user: Option<u64>,
 }
 
 /// An authenticated caller.
@@ -238,6 +241,19 @@ impl Exchange {
         self.caller.as_ref().map(|caller| &caller.session)
     }
 
+    /// Charges the request to its Service and its caller, as far as they are known by now.
+    ///
+    /// # Errors
+    /// If requests are scarce, and one of the two has its share of them already.
+    #[inline]
+    pub fn charge(&mut self) -> Result<(), Rejection> {
+        self.request.user = self.session().map(|session| share::key(&session.user.reference.uid));
+        if self.request.permit.as_ref().is_some_and(RequestPermit::is_reserved) {
+            return self.request.charge_reserved();
+        }
+        Ok(())
+    }
+
     /// The rules that the path goes through, each with the prefix that it removes.
     pub fn path_rules(&self) -> impl Iterator<Item = (&PathRewrite, &str)> {
         let last = self.outcome.config.as_ref().and_then(|config| config.path.as_deref());
@@ -278,6 +294,24 @@ impl Request {
             self.target = target.into();
         }
         Ok(())
+    }
+
+    /// Whom it is charged to in shared pools.
+    pub fn owner(&self) -> Owner {
+        Owner {
+            caller: self.user.unwrap_or_else(|| share::address_key(&self.peer.ip)),
+            service: share::key(self.route.as_ref().map_or("", |route| &route.uid)),
+        }
+    }
+
+    #[cold]
+    fn charge_reserved(&mut self) -> Result<(), Rejection> {
+        let owner = self.owner();
+        let charged = self.permit.as_mut().map_or(Ok(()), |permit| permit.charge(owner));
+        charged.map_err(|setting| {
+            self.permit = None;
+            Rejection::new(Code::Overloaded, format!("{setting}: this caller or Service has used up its share"))
+        })
     }
 
     /// Its head, for plugins.

@@ -30,6 +30,7 @@ pub mod respond;
 pub mod response_guard;
 pub mod scrub;
 pub mod secrets;
+pub mod share;
 mod sigv4;
 pub mod strip_credentials;
 mod tap;
@@ -150,7 +151,7 @@ impl Connection {
         })
     }
 
-    /// Counts a request among those under way.
+    /// Counts a request among those under way. It must be [charged](Exchange::charge) before it waits for anything.
     ///
     /// # Errors
     /// If there are too many.

@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use http::header;
+use http::{HeaderValue, header};
 use octelium_actors::router::{Access, Route, Routes};
 use octelium_http::{Body, Request, Response};
 use octelium_http1::{Handler, MalformedRequest};
@@ -45,7 +45,7 @@ impl Handler for Connection {
         };
         let mut response = match result {
             Ok(response) => response,
-            Err(rejection) => respond::refuse(pending.exchange(), rejection),
+            Err(rejection) => refuse(pending.exchange(), rejection),
         };
         let exchange = pending.exchange();
         // Drops the rest of the request's body, so that the engine knows that nobody reads it.
@@ -103,6 +103,18 @@ impl Handler for Connection {
     }
 }
 
+fn refuse(exchange: &mut Exchange, rejection: Rejection) -> Response {
+    // The request may not have been charged, and a caller that doesn't read the refusal would keep its place.
+    exchange.request.permit.take_if(|permit| permit.is_reserved());
+    let needs_http2 = rejection.code == Code::Http2Needed;
+    let mut response = respond::refuse(exchange, rejection);
+    if needs_http2 {
+        // A 426 must name the protocol (RFC 9110 §15.5.22).
+        response.headers.insert(&header::UPGRADE, &HeaderValue::from_static("HTTP/2.0"));
+    }
+    response
+}
+
 /// Decides and forwards one request. A stage that isn't written out here is the file of its name.
 async fn run(
     proxy: &Rc<Proxy>,
@@ -113,6 +125,7 @@ async fn run(
     // Before anything reads it: policy and upstream see one path.
     exchange.request.canonicalize()?;
     if exchange.request.peer.tunnel.is_none() && proxy.built_in.serves(exchange, routes) {
+        exchange.charge()?;
         return proxy.built_in.answer(proxy, exchange, routes, now).await;
     }
     let route = routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?;
@@ -143,6 +156,7 @@ async fn run(
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
     let Proxy { views, token_verifier, view_age, .. } = &**proxy;
     authenticate::identify(exchange, route.access, routes, &views.sessions, token_verifier, view_age, now.unix)?;
+    exchange.charge()?;
     // From here on the guard ends the request when its caller loses access.
     exchange.guard = Some(proxy.in_flight.enter(exchange, route));
     hide_credentials(&mut exchange.request.headers, proxy, routes);
@@ -212,6 +226,8 @@ async fn pre_auth(
     routes: &Arc<Routes>,
     now: Now,
 ) -> Result<Option<Response>, Rejection> {
+    // Plugins may wait. Until the User is known, the caller's address stands for it.
+    exchange.charge()?;
     // Plugins don't see credentials. Authentication still needs the headers as received, so they are put back.
     let reads_headers = route.pre_auth.iter().any(octelium_plugins::Plugin::sees_headers);
     let received = reads_headers.then(|| exchange.request.headers.clone());
@@ -292,6 +308,7 @@ impl Connection {
                 route: None,
                 upstream_session: None,
                 permit: None,
+                user: None,
             },
             caller: None,
             outcome: Outcome { received_bytes: declared_bytes.unwrap_or_default(), ..Outcome::default() },

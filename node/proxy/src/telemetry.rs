@@ -25,7 +25,7 @@ struct Finished<'a> {
 }
 
 /// Records the metrics and spans of an exchange, if its timeline was kept.
-pub(crate) fn finish(recorder: &Recorder, exchange: &Exchange, response: &ResponseSummary) {
+pub(crate) fn finish(recorder: &Recorder, exchange: &Exchange, response: &ResponseSummary, is_excess: bool) {
     let Some(times) = exchange.request.timeline.times() else { return };
     let total = times.started.elapsed();
     let finished = Finished {
@@ -44,7 +44,7 @@ pub(crate) fn finish(recorder: &Recorder, exchange: &Exchange, response: &Respon
         metrics::record(recorder, &finished, options.by_user);
     }
     if times.is_traced && spans::are_wanted(&finished, options.slow) {
-        spans::record(recorder, &finished);
+        spans::record(recorder, &finished, is_excess);
     }
 }
 

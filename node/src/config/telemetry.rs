@@ -8,7 +8,7 @@ use octelium_api::{
     core::cluster_config::spec::telemetry::receiver::Protocol,
     validate::telemetry::{NODE_RECEIVER, check_base, endpoint, is_reserved_header},
 };
-use octelium_telemetry::Signal;
+use octelium_telemetry::{Signal, ValueLimits};
 use percent_encoding::percent_decode_str;
 
 use super::{CertificateFiles, Settings};
@@ -27,6 +27,8 @@ pub struct TelemetrySettings {
     pub by_user: Option<bool>,
     /// The time between two exports of metrics.
     pub interval: Option<Duration>,
+    /// How long the values of attributes may be.
+    pub value_limits: ValueLimits,
     /// Attributes of the resource.
     pub resource: BTreeMap<String, String>,
     /// Variables that can't be used. They don't stop a node: platforms set them for all programs alike.
@@ -53,6 +55,12 @@ impl Given {
     fn milliseconds(&self) -> Result<Duration> {
         let number = self.text.parse().ok().filter(|number| (100..=3_600_000).contains(number));
         number.map(Duration::from_millis).ok_or_else(|| self.error("expected 100 to 3600000 milliseconds"))
+    }
+
+    /// A limit on lengths. No value is as long as the largest that is returned.
+    fn length(&self) -> Result<u16> {
+        let length: u64 = self.text.parse().map_err(|_| self.error("expected a number of characters"))?;
+        Ok(length.try_into().unwrap_or(u16::MAX))
     }
 
     /// Reads `key=value,key=value` with percent-encoded values. The error doesn't quote them: they may be secret.
@@ -108,6 +116,12 @@ pub(super) fn check(settings: &Settings, environment: &dyn Fn(&str) -> Option<St
             checked.warnings.push(format!("{error}; the variable is ignored"));
         }
     }
+    let mut limit = |of: &str| {
+        let given = reader.variable(&format!("OTEL_{of}ATTRIBUTE_VALUE_LENGTH_LIMIT"));
+        optional(given, Given::length, &mut checked.warnings)
+    };
+    let general = limit("")?;
+    checked.value_limits = ValueLimits { spans: limit("SPAN_")?.or(general), logs: limit("LOGRECORD_")?.or(general) };
     if let Some(name) = reader.variable("OTEL_SERVICE_NAME") {
         checked.resource.insert("service.name".to_owned(), name.text);
     }
@@ -262,6 +276,18 @@ mod tests {
         assert_eq!(targets(&[("LOGS_ENDPOINT", "a:4317"), ("INSECURE", "true")]), [format!("http{grpc}")]);
         assert_eq!(targets(&[("LOGS_ENDPOINT", "http://a/x"), ("TIMEOUT", "10"), ("COMPRESSION", "zstd")]), ["/x"]);
         assert!(targets(&[("ENDPOINT", "http://a"), ("SDK_DISABLED", "TRUE")]).is_empty());
+    }
+
+    #[test]
+    fn a_signals_own_limit_on_values_wins_unless_it_is_wrong() {
+        let variables = [
+            ("ATTRIBUTE_VALUE_LENGTH_LIMIT", "100"),
+            ("SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "1000000"),
+            ("LOGRECORD_ATTRIBUTE_VALUE_LENGTH_LIMIT", "-1"),
+        ];
+        let checked = read(&Settings::default(), &variables).unwrap();
+        assert_eq!(checked.value_limits, ValueLimits { spans: Some(u16::MAX), logs: Some(100) });
+        assert_eq!(checked.warnings.len(), 1);
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The control API's connections: HTTP/2, gRPC. Callers are authenticated and authorized here, by the same means as callers of
 //! any Service; the control plane itself runs elsewhere.
 
+mod capacity;
+
 use std::{
     future::poll_fn,
     net::IpAddr,
@@ -33,7 +35,7 @@ use octelium_proxy::{
     strip_credentials,
 };
 use tokio::{
-    sync::mpsc,
+    sync::{Semaphore, mpsc},
     time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Status};
@@ -68,6 +70,15 @@ pub struct Api {
     pub drain: Drain,
     /// The address of this node that the caller has connected to.
     pub local: IpAddr,
+    /// Permits for this connection's log-ins to wait on a full node.
+    waiting_logins: Semaphore,
+}
+
+impl Api {
+    /// For a connection that was made to the address `local`.
+    pub fn new(connection: Rc<Connection>, control: ControlEndpoints, drain: Drain, local: IpAddr) -> Self {
+        Self { connection, control, drain, local, waiting_logins: Semaphore::new(capacity::WAITING_LOGINS_MAX) }
+    }
 }
 
 impl Handler for Api {
@@ -88,7 +99,8 @@ impl Handler for Api {
     }
 }
 
-async fn call(Api { connection, control, drain, local }: &Api, request: Request) -> Response {
+async fn call(api: &Api, request: Request) -> Response {
+    let Api { connection, control, drain, local, .. } = api;
     let now = Now::read();
     let proxy = &connection.proxy;
     let mut guard = ResponseGuard::new(&proxy.access_log, || connection.exchange(request, &now));
@@ -96,15 +108,18 @@ async fn call(Api { connection, control, drain, local }: &Api, request: Request)
     // Policies decide by the call's name alone.
     exchange.request.declared_bytes = Some(0);
     let path = exchange.request.escaped_path().to_owned();
-    let body = std::mem::take(&mut exchange.request.body);
+    let mut body = std::mem::take(&mut exchange.request.body);
     let mut headers = exchange.request.headers.to_map();
-    if let Err(rejection) = connection.admit_request(exchange) {
-        let status = Status::resource_exhausted("too many calls are under way; try again");
-        return refuse(guard, RejectedCall { status, rejection });
-    }
     let caller = match admit(proxy, exchange, &path, now) {
         Ok(caller) => caller,
         Err(refusal) => return refuse(guard, refusal),
+    };
+    let _turn = match Box::pin(capacity::take(api, exchange, &mut body)).await {
+        Ok(turn) => turn,
+        Err(rejection) => {
+            let status = Status::resource_exhausted("too many calls are under way; try again");
+            return refuse(guard, RejectedCall { status, rejection });
+        }
     };
     let user_agent =
         headers.get(header::USER_AGENT).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());

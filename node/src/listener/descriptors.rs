@@ -36,8 +36,10 @@ pub fn fit(config: &Config, open_max: usize) -> (AdmissionLimits, PoolLimits) {
     let (mut admission, mut pool) = (config.admission, config.pool.clone());
     let own = OWN + OF_WORKER * config.workers + if config.cluster.is_some() { OF_CLUSTER } else { 0 };
     let room = open_max.saturating_sub(own);
+    let spare = admission.spare_connections_max.min(room / 8).max(2);
+    let room = room.saturating_sub(spare);
     if admission.connections_max + admission.requests_max + pool.idle_max * config.workers <= room {
-        return (admission, pool);
+        return (AdmissionLimits { spare_connections_max: spare, ..admission }, pool);
     }
     pool.idle_max = pool.idle_max.min(room / 8 / config.workers);
     admission.connections_max = admission.connections_max.min(room * 2 / 3).max(1);
@@ -66,5 +68,5 @@ pub fn fit(config: &Config, open_max: usize) -> (AdmissionLimits, PoolLimits) {
             tracing::warn!(open_files = open_max, "{told}");
         }
     }
-    (admission, pool)
+    (AdmissionLimits { spare_connections_max: spare, ..admission }, pool)
 }

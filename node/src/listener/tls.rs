@@ -50,15 +50,23 @@ impl Tls {
         }
     }
 
-    /// Does the handshake, within its time limit.
+    /// Does the handshake, within its time limit. `has_place` is asked before the expensive part, and is told whether
+    /// the connection is for the control API.
     ///
     /// # Errors
-    /// If the caller doesn't speak TLS, asks for a name that isn't here, or is slow.
-    pub async fn accept(&self, stream: Rewind<TcpStream>) -> io::Result<Accepted> {
+    /// If the caller doesn't speak TLS, asks for a name that isn't here, is slow, or has no place.
+    pub async fn accept(
+        &self,
+        stream: Rewind<TcpStream>,
+        has_place: impl FnOnce(bool) -> bool,
+    ) -> io::Result<Accepted> {
         let handshake = async {
             let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
             let name = start.client_hello().server_name().map(|name| name.to_ascii_lowercase().into_boxed_str());
             let is_api = name.as_ref().is_some_and(|name| is_api_host(name, &self.domain));
+            if !has_place(is_api) {
+                return Err(io::Error::other("there are too many connections"));
+            }
             let config = if is_api { &self.api } else { &self.services };
             let stream = start.into_stream(config.clone()).await?;
             let is_http2 = stream.get_ref().1.alpn_protocol() == Some(H2);

@@ -23,7 +23,7 @@ use octelium_http2::ServeError;
 use octelium_proxy::{
     Connection, Now, Proxy, TrustedProxy,
     access_log::{AccessLog, FLUSH_EVERY},
-    admission::{AdmissionError, ConnectionPermit, Connections},
+    admission::{AdmissionError, Admitted, ConnectionPermit, Connections},
     authenticate::TokenVerifier,
     client_address::Networks,
     configure::GeneratedConfigs,
@@ -49,9 +49,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{
-    accept::BACKLOG, api::Api, eviction::EvictionRing, proxy_protocol, throttled_warning::ThrottledWarning, tls::Tls,
-};
+use super::{accept::BACKLOG, api::Api, proxy_protocol, throttled_warning::ThrottledWarning, tls::Tls};
 use crate::{
     config::Listen,
     control_endpoints::ControlEndpoints,
@@ -197,7 +195,6 @@ async fn run(
         parts,
         drain: Drain::default(),
         open_connections: OpenConnections::default(),
-        eviction_ring: EvictionRing::default(),
         warnings: Warnings::default(),
     });
 
@@ -258,7 +255,6 @@ async fn flush_and_sweep(server: Rc<Server>, index: usize) {
             sweep_due = now + SWEEP_EVERY;
             forwarder.pool.sweep();
             forwarder.http2.sweep();
-            server.eviction_ring.sweep();
             server.warnings.flush();
         }
         // The renewal of a cached response is in flight without a connection.
@@ -294,7 +290,6 @@ struct Server {
     parts: Parts,
     drain: Drain,
     open_connections: OpenConnections,
-    eviction_ring: EvictionRing,
     warnings: Warnings,
 }
 
@@ -330,23 +325,28 @@ impl Server {
         self.warnings.refused[why as usize].note(Some(&address), &why.setting());
     }
 
-    /// Admits a connection. If the process has too many, an idle one is evicted for it.
-    fn admit(&self, address: IpAddr, is_proxied: bool, is_proxy: bool) -> Result<ConnectionPermit, AdmissionError> {
-        // Only a trusted load balancer can speak for others.
-        if is_proxied && !self.parts.balancers.contains(address) {
-            return Err(AdmissionError::UntrustedBalancer);
+    /// The address whose limits apply to a connection. A trusted proxy has none, as it connects for many callers.
+    fn counted(&self, address: IpAddr) -> Option<IpAddr> {
+        (!self.parts.trusted_proxies.contains(address)).then_some(address)
+    }
+
+    /// Admits a connection. At a limit, an idle one is evicted for it.
+    fn admit(&self, address: Option<IpAddr>, is_tls: bool) -> Result<(ConnectionPermit, Admitted), AdmissionError> {
+        let permit = self.parts.connections.permit();
+        let admitted = self.note(permit.enter(address, is_tls)?);
+        Ok((permit, admitted))
+    }
+
+    fn note(&self, admitted: Admitted) -> Admitted {
+        if let Admitted::Replacing(limit) = admitted {
+            self.warnings.ended.note(None, &limit.setting());
         }
-        let (permit, is_over) = self.parts.connections.admit();
-        if !is_proxied {
-            permit.assign_to(address, is_proxy)?;
-        }
-        if is_over {
-            if !self.eviction_ring.evict_one() {
-                return Err(AdmissionError::Full);
-            }
-            self.warnings.ended.note(None, &AdmissionError::Full.setting());
-        }
-        Ok(permit)
+        admitted
+    }
+
+    /// Whether a connection has found a place.
+    fn has_place(&self, address: IpAddr, admitted: Result<Admitted, AdmissionError>) -> bool {
+        admitted.map(|admitted| self.note(admitted)).inspect_err(|why| self.refuse(address, *why)).is_ok()
     }
 }
 
@@ -392,7 +392,12 @@ async fn accept(server: Rc<Server>, listener: TcpListener, listen: Listen, mut d
             _ = &mut drained => break,
         };
         match accepted {
-            Ok((stream, address)) => serve_or_refuse(&server, stream, address, listen),
+            Ok((stream, address)) => {
+                if let Some(Admitted::Replacing(_)) = serve_or_refuse(&server, stream, address, listen) {
+                    // Lets the evicted connection close its descriptor before the next one is accepted.
+                    tokio::task::yield_now().await;
+                }
+            }
             Err(error) => {
                 // Out of file descriptors, most likely: others must end first.
                 server.warnings.unaccepted.note(None, &error);
@@ -411,22 +416,18 @@ async fn accept(server: Rc<Server>, listener: TcpListener, listen: Listen, mut d
     }
 }
 
-/// Serves a connection in a task of its own. Over a limit it is closed at once, before it costs anything.
-fn serve_or_refuse(server: &Rc<Server>, stream: TcpStream, address: SocketAddr, listen: Listen) {
-    match server.admit(address.ip(), listen.is_proxied, server.parts.trusted_proxies.contains(address.ip())) {
-        Ok(permit) => {
-            let permit = Rc::new(permit);
-            let task = tokio::task::spawn_local(connection(
-                ConnectionGuard::new(server),
-                stream,
-                address,
-                listen,
-                permit.clone(),
-            ));
-            server.eviction_ring.add(&permit, task.abort_handle());
-        }
-        Err(why) => server.refuse(address.ip(), why),
-    }
+/// Serves a connection in a task of its own. If it finds no place, it is closed at once, before it costs anything.
+fn serve_or_refuse(server: &Rc<Server>, stream: TcpStream, address: SocketAddr, listen: Listen) -> Option<Admitted> {
+    let admitted = match listen.is_proxied {
+        false => server.admit(server.counted(address.ip()), listen.is_tls),
+        true if server.parts.balancers.contains(address.ip()) => server.admit(None, listen.is_tls),
+        true => Err(AdmissionError::UntrustedBalancer),
+    };
+    let (permit, admitted) = admitted.inspect_err(|why| server.refuse(address.ip(), *why)).ok()?;
+    let permit = Rc::new(permit);
+    let serving = connection(ConnectionGuard::new(server), stream, address, listen, permit.clone());
+    permit.set_task(tokio::task::spawn_local(serving).abort_handle());
+    Some(admitted)
 }
 
 /// Serves a connection. What only some connections need is boxed: a waiting HTTP/1.1 connection shouldn't hold memory
@@ -458,8 +459,8 @@ async fn connection(
                 return;
             }
         }
-        if let Err(why) = permit.assign_to(ip, server.parts.trusted_proxies.contains(ip)) {
-            return server.refuse(ip, why);
+        if !server.has_place(ip, permit.enter(server.counted(ip), listen.is_tls)) {
+            return;
         }
     }
     let ip = ip.to_canonical();
@@ -479,7 +480,13 @@ async fn connection(
     if !listen.is_tls {
         return serve_plain(server, downstream::plain(io), &handler).await;
     }
-    let mut accepted = Box::pin(server.parts.tls.accept(io)).await;
+    let has_place = |is_api| {
+        if is_api {
+            handler.permit.set_control();
+        }
+        is_api || server.has_place(ip, handler.permit.make_regular())
+    };
+    let mut accepted = Box::pin(server.parts.tls.accept(io, has_place)).await;
     if let Some(name) = accepted.as_mut().ok().and_then(|accepted| accepted.name.take()) {
         handler.peer.tls_name.set(name).ok(); // set only here
     }
@@ -493,12 +500,7 @@ async fn connection(
                     let limits = &server.parts.http2;
                     let limits =
                         octelium_http2::Limits { live_idle_timeout: limits.body_idle_timeout, ..limits.clone() };
-                    let api = Api {
-                        connection: handler.clone(),
-                        control: server.control.clone(),
-                        drain: server.drain.clone(),
-                        local: local.ip(),
-                    };
+                    let api = Api::new(handler.clone(), server.control.clone(), server.drain.clone(), local.ip());
                     log_http2_end(server, Box::pin(octelium_http2::serve(io, &limits, &api, &server.drain)), client)
                         .await;
                 }

@@ -11,7 +11,7 @@ use std::{
     str::FromStr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
         mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     },
     thread::JoinHandle,
@@ -29,8 +29,11 @@ pub use self::disk_reserve::DiskReserve;
 
 /// The spare capacity of a buffer for the record that fills it. Longer records make it grow.
 const RECORD_BYTES: usize = 4 << 10;
-/// The most buffers that wait for the writer.
-const QUEUE_BUFFERS: usize = 64;
+/// The most bytes that wait for the writer. Excess records are dropped earlier, so that the others find room.
+const QUEUE_BYTES_MAX: usize = 10 << 20;
+const EXCESS_BYTES_MAX: usize = 8 << 20;
+/// The same in buffers, of which few are full.
+const QUEUE_BUFFERS: usize = 4096;
 /// The most written buffers that are kept for workers.
 const EMPTY_BUFFERS: usize = 16;
 /// How long the last records may take when the node stops: the reader of the log may be slow.
@@ -79,7 +82,7 @@ impl fmt::Display for Output {
 pub struct Writer {
     totals: Totals,
     queue: SyncSender<Vec<u8>>,
-    empty: EmptyBuffers,
+    memory: Buffers,
     dropped: Arc<AtomicU64>,
     reopening: Arc<AtomicBool>,
     thread: JoinHandle<()>,
@@ -94,16 +97,16 @@ impl Writer {
     pub fn start(output: &Output, reserve: DiskReserve) -> io::Result<Self> {
         let sink = open(output, &reserve)?;
         let (queue, buffers) = sync_channel(QUEUE_BUFFERS);
-        let empty = EmptyBuffers::default();
+        let memory = Buffers::default();
         let dropped = Arc::new(AtomicU64::new(0));
         let reopening = Arc::new(AtomicBool::new(false));
         let thread = std::thread::Builder::new().name("access-log".into()).spawn({
-            let (empty, lost) = (empty.clone(), dropped.clone());
+            let (memory, lost) = (memory.clone(), dropped.clone());
             let reopen = Reopen { output: output.clone(), reserve, is_due: reopening.clone() };
-            move || write_all(sink, &reopen, &buffers, &empty, &lost)
+            move || write_all(sink, &reopen, &buffers, &memory, &lost)
         })?;
         let is_off = *output == Output::Off;
-        Ok(Self { totals: Totals::default(), queue, empty, dropped, reopening, thread, is_off })
+        Ok(Self { totals: Totals::default(), queue, memory, dropped, reopening, thread, is_off })
     }
 
     /// Opens the file anew after somebody has moved it away. Earlier records are in the old file, each of them whole.
@@ -115,11 +118,11 @@ impl Writer {
 
     /// The queue for one worker. `ring` gets the same records.
     pub fn handle(&self, ring: Option<Arc<Ring>>) -> LogQueue {
-        let Self { totals, queue, empty, dropped, is_off, .. } = self;
+        let Self { totals, queue, memory, dropped, is_off, .. } = self;
         LogQueue {
             totals: totals.clone(),
             queue: queue.clone(),
-            empty: empty.clone(),
+            memory: memory.clone(),
             dropped: dropped.clone(),
             is_off: *is_off,
             ring,
@@ -187,7 +190,7 @@ impl Reopen {
     }
 }
 
-fn write_all(mut sink: Sink, reopen: &Reopen, buffers: &Receiver<Vec<u8>>, empty: &EmptyBuffers, dropped: &AtomicU64) {
+fn write_all(mut sink: Sink, reopen: &Reopen, buffers: &Receiver<Vec<u8>>, memory: &Buffers, dropped: &AtomicU64) {
     let mut told = 0;
     let mut told_at = None;
     let (mut failing, mut is_torn) = (false, false);
@@ -214,7 +217,7 @@ fn write_all(mut sink: Sink, reopen: &Reopen, buffers: &Receiver<Vec<u8>>, empty
                 }
             }
         }
-        empty.give(buffer);
+        memory.release(buffer);
         // The number of lost records is told once writing works again.
         let is_time = !failing && told_at.is_none_or(|at: std::time::Instant| at.elapsed() >= WARN_EVERY);
         if is_time && warn_of_lost(dropped, &mut told) {
@@ -252,21 +255,39 @@ fn records(buffer: &[u8]) -> u64 {
     buffer.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
-/// Written buffers, which workers use again: it is expensive to free memory on another thread.
+/// Counts the memory of queued buffers. Workers use written ones again: it is expensive to free memory on another thread.
 #[derive(Clone, Default)]
-struct EmptyBuffers(Arc<Mutex<Vec<Vec<u8>>>>);
+struct Buffers {
+    empty: Arc<Mutex<Vec<Vec<u8>>>>,
+    queued_bytes: Arc<AtomicUsize>,
+}
 
-impl EmptyBuffers {
+impl Buffers {
+    /// Counts a buffer that is to be queued, until it is [released](Self::release). Returns it, and whether it fits.
+    fn hold(&self, mut buffer: Vec<u8>, bytes_max: usize) -> (Vec<u8>, bool) {
+        if buffer.len() < BUFFER_BYTES / 2 {
+            let tight = buffer.as_slice().to_vec();
+            self.give(std::mem::replace(&mut buffer, tight));
+        }
+        let fits = self.queued_bytes.fetch_add(buffer.capacity(), Ordering::Relaxed) < bytes_max;
+        (buffer, fits)
+    }
+
+    fn release(&self, buffer: Vec<u8>) {
+        self.queued_bytes.fetch_sub(buffer.capacity(), Ordering::Relaxed);
+        self.give(buffer);
+    }
+
     fn give(&self, mut buffer: Vec<u8>) {
-        let mut kept = self.0.lock();
-        if kept.len() < EMPTY_BUFFERS && buffer.capacity() <= 2 * BUFFER_BYTES {
+        let mut kept = self.empty.lock();
+        if kept.len() < EMPTY_BUFFERS && (BUFFER_BYTES..=2 * BUFFER_BYTES).contains(&buffer.capacity()) {
             buffer.clear();
             kept.push(buffer);
         }
     }
 
     fn take(&self) -> Vec<u8> {
-        self.0.lock().pop().unwrap_or_else(|| Vec::with_capacity(BUFFER_BYTES + RECORD_BYTES))
+        self.empty.lock().pop().unwrap_or_else(|| Vec::with_capacity(BUFFER_BYTES + RECORD_BYTES))
     }
 }
 
@@ -275,7 +296,7 @@ impl EmptyBuffers {
 pub struct LogQueue {
     totals: Totals,
     queue: SyncSender<Vec<u8>>,
-    empty: EmptyBuffers,
+    memory: Buffers,
     dropped: Arc<AtomicU64>,
     is_off: bool,
     ring: Option<Arc<Ring>>,
@@ -294,21 +315,24 @@ impl LogQueue {
 }
 
 impl RecordSink for LogQueue {
-    fn write(&self, buffer: Vec<u8>) {
+    fn write(&self, buffer: Vec<u8>, is_excess: bool) {
         // Not on the writer's thread, which a full disk or pipe may hold up.
         if let Some(ring) = &self.ring {
-            ring.push(&buffer);
+            ring.push(&buffer, is_excess);
         }
         if self.is_off {
-            return self.empty.give(buffer);
+            return self.memory.give(buffer);
         }
-        if let Err(TrySendError::Full(buffer) | TrySendError::Disconnected(buffer)) = self.queue.try_send(buffer) {
+        let (buffer, fits) = self.memory.hold(buffer, if is_excess { EXCESS_BYTES_MAX } else { QUEUE_BYTES_MAX });
+        let queued = if fits { self.queue.try_send(buffer) } else { Err(TrySendError::Full(buffer)) };
+        if let Err(TrySendError::Full(buffer) | TrySendError::Disconnected(buffer)) = queued {
             self.dropped.fetch_add(records(&buffer), Ordering::Relaxed);
+            self.memory.release(buffer);
         }
     }
 
     fn buffer(&self) -> Vec<u8> {
-        self.empty.take()
+        self.memory.take()
     }
 }
 
@@ -340,6 +364,18 @@ mod tests {
     }
 
     #[test]
+    fn excess_records_leave_room_for_the_others() {
+        let (queue, unread) = sync_channel(QUEUE_BUFFERS);
+        let (totals, memory, dropped) = Default::default();
+        let log = LogQueue { totals, queue, memory, dropped, is_off: false, ring: None };
+        (0..100).for_each(|_| log.write(vec![b'\n'; BUFFER_BYTES], true));
+        (0..1000).for_each(|_| log.write(b"{}\n".into(), false));
+        let (excess, others): (Vec<_>, Vec<_>) = unread.try_iter().partition(|buffer| buffer[0] == b'\n');
+        assert_eq!((excess.len(), others.len()), (64, 1000));
+        assert_eq!(log.dropped.load(Ordering::Relaxed), 36 * BUFFER_BYTES as u64);
+    }
+
+    #[test]
     fn a_torn_record_takes_none_with_it() {
         for (room, expected, lost) in
             [(6, "{1}\n{2\n{3}\n", 1), (4, "{1}\n{3}\n", 1), (0, "{3}\n", 2), (99, "{1}\n{2}\n{3}\n", 0)]
@@ -356,7 +392,7 @@ mod tests {
                 Box::new(Full { room, taken: Arc::clone(&taken) }),
                 &reopen,
                 &queue,
-                &EmptyBuffers::default(),
+                &Buffers::default(),
                 &dropped,
             );
             assert_eq!((&*String::from_utf8_lossy(&taken.lock()), dropped.into_inner()), (expected, lost));

@@ -65,6 +65,26 @@ pub struct Options {
     pub sampler: Sampler,
     /// Spans of requests that take this long are exported, sampled or not.
     pub slow: Duration,
+    /// How long the values of attributes may be.
+    pub value_limits: ValueLimits,
+}
+
+/// The most characters in the value of an attribute, if that is limited below [`TEXT_BYTES_MAX`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ValueLimits {
+    /// For spans.
+    pub spans: Option<u16>,
+    /// For log records. Their bodies aren't attributes.
+    pub logs: Option<u16>,
+}
+
+/// The longest text in a record or a span. Callers choose many of these texts, and need no credential for that.
+pub const TEXT_BYTES_MAX: usize = 2048;
+
+/// The beginning of `text` that fits into [`TEXT_BYTES_MAX`].
+#[inline(always)]
+pub fn truncate(text: &str) -> &str {
+    if text.len() <= TEXT_BYTES_MAX { text } else { &text[..text.floor_char_boundary(TEXT_BYTES_MAX)] }
 }
 
 /// Sets the `sampled` flag of traces.

@@ -34,6 +34,8 @@ pub struct LogRecord {
     pub event: &'static str,
     /// The span that it belongs to.
     pub span: Option<SpanContext>,
+    /// The most characters in the value of an attribute.
+    pub value_chars_max: Option<u16>,
 }
 
 impl LogRecord {
@@ -51,7 +53,7 @@ impl LogRecord {
             record.varint(2, SEVERITY_INFO);
             record.bytes(3, b"INFO");
             record.message(5, |value| attributes::map(value, body));
-            attributes(&mut Attributes::of(record, 6));
+            attributes(&mut Attributes::of(record, 6).limited(self.value_chars_max));
             if let Some(span) = self.span {
                 record.fixed32(8, span.flags.into());
                 record.bytes(9, &span.trace_id.to_be_bytes());
@@ -91,6 +93,8 @@ pub struct Span<'a> {
     pub end: u64,
     /// The attribute `error.type`, which also sets the status to ERROR.
     pub error: Option<&'a str>,
+    /// The most characters in the value of an attribute.
+    pub value_chars_max: Option<u16>,
 }
 
 impl Span<'_> {
@@ -112,9 +116,9 @@ impl Span<'_> {
             span.varint(6, self.kind as u64);
             span.fixed64(7, self.start);
             span.fixed64(8, self.end);
-            attributes(&mut Attributes::of(span, 9));
+            attributes(&mut Attributes::of(span, 9).limited(self.value_chars_max));
             if let Some(error) = self.error {
-                Attributes::of(span, 9).text("error.type", error);
+                Attributes::of(span, 9).limited(self.value_chars_max).text("error.type", error);
                 span.message(15, |status| status.varint(3, STATUS_ERROR));
             }
             let remote = if self.kind == SpanKind::Server && self.parent_id.is_some() { IS_REMOTE } else { 0 };

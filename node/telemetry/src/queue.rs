@@ -1,4 +1,5 @@
-//! What waits for one receiver. A full queue drops its oldest items and counts them.
+//! What waits for one receiver. A full queue drops its oldest items and counts them, first those of busy callers and
+//! Services.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -22,6 +23,8 @@ pub struct Chunk {
     pub bytes: Bytes,
     /// The number of records, spans or data points.
     pub items: u64,
+    /// Whether the items are above the rate of their callers or Services.
+    pub is_excess: bool,
 }
 
 /// What became of a queue's items.
@@ -55,18 +58,35 @@ pub struct Queue {
 struct State {
     chunks: VecDeque<Chunk>,
     stats: Stats,
+    /// The bytes of the chunks that are excess.
+    excess_bytes: usize,
     /// Whether a batch was taken since [`Queue::replace`] last replaced the chunks.
     is_begun: bool,
 }
 
 impl State {
-    fn pop(&mut self) -> Option<Chunk> {
-        self.chunks.pop_front().inspect(|chunk| self.stats.bytes -= chunk.bytes.len())
+    fn count(&mut self, chunk: &Chunk) {
+        self.stats.bytes += chunk.bytes.len();
+        self.excess_bytes += if chunk.is_excess { chunk.bytes.len() } else { 0 };
     }
 
+    fn remove(&mut self, index: usize) -> Option<Chunk> {
+        let chunk = self.chunks.remove(index)?;
+        self.stats.bytes -= chunk.bytes.len();
+        self.excess_bytes -= if chunk.is_excess { chunk.bytes.len() } else { 0 };
+        Some(chunk)
+    }
+
+    fn pop(&mut self) -> Option<Chunk> {
+        self.remove(0)
+    }
+
+    /// Excess chunks can't displace the others from their half of the queue.
     fn trim(&mut self, bytes_max: usize) {
         while self.stats.bytes > bytes_max
-            && let Some(oldest) = self.pop()
+            && let spares_others = self.excess_bytes > bytes_max / 2
+            && let Some(index) = self.chunks.iter().position(|chunk| chunk.is_excess || !spares_others)
+            && let Some(oldest) = self.remove(index)
         {
             self.stats.overflowed += oldest.items;
             self.stats.last_drop = Some(Instant::now());
@@ -92,7 +112,7 @@ impl Queue {
     pub(crate) fn push(&self, chunk: Chunk) {
         let mut state = self.state.lock();
         let before = state.stats.bytes;
-        state.stats.bytes += chunk.bytes.len();
+        state.count(&chunk);
         state.chunks.push_back(chunk);
         state.trim(self.bytes_max());
         let wakes = before == 0 || (before < BATCH_BYTES && state.stats.bytes >= BATCH_BYTES);
@@ -183,7 +203,7 @@ impl Drop for Batch<'_> {
             return;
         }
         for chunk in self.chunks.drain(..).rev() {
-            state.stats.bytes += chunk.bytes.len();
+            state.count(&chunk);
             state.chunks.push_front(chunk);
         }
         state.trim(self.queue.bytes_max());
@@ -210,7 +230,7 @@ mod tests {
     #[test]
     fn new_metrics_replace_those_of_a_failing_receiver_but_not_of_a_slow_one() {
         let queue = Queue::new(String::new(), Signal::Metrics);
-        let collection = |items| vec![Chunk { bytes: Bytes::from_static(b"x"), items }; 2];
+        let collection = |items| vec![Chunk { bytes: Bytes::from_static(b"x"), items, is_excess: false }; 2];
         queue.replace(&collection(1));
         let batch = queue.take(1);
         queue.replace(&collection(10));
@@ -224,12 +244,22 @@ mod tests {
     #[test]
     fn a_batch_that_returns_wakes_the_consumer() {
         let queue = Queue::new(String::new(), Signal::Logs);
-        queue.push(Chunk { bytes: Bytes::from_static(b"x"), items: 1 });
+        queue.push(Chunk { bytes: Bytes::from_static(b"x"), items: 1, is_excess: false });
         let batch = queue.take(1);
         let (mut waiting, mut cx) = (pin!(queue.holds(1)), Context::from_waker(Waker::noop()));
         assert!(waiting.as_mut().poll(&mut cx).is_pending());
         drop(batch);
         assert!(waiting.poll(&mut cx).is_ready());
+    }
+
+    #[test]
+    fn excess_items_do_not_displace_the_others() {
+        let (queue, bytes) = (Queue::new(String::new(), Signal::Traces), Bytes::from(vec![0; 1 << 20]));
+        for number in 0..100 {
+            queue.push(Chunk { bytes: bytes.clone(), items: number, is_excess: number > 1 });
+        }
+        let kept: Vec<_> = queue.take(usize::MAX).unwrap().chunks().iter().map(|chunk| chunk.items).collect();
+        assert_eq!(kept, [0, 1, 97, 98, 99]);
     }
 
     proptest! {
@@ -246,7 +276,7 @@ mod tests {
                     2 => batch.take().into_iter().for_each(|batch| batch.settle(size as u64 % 9)),
                     _ => {
                         pushed += 3;
-                        queue.push(Chunk { bytes: bytes.slice(..size), items: 3 });
+                        queue.push(Chunk { bytes: bytes.slice(..size), items: 3, is_excess: action % 2 == 0 });
                     }
                 }
                 prop_assert!(queue.stats().bytes <= SPANS_BYTES_MAX);

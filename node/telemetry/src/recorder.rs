@@ -23,13 +23,19 @@ pub struct Recorder {
     telemetry: Arc<Telemetry>,
     version: Cell<u64>,
     options: Cell<Options>,
-    logs: RefCell<Buffer>,
-    spans: RefCell<Buffer>,
+    logs: RefCell<Buffers>,
+    spans: RefCell<Buffers>,
     samples: RefCell<Samples>,
 }
 
-struct Buffer {
+struct Buffers {
     signal: Signal,
+    /// For usual items, and for [excess](Chunk::is_excess) ones.
+    parts: [Buffer; 2],
+}
+
+#[derive(Default)]
+struct Buffer {
     bytes: Vec<u8>,
     items: u64,
 }
@@ -38,7 +44,7 @@ impl Recorder {
     /// A recorder with empty buffers.
     pub fn new(telemetry: Arc<Telemetry>) -> Self {
         let [logs, spans] =
-            [Signal::Logs, Signal::Traces].map(|signal| RefCell::new(Buffer { signal, bytes: Vec::new(), items: 0 }));
+            [Signal::Logs, Signal::Traces].map(|signal| RefCell::new(Buffers { signal, parts: Default::default() }));
         Self { telemetry, version: Cell::new(0), options: Cell::default(), logs, spans, samples: RefCell::default() }
     }
 
@@ -53,13 +59,13 @@ impl Recorder {
     }
 
     /// Takes the log record that `write` appends.
-    pub fn log(&self, write: impl FnOnce(&mut Vec<u8>)) {
-        self.logs.borrow_mut().append(&self.telemetry, write);
+    pub fn log(&self, is_excess: bool, write: impl FnOnce(&mut Vec<u8>)) {
+        self.logs.borrow_mut().append(&self.telemetry, is_excess, write);
     }
 
     /// Takes the span that `write` appends.
-    pub fn span(&self, write: impl FnOnce(&mut Vec<u8>)) {
-        self.spans.borrow_mut().append(&self.telemetry, write);
+    pub fn span(&self, is_excess: bool, write: impl FnOnce(&mut Vec<u8>)) {
+        self.spans.borrow_mut().append(&self.telemetry, is_excess, write);
     }
 
     /// Takes a measurement. `labels` has a value for each of the instrument's labels; an empty one is left out.
@@ -86,23 +92,23 @@ impl Drop for Recorder {
     }
 }
 
-impl Buffer {
-    fn append(&mut self, telemetry: &Telemetry, write: impl FnOnce(&mut Vec<u8>)) {
-        write(&mut self.bytes);
-        self.items += 1;
-        if self.bytes.len() + ITEM_BYTES > CHUNK_BYTES {
+impl Buffers {
+    fn append(&mut self, telemetry: &Telemetry, is_excess: bool, write: impl FnOnce(&mut Vec<u8>)) {
+        let buffer = &mut self.parts[usize::from(is_excess)];
+        write(&mut buffer.bytes);
+        buffer.items += 1;
+        if buffer.bytes.len() + ITEM_BYTES > CHUNK_BYTES {
             self.flush(telemetry);
         }
     }
 
     fn flush(&mut self, telemetry: &Telemetry) {
-        if self.items == 0 {
-            return;
+        for (buffer, is_excess) in self.parts.iter_mut().zip([false, true]).filter(|(buffer, _)| buffer.items > 0) {
+            let full = std::mem::replace(&mut buffer.bytes, Vec::with_capacity(CHUNK_BYTES));
+            // A buffer with much spare capacity is copied, so that a queue's bound is a bound on memory.
+            let is_tight = full.capacity() - full.len() <= full.len() / 16;
+            let bytes = if is_tight { full.into() } else { Bytes::copy_from_slice(&full) };
+            telemetry.publish(self.signal, &Chunk { bytes, items: std::mem::take(&mut buffer.items), is_excess });
         }
-        let full = std::mem::replace(&mut self.bytes, Vec::with_capacity(CHUNK_BYTES));
-        // A buffer with much spare capacity is copied, so that a queue's bound is a bound on memory.
-        let is_tight = full.capacity() - full.len() <= full.len() / 16;
-        let bytes = if is_tight { full.into() } else { Bytes::copy_from_slice(&full) };
-        telemetry.publish(self.signal, &Chunk { bytes, items: std::mem::take(&mut self.items) });
     }
 }

@@ -262,3 +262,23 @@ async fn calls_of_the_control_api_are_recorded() {
     assert!(listed.iter().all(|record| record["entry"]["common"]["serviceRef"]["name"] == "default.octelium-api"));
     assert!(listed.iter().all(|record| record["isAborted"].is_null()), "{listed:?}");
 }
+
+#[tokio::test]
+async fn what_a_caller_sends_is_truncated() {
+    let cluster = Cluster::start().await;
+    let all = json!({ "config": { "http": { "visibility": { "includeAllRequestHeaders": true } } } });
+    cluster.api.apply(&[service("svc", "http://127.0.0.1:9", all)]).await;
+    let long = "x".repeat(6000);
+    let call = crate::support::http::Call::new(&"M".repeat(3000), "svc", &format!("/{long}"))
+        .header("User-Agent", &"€".repeat(5000))
+        .header("Referer", &format!("https://a.test/{long}"))
+        .header(&format!("X-{long}"), &long);
+    let call = (0..10).fold(call, |call, number| call.header(&format!("X-{number}"), &long[..2000]));
+    let record = cluster.record_of(&cluster.call(&call).await).await;
+    let request = &record["entry"]["info"]["http"]["request"];
+    assert_eq!(request["userAgent"], "€".repeat(682));
+    for member in ["method", "path", "uri", "referer"] {
+        assert_eq!(request[member].as_str().unwrap().len(), 2048, "{member}");
+    }
+    assert!(request["headers"].to_string().len() < 8000 && request["headers"]["x-9"] == long[..128], "{request}");
+}

@@ -1,5 +1,8 @@
 //! Listeners behind load balancers and proxies, and how many requests there may be.
 
+mod revocation;
+mod shares;
+
 use std::{fmt::Write, net::SocketAddr};
 
 use octelium_node::config::Settings;
@@ -8,7 +11,7 @@ use tokio::net::TcpStream;
 
 use crate::support::{
     cluster::Cluster,
-    http::{Connection, get, tls_client},
+    http::{Call, Connection, get, tls_client},
     manifest::service,
     until,
     upstream::{Reply, Upstream, answer},
@@ -16,6 +19,23 @@ use crate::support::{
 
 fn anonymous() -> Value {
     json!({ "isAnonymous": true, "authorization": null })
+}
+
+/// An upstream that never answers `/hang`.
+async fn hanging() -> Upstream {
+    Upstream::start(|seen| match seen.target.as_str() {
+        "/hang" => Reply::Hang,
+        _ => answer("200 OK", &[], "ok"),
+    })
+    .await
+}
+
+/// Sends a request, and waits until the upstream has it.
+async fn hold(mut connection: Connection, upstream: &Upstream, call: &Call) -> Connection {
+    let before = upstream.seen().len();
+    connection.send(call.bytes()).await;
+    until("the request at the upstream", async || (upstream.seen().len() > before).then_some(())).await;
+    connection
 }
 
 /// The usual listeners, and one more for each scheme that wants PROXY headers from `balancers`.
@@ -68,8 +88,11 @@ async fn a_balancer_says_who_the_caller_is() {
             assert_eq!(record["clientAddress"], expected, "{record}");
         }
     }
+    // With a TLV as large as it can be, where a client certificate takes a few KiB.
+    let mut header = [&v2([203, 0, 113, 7], 0x21)[..], &[0xe0, 0xff, 0xf0], &[0; 0xfff0]].concat();
+    header[14..16].fill(0xff);
     let mut secure = Connection::plain(https).await;
-    secure.send(v2([203, 0, 113, 7], 0x21)).await;
+    secure.send(header).await;
     let mut secure = secure.secure("svc", &cluster.node.ca_file).await;
     assert_eq!(secure.call(&get("svc", "/tls")).await.status, 200);
     let record = cluster.record("/tls", |record| record["entry"]["info"]["http"]["request"]["path"] == "/tls").await;
@@ -100,22 +123,26 @@ async fn without_a_good_header_there_is_no_connection() {
 #[tokio::test]
 async fn connections_are_counted_by_the_address_that_the_balancer_says() {
     let (cluster, [http, _]) = proxied(&["127.0.0.1"]).await;
-    let upstream = Upstream::ok().await;
+    let upstream = hanging().await;
     cluster.api.apply(&[service("svc", &upstream.url(), anonymous())]).await;
-    let from = |last: u8| {
+    let from = |last: u8, path: &str| {
         let mut header = String::new();
         write!(header, "PROXY TCP4 203.0.113.{last} 127.0.0.1 4711 80\r\n").unwrap();
-        [header.as_bytes(), &get("svc", "/").bytes()].concat()
+        [header.as_bytes(), &get("svc", path).bytes()].concat()
     };
     let mut kept = Vec::new();
-    for last in [1, 1, 1, 2, 2, 2, 3] {
+    for last in [1, 1, 1, 2, 2, 2, 2, 3] {
         let mut connection = Connection::plain(http).await;
-        connection.send(from(last)).await;
-        assert_eq!(connection.answer().await.status, 200);
+        connection.send(from(last, if last == 1 { "/hang" } else { "/" })).await;
+        if last > 1 {
+            assert_eq!(connection.answer().await.status, 200);
+        }
         kept.push(connection);
     }
+    assert!(kept[3].closed().await, "an idle one makes room");
+    until("all requests", async || (upstream.seen().len() == kept.len()).then_some(())).await;
     let mut fourth = Connection::plain(http).await;
-    fourth.send(from(1)).await;
+    fourth.send(from(1, "/")).await;
     assert!(fourth.closed().await, "three for each address");
 }
 
@@ -139,12 +166,6 @@ async fn trusted_hops_say_who_the_caller_is_and_nobody_else_does() {
 
 #[tokio::test]
 async fn too_many_requests_at_once_are_refused() {
-    let hanging = || {
-        Upstream::start(|seen| match seen.target.as_str() {
-            "/hang" => Reply::Hang,
-            _ => answer("200 OK", &[], "ok"),
-        })
-    };
     let per_address = Settings { requests_per_address_max: Some(2), ..Settings::default() };
     let in_all = Settings { requests_max: Some(2), ..Settings::default() };
     for (settings, setting) in [(per_address, "requestsPerAddressMax"), (in_all, "requestsMax")] {

@@ -167,10 +167,13 @@ async fn connections_that_are_refused_are_counted_by_the_setting() {
     let metrics_listen = Some("127.0.0.1:0".to_owned());
     let settings = Settings { metrics_listen, connections_per_address_max: Some(2), ..Settings::default() };
     let cluster = Cluster::with(settings).await;
-    // The administrator has the other one.
-    let _one = cluster.call(&get("nobody", "/")).await;
-    let mut kept = cluster.connect().await;
-    assert_eq!(kept.call(&get("nobody", "/")).await.status, 404);
+    // Forms that never end keep both connections busy.
+    let mut kept = [cluster.connect().await, cluster.connect().await];
+    for connection in &mut kept {
+        let head = "Host: octelium.test\r\nContent-Length: 1\r\nExpect: 100-continue";
+        connection.send(format!("POST /oauth2/token HTTP/1.1\r\n{head}\r\n\r\n")).await;
+        assert_eq!(connection.answer().await.status, 100);
+    }
     assert!(cluster.connect().await.closed().await);
     let text = ask(&cluster, "/metrics").await.text();
     assert!(value(&text, "octelium_connections_refused_total{setting=\"connectionsPerAddressMax\"}") >= 1.0);

@@ -153,3 +153,27 @@ async fn the_standard_variables_are_enough_and_a_stop_exports_the_rest() {
     assert_has(&collector.trace("/last").await[0], json!({ "name": "HTTP", "attributes": attributes }));
     collector.find("Metrics", |metric| metric["name"] == "octelium.service.errors").await;
 }
+
+#[tokio::test]
+async fn long_values_are_truncated_in_records_and_spans() {
+    let Some(collector) = Collector::start().await else { return };
+    let files = ["ca.pem", "cert.pem", "key.pem"].map(|name| collector.path(name));
+    for (path, limit, span_chars, decision) in [("/a", "", 682, "DENIED"), ("/b", "3", 3, "DEN")] {
+        let directory = tempfile::tempdir().unwrap();
+        let environment = [
+            ("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.http),
+            ("OTEL_EXPORTER_OTLP_CERTIFICATE", &files[0]),
+            ("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", &files[1]),
+            ("OTEL_EXPORTER_OTLP_CLIENT_KEY", &files[2]),
+            ("OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT", limit),
+        ];
+        let node = Process::start(directory.path(), &[], &environment).await.unwrap();
+        let call = get("nowhere", path).header("User-Agent", &"€".repeat(20_000));
+        let answer = Connection::plain(node.http).await.call(&call).await;
+        node.signal("TERM").await;
+        let log = collector.record(answer.decision()).await;
+        assert_eq!(log["body"]["entry"]["info"]["http"]["request"]["userAgent"], "€".repeat(682));
+        assert_eq!(log["attributes"]["octelium.decision"], decision);
+        assert_eq!(collector.trace(path).await[0]["attributes"]["user_agent.original"], "€".repeat(span_chars));
+    }
+}

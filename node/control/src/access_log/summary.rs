@@ -50,7 +50,7 @@ pub fn of_node(ring: Option<&Ring>, selection: &Selection, mut warnings: Vec<Str
         return NodeSummary { warnings, ..NodeSummary::default() };
     };
     let span = ring.newest(BYTES_MAX);
-    let mut records = span.lines().filter_map(record::parse).peekable();
+    let mut records = span.lines().filter_map(|(_, line)| record::parse(line)).peekable();
     let reach = match records.peek() {
         Some(oldest) if span.start > 0 => selection.now.duration_since(oldest.ended).unwrap_or_default(),
         _ => ring.age(),

@@ -1,13 +1,6 @@
 //! Keeps the headers and bodies that `http.visibility` asks for, until the record is written.
 
-use std::{
-    cell::RefCell,
-    rc::Rc,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-};
+use std::{cell::RefCell, rc::Rc, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::HeaderName;
@@ -16,23 +9,34 @@ use octelium_actors::router::{
     visibility::{Shown, Visibility},
 };
 use octelium_http::{Body, Headers, Response, normalized_name};
+use octelium_telemetry::truncate;
 use serde_json::{Map, Value};
 
 use super::members::Members;
-use crate::{exchange::Exchange, tap::tap};
+use crate::{
+    exchange::Exchange,
+    share::{Holding, Owner, Pool},
+    tap::tap,
+};
 
 /// A larger request body is left out, and a larger response body is cut.
 const BODY_BYTES_MAX: usize = 32 << 10;
+/// Once the headers of a message have this many bytes, further values are cut to [`SHORT_BYTES_MAX`]. None is left out,
+/// so that a caller can't hide one header behind others.
+const HEADERS_BYTES: usize = 4 << 10;
+/// Also the longest name of a header.
+const SHORT_BYTES_MAX: usize = 128;
 /// A deeper `bodyMap` is left out. Each level is three messages in OTLP, and many parsers stop at 100.
 const DEPTH_MAX: usize = 20;
 /// All kept bodies of the process together. They have a budget of their own, so that no request fails for their sake.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 
-static KEPT_BYTES: AtomicUsize = AtomicUsize::new(0);
+static KEPT_BYTES: Pool = Pool::new();
 
 /// What is kept of one exchange.
 pub struct Capture {
     visibility: Arc<Visibility>,
+    owner: Owner,
     /// The header in which the upstream gets its credential.
     credential: Option<HeaderName>,
     request: Message,
@@ -46,9 +50,10 @@ struct Message {
 }
 
 /// The beginning of a body.
-#[derive(Default)]
 struct Prefix {
     bytes: Vec<u8>,
+    owner: Owner,
+    holding: Holding,
     is_cut: bool,
     has_ended: bool,
 }
@@ -84,6 +89,7 @@ impl Capture {
         };
         let mut capture = Self {
             visibility: visibility.clone(),
+            owner: request.owner(),
             credential,
             request: Message::default(),
             response: Message::default(),
@@ -99,14 +105,19 @@ impl Capture {
         let is_credential = |name| {
             self.credential.as_ref().is_some_and(|ours| normalized_name(ours.as_ref()).eq(normalized_name(name)))
         };
-        let mut message = Message::default();
+        let (mut message, mut bytes) = (Message::default(), 0);
         for (name, value) in headers.iter().filter(|(name, _)| !is_credential(*name)) {
             if let Some(name) = shown.header(name) {
-                message.headers.entry(name).or_insert_with(|| String::from_utf8_lossy(value).into());
+                message.headers.entry(short(&name)).or_insert_with(|| {
+                    let value = String::from_utf8_lossy(value);
+                    let value = if bytes < HEADERS_BYTES { truncate(&value) } else { short(&value) };
+                    bytes += value.len();
+                    value.into()
+                });
             }
         }
         if (shown.body || shown.body_map) && !body.is_end() {
-            let prefix = Rc::<RefCell<Prefix>>::default();
+            let prefix = Rc::new(RefCell::new(Prefix::new(self.owner)));
             message.body = Some(prefix.clone());
             tap(body, move |piece, is_last| prefix.borrow_mut().add(piece, is_last));
         }
@@ -124,11 +135,19 @@ impl Capture {
     }
 }
 
+fn short(text: &str) -> &str {
+    &text[..text.floor_char_boundary(SHORT_BYTES_MAX)]
+}
+
 impl Prefix {
+    fn new(owner: Owner) -> Self {
+        Self { bytes: Vec::new(), owner, holding: Holding::default(), is_cut: false, has_ended: false }
+    }
+
     fn add(&mut self, piece: &[u8], is_last: bool) {
         let wanted = piece.len().min(BODY_BYTES_MAX - self.bytes.len());
-        let fits = |kept| Some(kept + wanted).filter(|kept| *kept <= KEPT_BYTES_MAX);
-        let taken = if !self.is_cut && KEPT_BYTES.fetch_update(Relaxed, Relaxed, fits).is_ok() { wanted } else { 0 };
+        let fits = !self.is_cut && KEPT_BYTES.grow(&mut self.holding, self.owner, wanted, KEPT_BYTES_MAX);
+        let taken = if fits { wanted } else { 0 };
         self.bytes.extend_from_slice(&piece[..taken]);
         self.is_cut |= taken < piece.len();
         self.has_ended = is_last;
@@ -137,7 +156,7 @@ impl Prefix {
 
 impl Drop for Prefix {
     fn drop(&mut self) {
-        KEPT_BYTES.fetch_sub(self.bytes.len(), Relaxed);
+        KEPT_BYTES.shrink(&mut self.holding, self.owner, 0);
     }
 }
 

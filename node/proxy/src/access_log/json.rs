@@ -49,6 +49,7 @@ impl<'a> Json<'a> {
 impl Members for Json<'_> {
     #[inline(always)]
     fn text(&mut self, key: &'static str, text: &str) {
+        let text = octelium_telemetry::truncate(text);
         if needs_escape(text.as_bytes()) { self.escaped(key, text) } else { self.plain(key, text.as_bytes()) }
     }
 

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use octelium_api::Reference;
-use octelium_telemetry::otlp::Attributes;
+use octelium_telemetry::{otlp::Attributes, truncate};
 use serde_json::Value;
 
 use super::timestamp;
@@ -11,7 +11,7 @@ use crate::exchange::Id;
 
 /// Takes the members of an object. Keys have at most 28 bytes and need no escaping.
 pub trait Members {
-    /// Any text.
+    /// Any text. It is [truncated](truncate).
     fn text(&mut self, key: &'static str, text: &str);
     /// ASCII that needs no escaping.
     fn plain(&mut self, key: &'static str, text: &[u8]);
@@ -47,7 +47,7 @@ pub trait Members {
 impl Members for Attributes<'_> {
     #[inline(always)]
     fn text(&mut self, key: &'static str, text: &str) {
-        Attributes::text(self, key, text);
+        Attributes::text(self, key, truncate(text));
     }
 
     #[inline(always)]

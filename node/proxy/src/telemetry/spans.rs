@@ -9,6 +9,7 @@ use octelium_policy::Origin;
 use octelium_telemetry::{
     Recorder,
     otlp::{Attributes, Span, SpanContext, SpanKind},
+    truncate,
 };
 use smallvec::SmallVec;
 
@@ -30,21 +31,22 @@ pub(super) fn are_wanted(finished: &Finished<'_>, slow: Duration) -> bool {
         || (finished.latency >= slow && !is_api())
 }
 
-pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>) {
+pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, is_excess: bool) {
     let request = &finished.exchange.request;
     let (trace, started) = (&request.trace, unix_nanos(request.started));
     let at = |offset: Duration| started + offset.as_nanos() as u64;
     let server = Span {
         context: trace.context(),
         parent_id: trace.parent_id,
-        state: trace.state(),
+        state: whole_members(trace.state()),
         name: &name(finished, &request.method),
         kind: SpanKind::Server,
         start: started,
         end: at(finished.total),
         error: finished.server_error(),
+        value_chars_max: recorder.options().value_limits.spans,
     };
-    recorder.span(|buffer| server.write(buffer, |out| server_attributes(out, finished)));
+    recorder.span(is_excess, |buffer| server.write(buffer, |out| server_attributes(out, finished)));
 
     let mut attempts = 0;
     for (index, step) in finished.steps.iter().enumerate() {
@@ -58,7 +60,7 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>) {
             error,
             ..server
         };
-        recorder.span(|buffer| match &step.operation {
+        recorder.span(is_excess, |buffer| match &step.operation {
             Operation::Attempt(upstream) => {
                 let status = step.end.and_then(|(_, ending)| match ending {
                     Ending::Answered(status) => Some(status),
@@ -92,11 +94,19 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>) {
     }
 }
 
+/// The members of a `tracestate` that are left whole when it is truncated.
+fn whole_members(state: &str) -> &str {
+    match truncate(state) {
+        start if start.len() < state.len() => start.rsplit_once(',').map_or("", |(members, _)| members),
+        _ => state,
+    }
+}
+
 /// `GET my-api.default`, or the method of a gRPC call. The Service stands where the conventions have a route.
 fn name<'a>(finished: &Finished<'a>, method: &'a Method) -> [&'a str; 3] {
     let request = &finished.exchange.request;
     if request.grpc.is_some() {
-        return [rpc_method(finished).unwrap_or("grpc"), "", ""];
+        return [rpc_method(finished).map_or("grpc", truncate), "", ""];
     }
     let method = Some(known_method(method)).filter(|method| *method != OTHER).unwrap_or("HTTP");
     request.route.as_ref().map_or([method, "", ""], |route| [method, " ", &route.reference.name])

@@ -35,8 +35,8 @@ pub(super) async fn serve(server: Rc<Server>, WorkerPart { socket, mut work }: W
 
 /// Serves a client's connection to a Service like any other. A client is never a trusted proxy, whatever its address.
 fn serve_or_refuse(server: &Rc<Server>, Private { stream, address, peer }: Private) {
-    let permit = match server.admit(address.into(), false, false) {
-        Ok(permit) => Rc::new(permit),
+    let permit = match server.admit(Some(address.into()), false) {
+        Ok((permit, _)) => Rc::new(permit),
         Err(why) => return server.refuse(address.into(), why),
     };
     let (ip, tunnel) = (address.to_string().into(), Some(Box::new(peer)));
@@ -51,5 +51,5 @@ fn serve_or_refuse(server: &Rc<Server>, Private { stream, address, peer }: Priva
         serve_plain(&guard.0, Rewind::new(Box::new(stream)), &handler).await;
         drop(guard);
     });
-    server.eviction_ring.add(&permit, task.abort_handle());
+    permit.set_task(task.abort_handle());
 }

@@ -46,6 +46,7 @@ impl Plan {
                 ignores_parent: own.ignores_parent || traces.ignore_parent,
             },
             slow: time(traces.slow_threshold).unwrap_or(SLOW),
+            value_limits: own.value_limits,
         };
         let mut resource = default_resource(config, node_id);
         resource.extend(cluster.resource_attributes.into_iter().chain(own.resource.clone()));

@@ -12,7 +12,7 @@ use super::{Descriptor, Family, Histogram, OVERFLOW, Point, Value};
 
 /// The series of one instrument, unless another limit is set.
 pub const SERIES_DEFAULT: usize = 2000;
-/// An instrument that is full drops the series that had no measurement for this long.
+/// An instrument that is nearly full drops the series that had no measurement for this long.
 const IDLE: Duration = Duration::from_secs(15 * 60);
 /// A worker hands over this many samples at once, if the registry isn't in use.
 const BATCH_SAMPLES: usize = 256;
@@ -23,7 +23,7 @@ const SEPARATOR: u8 = 0xff;
 
 /// Something that is measured, and the metrics that are made of it. It must be a `static`: its address identifies it.
 pub struct Instrument {
-    /// The names of its labels.
+    /// The names of its labels. The first names the Service or User whose share a series counts towards.
     pub labels: &'static [&'static str],
     /// The fixed buckets of its durations; empty if it has no durations.
     pub bounds: &'static [f64],
@@ -95,6 +95,8 @@ struct Tables {
 struct Table {
     instrument: &'static Instrument,
     series: HashMap<Arc<[u8]>, Series>,
+    /// The number of series by the value of their first label.
+    by_owner: HashMap<Box<[u8]>, usize>,
     is_enabled: bool,
 }
 
@@ -125,7 +127,7 @@ impl Registry {
         let mut tables = self.tables.lock();
         let table = tables.table(instrument);
         table.is_enabled = is_enabled;
-        table.series.retain(|_, _| is_enabled);
+        table.retain(|_| is_enabled);
     }
 
     /// Takes the samples, unless another thread has the registry and they can wait.
@@ -154,7 +156,7 @@ impl Tables {
     fn table(&mut self, instrument: &'static Instrument) -> &mut Table {
         let known = self.list.iter().position(|table| std::ptr::eq(table.instrument, instrument));
         let index = known.unwrap_or_else(|| {
-            self.list.push(Table { instrument, series: HashMap::new(), is_enabled: true });
+            self.list.push(Table { instrument, series: HashMap::new(), by_owner: HashMap::new(), is_enabled: true });
             self.list.len() - 1
         });
         &mut self.list[index]
@@ -163,20 +165,19 @@ impl Tables {
     fn add(&mut self, samples: &mut Samples, now: Duration) {
         let (mut start, series_max) = (0, self.series_max);
         for (instrument, end, measurement) in samples.list.drain(..) {
-            let (all, key) = (&mut self.table(instrument).series, &samples.keys[start..end]);
+            let (table, key) = (self.table(instrument), &samples.keys[start..end]);
             start = end;
-            let key = if all.len() < series_max || all.contains_key(key) { key } else { &[] };
-            match all.get_mut(key) {
+            match table.series.get_mut(key) {
                 Some(series) => series.add(measurement, now),
-                None => all.entry(key.into()).or_insert(Series::new(instrument, now)).add(measurement, now),
+                None => table.begin(key, series_max, now).add(measurement, now),
             }
         }
         samples.keys.clear();
     }
 
     fn snapshot(&mut self, now: Duration) -> Vec<Table> {
-        for table in self.list.iter_mut().filter(|table| table.series.len() >= self.series_max) {
-            table.series.retain(|_, series| now < series.updated + IDLE);
+        for table in self.list.iter_mut().filter(|table| table.series.len() >= unreserved(self.series_max)) {
+            table.retain(|series| now < series.updated + IDLE);
         }
         self.list.clone()
     }
@@ -207,7 +208,35 @@ impl Series {
     }
 }
 
+/// The last eighth of an instrument's series is kept for owners that have few.
+fn unreserved(series_max: usize) -> usize {
+    series_max - series_max / 8
+}
+
+fn owner(key: &[u8]) -> &[u8] {
+    key.split(|byte| *byte == SEPARATOR).next().unwrap_or_default()
+}
+
 impl Table {
+    /// A new series, or the overflow if there is no room for one.
+    fn begin(&mut self, key: &[u8], series_max: usize, now: Duration) -> &mut Series {
+        let (all, held) = (self.series.len(), self.by_owner.get(owner(key)).copied().unwrap_or_default());
+        let has_room = all < unreserved(series_max) || all + held < series_max;
+        if has_room {
+            self.by_owner.insert(owner(key).into(), held + 1);
+        }
+        let (instrument, key) = (self.instrument, if has_room { key } else { &[] });
+        self.series.entry(key.into()).or_insert_with(|| Series::new(instrument, now))
+    }
+
+    fn retain(&mut self, keep: impl Fn(&Series) -> bool) {
+        self.series.retain(|_, series| keep(series));
+        self.by_owner.clear();
+        for key in self.series.keys().filter(|key| !key.is_empty()) {
+            *self.by_owner.entry(owner(key).into()).or_default() += 1;
+        }
+    }
+
     fn families(&self) -> impl Iterator<Item = Family> {
         let mut all: Vec<_> = self.series.iter().collect();
         all.sort_unstable_by_key(|(key, _)| *key);
@@ -237,6 +266,17 @@ mod tests {
 
     static EVENTS: Instrument =
         Instrument { labels: &["k"], bounds: &[], outputs: &[(Output::Count, Descriptor::plain("n", "Events"))] };
+
+    #[test]
+    fn one_owner_leaves_series_for_the_others() {
+        static HOSTS: Instrument = Instrument { labels: &["service", "host"], bounds: &[], outputs: &[] };
+        let (mut tables, mut samples) = (Tables { series_max: 80, list: Vec::new() }, Samples::default());
+        for (service, host) in (0..100).map(|host| ("many", host)).chain([("few", 0)]) {
+            samples.push(&HOSTS, &[service, &host.to_string()], Measurement::default());
+        }
+        tables.add(&mut samples, Duration::ZERO);
+        assert_eq!([&b"many"[..], b"few"].map(|service| tables.list[0].by_owner[service]), [70, 1]);
+    }
 
     #[test]
     fn a_full_instrument_loses_no_count_and_makes_room_when_series_are_idle() {

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::protobuf::{Writer, delimited};
+use crate::{TEXT_BYTES_MAX, truncate};
 
 /// The fields of `KeyValue`.
 const KEY: u8 = 1;
@@ -23,12 +24,20 @@ const HEAD_BYTES_MAX: usize = 40;
 pub struct Attributes<'a> {
     out: Writer<'a>,
     field: u8,
+    /// Longer strings are truncated.
+    chars_max: usize,
 }
 
 impl<'a> Attributes<'a> {
     #[inline]
     pub(super) fn of(message: &'a mut Writer<'_>, field: u8) -> Self {
-        Self { out: Writer(message.0), field }
+        Self { out: Writer(message.0), field, chars_max: usize::MAX }
+    }
+
+    /// Truncates strings to [`TEXT_BYTES_MAX`], and to `chars_max` characters.
+    #[inline]
+    pub(super) fn limited(self, chars_max: Option<u16>) -> Self {
+        Self { chars_max: chars_max.map_or(TEXT_BYTES_MAX, |max| TEXT_BYTES_MAX.min(max.into())), ..self }
     }
 
     /// A map by itself, for [`Self::encoded`].
@@ -56,7 +65,7 @@ impl<'a> Attributes<'a> {
     #[inline(always)]
     pub fn utf8(&mut self, key: &str, value: &[u8]) {
         let length = key.len() + 8;
-        if length > HEAD_BYTES_MAX || length - 2 + value.len() >= 0x80 {
+        if length > HEAD_BYTES_MAX || length - 2 + value.len() >= 0x80 || value.len() > self.chars_max {
             return self.long_text(key, value);
         }
         // All but the lengths that depend on the value: a constant if the key is one.
@@ -79,7 +88,11 @@ impl<'a> Attributes<'a> {
     }
 
     #[inline(never)]
-    fn long_text(&mut self, key: &str, text: &[u8]) {
+    fn long_text(&mut self, key: &str, mut text: &[u8]) {
+        if text.len() > self.chars_max {
+            let start = truncate(std::str::from_utf8(text).unwrap_or_default());
+            text = &text[..start.char_indices().nth(self.chars_max).map_or(start.len(), |(end, _)| end)];
+        }
         self.pair(key, |value| value.bytes(STRING, text));
     }
 

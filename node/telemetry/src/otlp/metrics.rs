@@ -22,7 +22,7 @@ pub fn metrics(families: &[Family], started: u64, now: u64) -> Vec<Chunk> {
                 metric.bytes(3, descriptor.unit.as_bytes());
                 data(metric, points, started, now);
             });
-            chunks.push(Chunk { bytes: out.into_boxed_slice().into(), items: points.len() as u64 });
+            chunks.push(Chunk { bytes: out.into_boxed_slice().into(), items: points.len() as u64, is_excess: false });
         }
     }
     chunks

@@ -76,15 +76,19 @@ async fn the_ring_keeps_the_newest_records_and_is_off_with_the_log() {
     let refused = Cluster::with(off.clone()).await.api.control().read_access_log(ReadAccessLogRequest::default()).await;
     assert!(refused.unwrap_err().message().contains("recentRecordsBytesMax"));
 
-    let cluster = Cluster::with(Settings { recent_records_bytes_max: Some(2 << 20), ..off }).await;
+    let cluster = Cluster::with(Settings { recent_records_bytes_max: Some(1 << 20), ..off }).await;
     let Some(shell) = shell(&cluster).await else { return };
-    for number in 0..100 {
-        cluster.call(&get("other", &format!("/{number}")).header("User-Agent", &"x".repeat(40_000))).await;
+    // Records of about 7 KB.
+    let (agent, referer) = ("\"".repeat(2048), format!("http://a.test/{}", "x".repeat(2048)));
+    for number in 0..200 {
+        cluster
+            .call(&get("other", &format!("/{number}")).header("User-Agent", &agent).header("Referer", &referer))
+            .await;
     }
-    let all = async || Some(shell.run(&["logs", "-o", "json"]).await.ok()).filter(|out| out.contains("\"/99\""));
+    let all = async || Some(shell.run(&["logs", "-o", "json"]).await.ok()).filter(|out| out.contains("\"/199\""));
     let out = until("the last record", all).await;
-    assert!((45..=52).contains(&out.lines().count()));
-    for (line, number) in out.lines().rev().zip((0..100).rev()) {
+    assert!((120..=160).contains(&out.lines().count()));
+    for (line, number) in out.lines().rev().zip((0..200).rev()) {
         assert_eq!(line.parse::<Value>().unwrap()["entry"]["info"]["http"]["request"]["path"], format!("/{number}"));
     }
 }

@@ -8,7 +8,7 @@ use super::{anonymous, closed_port, cluster_config, page, sum, with_metrics};
 use crate::support::{
     api::violations,
     cluster::Cluster,
-    http::get,
+    http::{get, post},
     manifest::{merge, secret, text},
     until,
     upstream::{Reply, Upstream, answer},
@@ -46,9 +46,11 @@ async fn failing_receivers_lose_only_their_own_records_and_their_queues_stay_bou
     receivers.push(receiver("deaf", &format!("http://{}", deaf.local_addr().unwrap())));
     merge(&mut receivers[7], json!({ "protocol": "GRPC", "timeout": { "milliseconds": 200 } }));
     cluster.api.apply(&[cluster_config(json!({ "receivers": receivers }))]).await;
-    cluster.api.apply(&[anonymous("api", &upstream.url(), json!({}))]).await;
+    let with_bodies = json!({ "http": { "visibility": { "enableRequestBody": true } } });
+    cluster.api.apply(&[anonymous("api", &upstream.url(), with_bodies)]).await;
 
-    let (mut connection, call) = (cluster.connect().await, get("api", "/").header("User-Agent", &"x".repeat(50_000)));
+    let call = post("api", "/", [b'x'; 32 << 10]).header("User-Agent", &"x".repeat(2000));
+    let mut connection = cluster.connect().await;
     for number in 1..=REQUESTS {
         assert_eq!(connection.call(&call).await.status, 200);
         if number % 100 == 0 {

@@ -1,0 +1,230 @@
+//! Keeps one caller or Service from taking all of a pool (`docs/src/failure-modes.md`).
+//!
+//! Seven eighths of a pool go to whoever comes first, at the price of one atomic addition. The last eighth is the
+//! reserve. Only there is it counted who holds what, and nobody gets more of it than leaves room for others.
+
+mod queue;
+mod rates;
+
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher, Hash},
+    net::Ipv6Addr,
+    sync::{
+        LazyLock,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
+
+use hashbrown::DefaultHashBuilder;
+use parking_lot::Mutex;
+
+pub use self::queue::turn;
+pub(crate) use self::rates::Rates;
+
+/// A number that stands for a name in this process.
+pub fn key(name: impl Hash) -> u64 {
+    static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
+    HASHER.hash_one(name)
+}
+
+/// The key of a caller without a Session. The addresses of an IPv6 /64 are one caller.
+pub(crate) fn address_key(address: &str) -> u64 {
+    match address.contains(':').then(|| address.parse::<Ipv6Addr>()) {
+        Some(Ok(v6)) => key(u128::from(v6) >> 64),
+        _ => key(address),
+    }
+}
+
+/// Whom something is charged to. Both are [keys](key).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Owner {
+    /// The User, or the address of a caller without a Session.
+    pub caller: u64,
+    /// The Service.
+    pub service: u64,
+}
+
+impl Owner {
+    /// The caller at this Service, the caller, and the Service. The first has a smaller share than the others: a caller
+    /// that has used it up can still reach other Services, and other callers can still reach this one.
+    fn accounts(self) -> [u64; 3] {
+        [self.caller ^ self.service.rotate_left(32), self.caller, self.service]
+    }
+}
+
+/// The part of a pool of size `max` that isn't reserved. Small pools reserve more, so that there is something to share.
+pub(crate) fn unreserved(max: usize) -> usize {
+    max - (max / 8).max((max / 2).min(4))
+}
+
+/// Counts what is in use of a pool. Its size is an argument of each call.
+#[derive(Default)]
+pub(crate) struct Pool {
+    used: AtomicUsize,
+    /// What each account holds of the reserve.
+    reserve: Mutex<BTreeMap<u64, usize>>,
+}
+
+/// One place in a [`Pool`], which must be [released](Pool::release).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Ticket {
+    #[default]
+    Unreserved,
+    /// In the reserve, and not charged to anybody yet.
+    Uncharged,
+    Charged(Owner),
+}
+
+/// An amount of a [`Pool`], which must be given back with [`Pool::shrink`].
+#[derive(Debug, Default)]
+pub(crate) struct Holding {
+    pub amount: usize,
+    /// The part of it that lies in the reserve.
+    reserved: usize,
+}
+
+impl Pool {
+    pub const fn new() -> Self {
+        Self { used: AtomicUsize::new(0), reserve: Mutex::new(BTreeMap::new()) }
+    }
+
+    pub fn used(&self) -> usize {
+        self.used.load(Relaxed)
+    }
+
+    /// Takes a place for an owner that isn't known yet; `None` if the pool is full.
+    #[inline]
+    pub fn take(&self, max: usize) -> Option<Ticket> {
+        let before = self.used.fetch_add(1, Relaxed);
+        if before < max / 2 || before < unreserved(max) {
+            return Some(Ticket::Unreserved);
+        }
+        if before >= max {
+            self.used.fetch_sub(1, Relaxed);
+            return None;
+        }
+        Some(Ticket::Uncharged)
+    }
+
+    /// Charges a place to `owner`, instead of whomever it was charged to. Returns whether it is within the share.
+    pub fn charge(&self, ticket: &mut Ticket, owner: Owner, max: usize) -> bool {
+        match *ticket {
+            Ticket::Unreserved => return true,
+            Ticket::Uncharged => {}
+            Ticket::Charged(earlier) => self.credit(earlier, 1),
+        }
+        let is_within = self.debit(owner, 1, max);
+        *ticket = if is_within { Ticket::Charged(owner) } else { Ticket::Uncharged };
+        is_within
+    }
+
+    #[inline]
+    pub fn release(&self, ticket: &Ticket) {
+        self.used.fetch_sub(1, Relaxed);
+        if let Ticket::Charged(owner) = ticket {
+            self.credit(*owner, 1);
+        }
+    }
+
+    /// Adds to a holding. Returns whether there is room within the owner's share.
+    pub fn grow(&self, holding: &mut Holding, owner: Owner, more: usize, max: usize) -> bool {
+        let fits = |used: usize| used.checked_add(more).filter(|used| *used <= max);
+        let Ok(before) = self.used.fetch_update(Relaxed, Relaxed, fits) else { return false };
+        let reserved = (before + more).saturating_sub(unreserved(max)).min(more);
+        if reserved > 0 && !self.debit(owner, reserved, max) {
+            self.used.fetch_sub(more, Relaxed);
+            return false;
+        }
+        holding.amount += more;
+        holding.reserved += reserved;
+        true
+    }
+
+    /// Gives back what a holding has above `amount`.
+    pub fn shrink(&self, holding: &mut Holding, owner: Owner, amount: usize) {
+        let less @ 1.. = holding.amount.saturating_sub(amount) else { return };
+        let reserved = less.min(holding.reserved);
+        self.used.fetch_sub(less, Relaxed);
+        if reserved > 0 {
+            self.credit(owner, reserved);
+        }
+        holding.amount -= less;
+        holding.reserved -= reserved;
+    }
+
+    /// Notes that `owner` holds more of the reserve, unless that is above its share. A caller at one Service may hold
+    /// half of what it leaves free. A caller or a Service may hold twice what it leaves free.
+    #[cold]
+    fn debit(&self, owner: Owner, amount: usize, max: usize) -> bool {
+        let mut reserve = self.reserve.lock();
+        let (accounts, free) = (owner.accounts(), max.saturating_sub(self.used()));
+        // The first unit is always within the share, so that the last place of a pool can be taken.
+        let [pair, caller, service] = accounts.map(|account| reserve.get(&account).unwrap_or(&0) + amount - 1);
+        if pair > free / 2 || caller.max(service) > free * 2 {
+            return false;
+        }
+        for account in accounts {
+            *reserve.entry(account).or_default() += amount;
+        }
+        true
+    }
+
+    #[cold]
+    fn credit(&self, owner: Owner, amount: usize) {
+        let mut reserve = self.reserve.lock();
+        for account in owner.accounts() {
+            match reserve.get_mut(&account) {
+                Some(held) if *held > amount => *held -= amount,
+                _ => drop(reserve.remove(&account)),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    pub(super) fn owner(caller: &str, service: &str) -> Owner {
+        Owner { caller: key(caller), service: key(service) }
+    }
+
+    #[test]
+    fn nobody_takes_all_and_a_lone_caller_gets_most() {
+        let (pool, mut held) = (Pool::new(), Vec::new());
+        let mut fill = |caller, service| {
+            let (owner, mut holding) = (owner(caller, service), Holding::default());
+            while pool.grow(&mut holding, owner, 1, 2400) {}
+            held.push((owner, holding));
+            pool.used()
+        };
+        assert_eq!(fill("alice", "a"), 2200);
+        assert_eq!(fill("bob", "a"), 2267, "another caller of the Service");
+        assert_eq!(fill("carol", "a"), 2300, "the Service's share");
+        assert_eq!(fill("dave", "a"), 2300);
+        assert!(fill("alice", "b") > 2320, "the same caller at another Service");
+        for (owner, mut holding) in held {
+            pool.shrink(&mut holding, owner, 0);
+        }
+        assert!(pool.used() == 0 && pool.reserve.lock().is_empty());
+    }
+
+    #[test]
+    fn a_place_moves_to_its_new_owner() {
+        let pool = Pool::new();
+        let mut tickets: Vec<_> = std::iter::from_fn(|| pool.take(4)).collect();
+        assert!(pool.charge(&mut tickets[2], owner("192.0.2.1", "a"), 4));
+        assert!(pool.charge(&mut tickets[2], owner("alice", "a"), 4));
+        assert!(!pool.charge(&mut tickets[3], owner("alice", "b"), 4));
+        assert!(pool.charge(&mut tickets[3], owner("192.0.2.1", "b"), 4));
+        tickets.iter().for_each(|ticket| pool.release(ticket));
+        assert!(pool.used() == 0 && pool.reserve.lock().is_empty());
+    }
+
+    #[test]
+    fn an_ipv6_network_is_one_caller() {
+        assert_eq!(address_key("2001:db8::1"), address_key("2001:db8::2"));
+        assert_ne!(address_key("2001:db8::1"), address_key("2001:db8:0:1::1"));
+    }
+}
