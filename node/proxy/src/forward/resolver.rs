@@ -5,7 +5,7 @@
 //! wait for it, on threads that do nothing else.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::HashMap,
     io,
     net::{IpAddr, ToSocketAddrs},
     sync::{Arc, LazyLock},
@@ -16,6 +16,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout_at};
 
+use crate::share;
+
 /// How long addresses are used without a new lookup. The system doesn't tell the TTL of the DNS records.
 const FRESH_FOR: Duration = Duration::from_secs(5);
 /// How long the last known addresses are used while no name server answers.
@@ -24,6 +26,8 @@ const STALE_FOR: Duration = Duration::from_secs(600);
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Lookups at the same time. Further names wait.
 const LOOKUPS_MAX: usize = 64;
+/// Names that wait for a lookup.
+const WAITING_MAX: usize = 2048;
 /// Names that are remembered.
 const NAMES_MAX: usize = 4096;
 /// Addresses of one name that are tried.
@@ -48,8 +52,49 @@ pub struct Resolver {
 struct Table {
     names: HashMap<Arc<str>, Name>,
     /// Names that wait for a free thread.
-    waiting: VecDeque<Arc<str>>,
-    threads: usize,
+    waiting: Vec<Lookup>,
+    /// One for each thread.
+    running: Vec<Lookup>,
+}
+
+/// A name to look up, with the keys of its [`zone`] and of that zone's last two labels.
+struct Lookup {
+    host: Arc<str>,
+    zone: u64,
+    domain: u64,
+}
+
+impl Lookup {
+    fn new(host: &str) -> Self {
+        let zone = zone(host);
+        let domain = zone.rmatch_indices('.').nth(1).map_or(zone, |(dot, _)| &zone[dot + 1..]);
+        Self { host: host.into(), zone: share::key(zone), domain: share::key(domain) }
+    }
+
+    /// Whether it may join `others`. A zone gets half of the places and a domain three quarters: a Service may make any
+    /// number of names from what callers send, and their name server may be silent.
+    fn fits(&self, others: &[Self], max: usize) -> bool {
+        others.len() < max
+            && others.iter().filter(|other| other.zone == self.zone).count() < max / 2
+            && others.iter().filter(|other| other.domain == self.domain).count() < max / 4 * 3
+    }
+}
+
+/// A name without its first label.
+fn zone(host: &str) -> &str {
+    host.trim_end_matches('.').split_once('.').map_or("", |(_, zone)| zone)
+}
+
+impl Table {
+    /// Forgets the names of the zone that has the most, apart from those that are being looked up.
+    fn make_room(&mut self) {
+        let mut zones = HashMap::<&str, usize>::new();
+        for (host, _) in self.names.iter().filter(|(_, name)| name.lookup.is_none()) {
+            *zones.entry(zone(host)).or_default() += 1;
+        }
+        let largest = zones.into_iter().max_by_key(|(_, names)| *names).map(|(zone, _)| zone.to_owned());
+        self.names.retain(|host, name| name.lookup.is_some() || Some(zone(host)) != largest.as_deref());
+    }
 }
 
 #[derive(Default)]
@@ -114,40 +159,41 @@ impl Resolver {
         if let Some((since, lookup)) = table.names.get(host).and_then(|name| name.lookup.as_ref()) {
             return Ok((*since, lookup.subscribe()));
         }
-        if table.names.len() >= NAMES_MAX && !table.names.contains_key(host) {
-            table.names.retain(|_, name| name.lookup.is_some());
-            if table.names.len() >= NAMES_MAX {
-                return Err(io::Error::other("too many names are being looked up"));
-            }
+        let lookup = Lookup::new(host);
+        let host = lookup.host.clone();
+        if lookup.fits(&table.running, LOOKUPS_MAX) {
+            let (resolver, first) = (self.clone(), host.clone());
+            thread::Builder::new().name("names".to_owned()).spawn(move || resolver.work(first))?;
+            table.running.push(lookup);
+        } else if lookup.fits(&table.waiting, WAITING_MAX) {
+            table.waiting.push(lookup);
+        } else {
+            return Err(io::Error::other("too many names are being looked up"));
         }
-        if table.threads < LOOKUPS_MAX {
-            let resolver = self.clone();
-            thread::Builder::new().name("names".to_owned()).spawn(move || resolver.work())?;
-            table.threads += 1;
+        if table.names.len() >= NAMES_MAX && !table.names.contains_key(&host) {
+            table.make_room();
         }
-        let host: Arc<str> = host.into();
         let (told, outcome) = watch::channel(None);
-        table.names.entry(host.clone()).or_default().lookup = Some((now, told));
-        table.waiting.push_back(host);
+        table.names.entry(host).or_default().lookup = Some((now, told));
         Ok((now, outcome))
     }
 
-    /// Looks up waiting names until there are none.
-    fn work(&self) {
-        while let Some(host) = self.next() {
+    /// Looks up a name, and then waiting ones until none may begin.
+    fn work(&self, first: Arc<str>) {
+        let mut next = Some(first);
+        while let Some(host) = next {
             let found = (self.lookup)(&host);
             self.learn(&host, found);
+            next = self.next(&host);
         }
     }
 
-    fn next(&self) -> Option<Arc<str>> {
-        let mut table = self.table.lock();
-        let next = table.waiting.pop_front();
-        if next.is_none() {
-            // A name that is added after this starts a new thread.
-            table.threads -= 1;
-        }
-        next
+    fn next(&self, done: &Arc<str>) -> Option<Arc<str>> {
+        let Table { waiting, running, .. } = &mut *self.table.lock();
+        running.retain(|lookup| !Arc::ptr_eq(&lookup.host, done));
+        let next = waiting.iter().position(|lookup| lookup.fits(running, LOOKUPS_MAX))?;
+        running.push(waiting.remove(next));
+        running.last().map(|lookup| lookup.host.clone())
     }
 
     fn learn(&self, host: &str, found: io::Result<Vec<IpAddr>>) {

@@ -103,3 +103,27 @@ async fn more_names_than_threads_take_turns() {
     }
     assert!(resolver.table.lock().waiting.is_empty());
 }
+
+#[tokio::test]
+async fn one_zone_takes_neither_all_lookups_nor_all_memory() {
+    use futures_util::FutureExt;
+
+    static SERVER: parking_lot::RwLock<()> = parking_lot::RwLock::new(());
+    fn lookup(host: &str) -> io::Result<Vec<IpAddr>> {
+        let _answered = host.contains(".tenants.").then(|| SERVER.read());
+        Ok(vec![address(1)])
+    }
+    let resolver = Arc::new(Resolver::new(lookup));
+    resolver.resolve("known.example.com").await.unwrap();
+    for number in 0..NAMES_MAX + 10 {
+        resolver.resolve(&format!("{number}.users.example.com")).await.unwrap();
+    }
+    assert!(resolver.table.lock().names.contains_key("known.example.com"));
+
+    // A leaked guard keeps this zone's server silent for good.
+    std::mem::forget(SERVER.write());
+    let begin = |number| resolver.resolve(&format!("{number}.tenants.example.com")).now_or_never();
+    assert!((0..WAITING_MAX).filter_map(begin).any(|refused| refused.is_err()));
+    let other = tokio::time::timeout(Duration::from_secs(20), resolver.resolve("api.example.com")).await;
+    assert_eq!(*other.unwrap().unwrap(), [address(1)]);
+}
