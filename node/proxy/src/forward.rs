@@ -219,7 +219,7 @@ impl Forwarder {
         {
             return Err(Rejection::new(Code::LoopDetected, "the upstream leads back to this Service"));
         }
-        scrub::response(&mut response.headers);
+        scrub::upstream_response(&mut response);
         cors::remove_upstream_headers(route, &mut response.headers);
         upstream_addresses::rewrite(exchange, route, config, &mut response.headers);
         Ok(response)

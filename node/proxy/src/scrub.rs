@@ -3,8 +3,8 @@
 
 use std::collections::HashSet;
 
-use http::{HeaderValue, header};
-use octelium_http::{Headers, normalized_name};
+use http::{HeaderValue, StatusCode, header};
+use octelium_http::{Headers, Response, normalized_name};
 
 use super::forwarded::is_forwarded;
 
@@ -85,6 +85,15 @@ pub fn request(headers: &mut Headers, kept: KeptHeaders) {
 pub fn response(headers: &mut Headers) {
     remove_connection_options(headers);
     remove(headers, |name, _| is_removed_from_response(name));
+}
+
+/// The same for an upstream's response. A 426 keeps `Upgrade`, which tells the caller what to do (RFC 9110 §15.5.22).
+pub fn upstream_response(Response { status, headers, .. }: &mut Response) {
+    if *status != StatusCode::UPGRADE_REQUIRED {
+        return response(headers);
+    }
+    remove_connection_options(headers);
+    remove(headers, |name, _| name != b"upgrade" && is_removed_from_response(name));
 }
 
 /// Removes the headers for which `leaves` returns true. It gets the name with hyphens, and whether the name came that

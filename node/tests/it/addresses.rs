@@ -197,3 +197,44 @@ async fn a_cookie_for_the_upstreams_name_is_one_for_the_callers() {
         assert_eq!(asked(&cluster, get("svc", "/"), "set-cookie", sent).await, expected);
     }
 }
+
+#[tokio::test]
+async fn a_long_log_in_url_passes_in_both_directions_and_protocols() {
+    let upstream =
+        Upstream::start(|seen| answer("302 Found", &[("Location", &format!("https://idp.test{}", seen.target))], ""))
+            .await;
+    let cluster = Cluster::start().await;
+    cluster.api.apply(&[with("svc", &upstream.url(), Value::Null, Value::Null)]).await;
+    let mut client = crate::http2::plain(cluster.http).await;
+    for length in [12_000, 30_000] {
+        let target = format!("/sso?SAMLRequest={}", "x".repeat(length));
+        let (url, location) = (format!("http://svc.octelium.test{target}"), format!("https://idp.test{target}"));
+        let answer = cluster.call(&get("svc", &target).header("Referer", &url)).await;
+        assert!(answer.header("location") == Some(&location), "{}", answer.status);
+        client = client.ready().await.unwrap();
+        let request = http::Request::get(&url).header("referer", &url).body(()).unwrap();
+        let answer = client.send_request(request, true).unwrap().0.await.unwrap();
+        assert!(answer.headers().get("location").is_some_and(|found| *found == location), "{}", answer.status());
+    }
+}
+
+#[tokio::test]
+async fn a_426_names_the_protocol_that_is_needed() {
+    let headers = [("Upgrade", "websocket"), ("Connection", "Upgrade")];
+    let (cluster, upstream) = (
+        Cluster::start().await,
+        Upstream::start(move |seen| answer(&format!("{} X", &seen.target[1..]), &headers, "")).await,
+    );
+    cluster.api.apply(&[with("svc", &upstream.url(), Value::Null, Value::Null)]).await;
+    for (call, status, upgrade, connection) in [
+        (get("svc", "/426"), 426, Some("websocket"), Some("upgrade, keep-alive")),
+        (get("svc", "/200"), 200, None, None),
+        (get("octelium-api", "/").header("Connection", "close"), 426, Some("HTTP/2.0"), Some("upgrade, close")),
+    ] {
+        let answer = cluster.call(&call).await;
+        assert_eq!(
+            (answer.status, answer.header("upgrade"), answer.header("connection")),
+            (status, upgrade, connection)
+        );
+    }
+}

@@ -55,13 +55,22 @@ pub(super) fn write_head(
     if framing == Framing::Chunked {
         out.push(b"transfer-encoding: chunked\r\n");
     }
-    if !*keep {
+    if status == StatusCode::UPGRADE_REQUIRED && headers.contains_key("upgrade") {
+        push_upgrade(out, headers, *keep);
+    } else if !*keep {
         out.push(b"connection: close\r\n");
     } else if version == Version::HTTP_10 {
         out.push(b"connection: keep-alive\r\n");
     }
     out.push(b"\r\n");
     framing
+}
+
+/// Names the protocols that a 426 asks for. `Connection` must list the header (RFC 9110 §7.8).
+#[cold]
+fn push_upgrade(out: &mut Outbox, headers: &Headers, keep: bool) {
+    headers.get_all("upgrade").for_each(|protocols| push_header(out, "upgrade", protocols));
+    push_header(out, "connection", if keep { b"upgrade, keep-alive" } else { b"upgrade, close" });
 }
 
 /// Writes the response that switches the connection to WebSocket.
