@@ -34,6 +34,8 @@ const INLINE_BYTES_MAX: usize = 128 << 10;
 static BUFFERED_BYTES_MAX: AtomicUsize = AtomicUsize::new(256 << 20);
 
 static BUFFERED_BYTES: Pool = Pool::new();
+/// The part of it that [`Spare`] reservations hold.
+static SPARE_BYTES: Pool = Pool::new();
 
 /// Limits the memory for buffered bodies, those of all nodes of this process together.
 pub fn limit_buffers(bytes: usize) {
@@ -104,9 +106,36 @@ pub fn reserve(request: &exchange::Request) -> Box<dyn octelium_plugins::Reserva
     Box::new(Reservation::of(request))
 }
 
-/// An empty reservation for a copy that is useful but not needed.
+/// A reservation for a copy that is useful but not needed. Together these get a quarter of the memory for bodies.
+struct Spare {
+    reservation: Reservation,
+    of_spare: Holding,
+}
+
+impl octelium_plugins::Reservation for Spare {
+    fn bytes_max(&self) -> usize {
+        BUFFERED_BYTES_MAX.load(Ordering::Relaxed) / 4
+    }
+
+    fn resize(&mut self, bytes: usize) -> bool {
+        let (owner, max) = (self.reservation.owner, self.bytes_max());
+        let more = bytes.saturating_sub(self.of_spare.amount);
+        let fits = SPARE_BYTES.grow(&mut self.of_spare, owner, more, max) && self.reservation.resize(bytes);
+        SPARE_BYTES.shrink(&mut self.of_spare, owner, self.reservation.in_all.amount);
+        fits
+    }
+}
+
+impl Drop for Spare {
+    fn drop(&mut self) {
+        SPARE_BYTES.shrink(&mut self.of_spare, self.reservation.owner, 0);
+    }
+}
+
+/// An empty [`Spare`] reservation, for a request or for the gateway itself.
 pub fn reserve_spare(request: Option<&exchange::Request>) -> Box<dyn octelium_plugins::Reservation> {
-    Box::new(request.map_or(Reservation { bytes: 0, address_usage: None }, Reservation::of))
+    let own = || Reservation { owner: Owner::default(), in_all: Holding::default(), of_address: None };
+    Box::new(Spare { reservation: request.map_or_else(own, Reservation::of), of_spare: Holding::default() })
 }
 
 /// Buffers the body if `reads` or the Service's settings ask for it.
