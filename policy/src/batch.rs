@@ -32,6 +32,7 @@ pub(crate) fn cached(
 ) -> Result<Lowered, Vec<Error>> {
     if let Some(mut known) = KNOWN.with_borrow(|known| known.as_ref()?.get(text).cloned()) {
         known.unguarded.iter_mut().for_each(|unguarded| path.clone_into(&mut unguarded.place.path));
+        known.warnings.iter_mut().for_each(|warning| path.clone_into(&mut warning.path));
         return Ok(known);
     }
     let lowered = lower()?;

@@ -23,6 +23,20 @@ const NESTING_MAX: usize = 16;
 
 /// The package of a Rego module, and the rule that it is asked for.
 pub(crate) type EntryPoint = [&'static str; 3];
+pub(crate) const CONDITION: EntryPoint = ["octelium", "condition", "match"];
+pub(crate) const VALUE: EntryPoint = ["octelium", "eval", "result"];
+
+/// What happens to an evaluation of a Rego module where OPA would ignore the error of a builtin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum BuiltinErrors {
+    /// It fails.
+    #[default]
+    Fail,
+    /// The call is undefined, as in OPA.
+    Undefined,
+    /// The same, but unless the module is true, the error is its result. Then the access log can name it.
+    Reported,
+}
 
 /// A compiled condition.
 #[derive(Debug)]
@@ -55,6 +69,8 @@ pub(crate) struct Compiler {
     pub reads: Reads,
     /// The purpose of the condition's rule, if it belongs to one.
     pub purpose: Option<Purpose>,
+    /// Whether that rule is an ALLOW rule.
+    pub allows: bool,
 }
 
 /// Whether `path` is a header that only a proxy may set, such as `X-Forwarded-For`. A caller could
@@ -114,16 +130,24 @@ impl Compiler {
                 self.children(&none.of, &format!("{path}.none"), level, ConditionNode::NoneOf)
             }
             Some(Type::Opa(opa)) => match &opa.r#type {
-                Some(opa::Type::Inline(text)) => self.module(text, &format!("{path}.opa.inline")),
+                Some(opa::Type::Inline(text)) => self.module(text, &format!("{path}.opa.inline"), level),
                 None => self.fail(&format!("{path}.opa"), "needs `inline`"),
             },
         }
     }
 
-    fn module(&mut self, text: &str, path: &str) -> ConditionNode {
-        match rego::Module::compile(text, ["octelium", "condition", "match"], path).map(Box::new) {
+    fn module(&mut self, text: &str, path: &str, level: Level) -> ConditionNode {
+        let errors = match level {
+            // Below `none`, a module denies when it is true, so it fails closed as a DENY rule does.
+            _ if !self.allows || level.negated => BuiltinErrors::Fail,
+            Level { depth: 0, .. } => BuiltinErrors::Reported,
+            // An error would keep `any` from trying its other conditions.
+            _ => BuiltinErrors::Undefined,
+        };
+        match rego::Module::compile(text, CONDITION, path).map(|module| Box::new(module.with(errors))) {
             Ok(module) => {
                 self.reads |= module.reads();
+                self.warnings.extend(module.warnings(path));
                 ConditionNode::Rego(module)
             }
             Err(error) => {
@@ -154,7 +178,8 @@ impl Compiler {
     /// Compiles an expression. `negated`: whether the conditions around it negate it.
     fn text(&mut self, text: &str, path: &str, negated: bool, make: fn(Arc<Expr>) -> ConditionNode) -> ConditionNode {
         match expression(text, path) {
-            Ok(Lowered { expr, ty: Ty::Bool | Ty::Dyn, reads, mut unguarded }) => {
+            Ok(Lowered { expr, ty: Ty::Bool | Ty::Dyn, reads, mut unguarded, warnings }) => {
+                self.warnings.extend(warnings);
                 self.reads |= reads;
                 unguarded.retain(|found| !self.has_attr(&found.path));
                 self.warn(unguarded, negated);

@@ -63,9 +63,12 @@ pub enum EvalError {
     /// A function refused the value of an argument.
     #[error("{0}")]
     Invalid(&'static str),
-    /// A builtin of Rego refused the type or value of an argument.
+    /// A builtin of Rego refused the type or value of an argument, as it does in OPA.
     #[error("`{0}` refused its arguments")]
     Builtin(&'static str),
+    /// A builtin of Rego may have a result for these arguments in OPA, but can't compute it here.
+    #[error("`{0}` doesn't support these arguments, although OPA may")]
+    Unsupported(&'static str),
     /// The result of arithmetic or of a conversion doesn't fit.
     #[error("a number, timestamp or duration is out of range")]
     Overflow,

@@ -51,7 +51,7 @@ impl Expression {
     /// The first thing that is wrong with it.
     pub fn compile_rego(text: &str, path: &str) -> Result<Self, Vec<Error>> {
         parse::on_deep_stack(path, || {
-            let module = rego::Module::compile(text, ["octelium", "eval", "result"], path);
+            let module = rego::Module::compile(text, compile::VALUE, path);
             let module = module.map(Box::new).map_err(|error| vec![error])?;
             Ok(Self { reads: module.reads(), code: Code::Rego(module) })
         })

@@ -44,6 +44,8 @@ pub(crate) struct Lowered {
     pub reads: Reads,
     /// Selections of fields that may be absent, without a guard such as `has`.
     pub unguarded: Vec<UnguardedSelection>,
+    /// Warnings that don't depend on what the expression is used for.
+    pub warnings: Vec<Error>,
 }
 
 /// Checks and lowers an expression.
@@ -54,6 +56,7 @@ pub(crate) fn lower(parsed: &Parsed<'_>) -> Result<Lowered, Vec<Error>> {
     let mut lowerer = Lowerer {
         parsed,
         errors: Vec::new(),
+        warnings: Vec::new(),
         scope: Vec::new(),
         locals: 0,
         depth: 0,
@@ -69,7 +72,7 @@ pub(crate) fn lower(parsed: &Parsed<'_>) -> Result<Lowered, Vec<Error>> {
     }
     let reads = paths::reads(&expr);
     let unguarded = lowerer.unguarded();
-    Ok(Lowered { expr: Arc::new(expr), ty, reads, unguarded })
+    Ok(Lowered { expr: Arc::new(expr), ty, reads, unguarded, warnings: lowerer.warnings })
 }
 
 /// A lowered expression and its static type.
@@ -119,6 +122,7 @@ enum Bound {
 struct Lowerer<'p, 't> {
     parsed: &'p Parsed<'t>,
     errors: Vec<Error>,
+    warnings: Vec<Error>,
     scope: Vec<Binding>,
     /// The number of variables in scope.
     locals: u16,

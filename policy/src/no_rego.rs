@@ -1,6 +1,10 @@
 //! Stands in for `rego` in a build without the feature `opa`: every module is refused.
 
-use crate::{Budget, Error, EvalError, Reads, Value, access::Input, compile::EntryPoint};
+use crate::{
+    Budget, Error, EvalError, Reads, Value,
+    access::Input,
+    compile::{BuiltinErrors, EntryPoint},
+};
 
 /// There is no compiled module.
 #[derive(Debug)]
@@ -9,6 +13,14 @@ pub(crate) enum Module {}
 impl Module {
     pub(crate) fn compile(_: &str, _: EntryPoint, path: &str) -> Result<Self, Error> {
         Err(Error::at(path, "this node was built without the feature `opa`"))
+    }
+
+    pub(crate) fn with(self, _: BuiltinErrors) -> Self {
+        self
+    }
+
+    pub(crate) fn warnings(&self, _: &str) -> Vec<Error> {
+        match *self {}
     }
 
     pub(crate) fn reads(&self) -> Reads {

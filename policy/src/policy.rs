@@ -284,6 +284,7 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
     if priority != rule.priority {
         compiler.errors.push(Error::at(format!("{path}.priority"), "the priority must be from -4 to 4"));
     }
+    compiler.allows = effect == Effect::Allow;
     compiler.purpose = Some(if effect == Effect::Allow { Purpose::Grants } else { Purpose::Restricts });
     let id = RuleId { origin: Arc::clone(origin), name: rule.name.clone(), priority };
     Rule { id: Arc::new(id), effect, condition: condition(compiler, rule.condition.as_ref(), path) }
@@ -295,6 +296,7 @@ fn enforcement_rule(compiler: &mut Compiler, rule: &spec::EnforcementRule, path:
         compiler.errors.push(Error::at(format!("{path}.effect"), "the effect must be ENFORCE or IGNORE"));
     }
     let ignores = effect == spec::enforcement_rule::Effect::Ignore;
+    compiler.allows = false;
     compiler.purpose = Some(if ignores { Purpose::Grants } else { Purpose::Restricts });
     let condition = condition(compiler, rule.condition.as_ref(), path);
     EnforcementRule { enforce: !ignores, condition }

@@ -23,7 +23,11 @@ use self::{
     program::Program,
     syntax::{Position, Refusal},
 };
-use crate::{Budget, Error, EvalError, Reads, Value, access::Input, compile::EntryPoint};
+use crate::{
+    Budget, Error, EvalError, Reads, Value,
+    access::Input,
+    compile::{BuiltinErrors, EntryPoint},
+};
 
 /// A compiled module, and the rule that is asked for.
 #[derive(Debug)]
@@ -36,13 +40,7 @@ pub(crate) struct Module {
 impl Module {
     /// Compiles a module; `path` is where it stands in its resource. Needs a deep stack.
     pub(crate) fn compile(text: &str, entry: EntryPoint, path: &str) -> Result<Self, Error> {
-        Self::new(text, entry).map_err(|Refusal { at: Position { line, column }, message, hint, .. }| Error {
-            path: path.to_owned(),
-            line,
-            column,
-            message,
-            hint,
-        })
+        Self::new(text, entry).map_err(|Refusal { at, message, hint, .. }| Error { hint, ..error(path, at, message) })
     }
 
     fn new(text: &str, entry: EntryPoint) -> Result<Self, Refusal> {
@@ -61,6 +59,25 @@ impl Module {
         let now = lowered.builtins.keys().any(|name| builtins::is_volatile(name));
         let reads = inputs.iter().fold(Reads { now, ..Reads::default() }, |reads, input| reads | input.reads());
         Ok(Self { program: Program::new(lowered, regorus::Engine::new())?, inputs, reads })
+    }
+
+    pub(crate) fn with(mut self, errors: BuiltinErrors) -> Self {
+        self.program.errors = errors;
+        self
+    }
+
+    /// What compiles, but may not do what its author thinks.
+    pub(crate) fn warnings(&self, path: &str) -> Vec<Error> {
+        let lowered = &self.program.lowered;
+        let whole = lowered.inputs.iter().zip(&self.inputs).find(|(_, selection)| selection.includes_body());
+        let body = whole.map(|(input, _)| {
+            let name = ["input".to_owned()].iter().chain(&input.path).cloned().collect::<Vec<_>>().join(".");
+            let cause = if lowered.has_with { "`with`".to_owned() } else { format!("using `{name}` as a whole") };
+            let message = format!("{cause} reads request bodies, so forms and large uploads are rejected");
+            let hint = "refer to the fields that you need, such as `input.ctx.request.http.headers`".to_owned();
+            Error { hint: Some(hint), ..error(path, input.at, message) }
+        });
+        lowered.warnings.iter().map(|(at, message)| error(path, *at, message.clone())).chain(body).collect()
     }
 
     /// The parts of `ctx` that may be read.
@@ -84,4 +101,8 @@ impl Module {
         }
         values::from_rego(&result?)
     }
+}
+
+fn error(path: &str, Position { line, column }: Position, message: String) -> Error {
+    Error { line, column, ..Error::at(path, message) }
 }

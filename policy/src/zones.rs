@@ -55,6 +55,12 @@ pub(crate) fn offset(zone: &TimeZone, seconds: i64) -> Option<FixedOffset> {
     FixedOffset::east_opt(zone.to_offset(Timestamp::from_second(seconds).unwrap_or(nearest)).seconds())
 }
 
+/// What clocks in the zone of this name are called at this time, such as `CEST`.
+#[cfg(feature = "opa")]
+pub(crate) fn abbreviation(zone: &str, seconds: i64) -> Option<String> {
+    Some(named(zone)?.to_offset_info(Timestamp::from_second(seconds).ok()?).abbreviation().to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

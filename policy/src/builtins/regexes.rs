@@ -1,135 +1,111 @@
-//! Regular expressions of the RE2 class: matching takes time proportional to the text.
+//! Regular expressions with the syntax and meaning of RE2, as in Go's `regexp`. Matching takes time proportional to the text.
 
-use std::{convert::Infallible, ops::Range};
+mod legacy;
+mod re2;
+mod template;
 
 use regex::{Regex, RegexBuilder};
-use regex_syntax::{
-    ast::{self, Ast},
-    hir::{Class, Hir, HirKind},
-};
+use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
+pub use self::template::Template;
 use crate::{Budget, EvalError};
 
 /// The largest compiled expression, in bytes.
 const SIZE_MAX: usize = 256 << 10;
 /// The most levels of nested groups.
 const NEST_MAX: u32 = 64;
-/// What compiling an expression costs that isn't constant.
+/// The levels that a translation adds around one character or class.
+const NEST_ADDED: u32 = 8;
+/// What compiling an expression costs that isn't constant, beside a unit for each byte.
 const COMPILE_UNITS: u64 = 50_000;
+
+/// Why a pattern doesn't compile.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    /// RE2 rejects it too.
+    #[error("{0}")]
+    Invalid(&'static str),
+    /// It exceeds a limit of ours, so RE2 may have a result for it.
+    #[error("it is too big when compiled, or nested too deeply")]
+    TooBig,
+}
 
 /// A compiled regular expression.
 #[derive(Debug)]
 pub struct Pattern {
     regex: Regex,
+    /// The name of each group, or `""`. The first group is the whole match.
+    names: Vec<String>,
     /// The cost of 16 bytes of text, in units: the matcher's slow path visits every state for every byte.
     weight: u64,
+    /// Whether it contains `\B`.
+    has_non_boundary: bool,
 }
 
 impl Pattern {
     /// Compiles a pattern as `matches()` does.
     ///
     /// # Errors
-    /// A short phrase, if it is malformed or too big.
-    pub fn new(pattern: &str) -> Result<Self, String> {
-        compile(pattern)
+    /// If it is malformed or too big.
+    pub fn new(pattern: &str) -> Result<Self, PatternError> {
+        let (translated, names) = re2::translate(pattern)?;
+        Self::build(&translated, names).ok_or(PatternError::TooBig)
     }
 
-    /// The matcher.
-    pub fn regex(&self) -> &Regex {
-        &self.regex
+    /// Compiles a pattern as release 0.2.0 did, which accepted more than RE2, such as `(?x)` and `\u00e9`.
+    pub fn legacy(pattern: &str) -> Option<Self> {
+        let compiled = Self::build(&legacy::translate(pattern)?, Vec::new())?;
+        let names = compiled.regex.capture_names().map(|name| name.unwrap_or_default().to_owned()).collect();
+        Some(Self { names, ..compiled })
+    }
+
+    /// Compiles a literal in a manifest. One that only [`Self::legacy`] accepts keeps that meaning, and comes with a warning.
+    pub(crate) fn literal(pattern: &str) -> Result<(Self, Option<String>), String> {
+        let error = match Self::new(pattern) {
+            Ok(compiled) => return Ok((compiled, None)),
+            Err(error) => error,
+        };
+        let compiled = Self::legacy(pattern).ok_or_else(|| format!("the regular expression is refused: {error}"))?;
+        let warning = format!(
+            "the regular expression isn't valid in RE2 ({error}), so it is read as Rust's `regex` crate reads it; \
+             rewrite it in RE2 syntax"
+        );
+        Ok((compiled, Some(warning)))
+    }
+
+    fn build(pattern: &str, names: Vec<String>) -> Option<Self> {
+        let levels = NEST_MAX + NEST_ADDED;
+        let regex = RegexBuilder::new(pattern).size_limit(SIZE_MAX).dfa_size_limit(SIZE_MAX).nest_limit(levels).build();
+        let regex = regex.ok()?;
+        let parsed = regex_syntax::ParserBuilder::new().nest_limit(levels).build().parse(pattern).ok()?;
+        let has_non_boundary = parsed.properties().look_set().contains(Look::WordAsciiNegate);
+        Some(Self { regex, names, weight: states(&parsed), has_non_boundary })
+    }
+
+    /// Whether the pattern matches any part of `text`.
+    pub fn is_match(&self, text: &str) -> bool {
+        // The crate's `is_match` stops at a `\B` between the bytes of a character, and loses a match that began before it.
+        if self.has_non_boundary { self.regex.find(text).is_some() } else { self.regex.is_match(text) }
+    }
+
+    /// The successive matches in `text`.
+    pub fn captures<'t>(&self, text: &'t str) -> impl Iterator<Item = regex::Captures<'t>> {
+        self.regex.captures_iter(text)
+    }
+
+    /// The number of groups, with the whole match. A match may have fewer, because the matcher drops `(a){0}`.
+    pub fn groups(&self) -> usize {
+        self.names.len()
+    }
+
+    /// Parses the replacement for a match.
+    pub fn template<'t>(&self, text: &'t [u8]) -> Template<'t> {
+        Template::new(text, &self.names)
     }
 
     /// The approximate number of states, each of which a search may visit for each byte.
     pub fn states(&self) -> u64 {
         self.weight
-    }
-}
-
-/// Compiles a pattern. The error is a short phrase.
-pub(crate) fn compile(pattern: &str) -> Result<Pattern, String> {
-    let pattern = ascii(pattern)?;
-    let regex = RegexBuilder::new(&pattern).size_limit(SIZE_MAX).dfa_size_limit(SIZE_MAX).nest_limit(NEST_MAX).build();
-    let regex = regex.map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => "it is too big when compiled".to_owned(),
-        error => last_line(&error),
-    })?;
-    let parsed = regex_syntax::ParserBuilder::new().nest_limit(NEST_MAX).build().parse(&pattern);
-    let states = parsed.map_err(|error| last_line(&error)).map(|hir| states(&hir))?;
-    Ok(Pattern { regex, weight: states })
-}
-
-/// The last line of a parser's error, which has the message. The lines before it mark the position.
-fn last_line(error: &dyn std::fmt::Display) -> String {
-    error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
-}
-
-/// The pattern with `\d`, `\s`, `\w` and `\b` limited to ASCII, as in RE2. A digit is then one that any program can parse.
-fn ascii(pattern: &str) -> Result<String, String> {
-    let parsed = ast::parse::ParserBuilder::new().nest_limit(NEST_MAX).build().parse(pattern);
-    let Ok(found) = ast::visit(&parsed.map_err(|error| last_line(&error))?, Perl::default());
-    let mut written = String::with_capacity(pattern.len());
-    let mut end = 0;
-    for (at, form) in found {
-        written.push_str(&pattern[end..at.start]);
-        match form {
-            Some(class) => written.push_str(class),
-            None => written.extend(["(?-u:", &pattern[at.clone()], ")"]),
-        }
-        end = at.end;
-    }
-    written.push_str(&pattern[end..]);
-    Ok(written)
-}
-
-/// Finds the positions of Perl's classes and boundaries in a pattern, and the ASCII form of the classes.
-#[derive(Default)]
-struct Perl(Vec<(Range<usize>, Option<&'static str>)>);
-
-impl Perl {
-    fn add(&mut self, span: &ast::Span, class: Option<&'static str>) {
-        self.0.push((span.start.offset..span.end.offset, class));
-    }
-
-    fn class(&mut self, class: &ast::ClassPerl) {
-        use ast::ClassPerlKind::{Digit, Space, Word};
-        // The blank is escaped for patterns in which blanks mean nothing.
-        let ascii = match (&class.kind, class.negated) {
-            (Digit, false) => "[0-9]",
-            (Digit, true) => "[^0-9]",
-            (Space, false) => r"[\t\n\f\r\x20]",
-            (Space, true) => r"[^\t\n\f\r\x20]",
-            (Word, false) => "[0-9A-Za-z_]",
-            (Word, true) => "[^0-9A-Za-z_]",
-        };
-        self.add(&class.span, Some(ascii));
-    }
-}
-
-impl ast::Visitor for Perl {
-    type Output = Vec<(Range<usize>, Option<&'static str>)>;
-    type Err = Infallible;
-
-    fn finish(self) -> Result<Self::Output, Infallible> {
-        Ok(self.0)
-    }
-
-    fn visit_pre(&mut self, ast: &Ast) -> Result<(), Infallible> {
-        use ast::AssertionKind::{EndLine, EndText, StartLine, StartText};
-        match ast {
-            Ast::ClassPerl(class) => self.class(class),
-            Ast::Assertion(at) if !matches!(at.kind, StartLine | EndLine | StartText | EndText) => {
-                self.add(&at.span, None)
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    fn visit_class_set_item_pre(&mut self, item: &ast::ClassSetItem) -> Result<(), Infallible> {
-        if let ast::ClassSetItem::Perl(class) = item {
-            self.class(class);
-        }
-        Ok(())
     }
 }
 
@@ -160,7 +136,7 @@ fn states(hir: &Hir) -> u64 {
 /// Whether `pattern` matches any part of `text`.
 pub(crate) fn is_match(pattern: &Pattern, text: &str, budget: &mut Budget) -> Result<bool, EvalError> {
     budget.spend((text.len() as u64 / 16 + 1).saturating_mul(pattern.weight))?;
-    Ok(pattern.regex.is_match(text))
+    Ok(pattern.is_match(text))
 }
 
 /// The first `count` matches with their groups. Each search may read all the rest of the text.
@@ -171,8 +147,8 @@ pub(crate) fn captures<'t>(
     count: usize,
     budget: &mut Budget,
 ) -> Result<Vec<regex::Captures<'t>>, EvalError> {
-    let weight = pattern.weight.saturating_mul(pattern.regex.captures_len() as u64);
-    let (mut searches, mut found, mut end) = (pattern.regex.captures_iter(text), Vec::new(), 0);
+    let weight = pattern.weight.saturating_mul(pattern.groups() as u64);
+    let (mut searches, mut found, mut end) = (pattern.captures(text), Vec::new(), 0);
     while found.len() < count {
         budget.spend(((text.len() - end) as u64 / 16 + 4).saturating_mul(weight))?;
         let Some(next) = searches.next() else { break };
@@ -184,7 +160,8 @@ pub(crate) fn captures<'t>(
 
 /// Compiles and matches.
 pub(super) fn matches(text: &str, pattern: &str, budget: &mut Budget) -> Result<bool, EvalError> {
-    budget.spend(COMPILE_UNITS)?;
-    let pattern = compile(pattern).map_err(|_| EvalError::Invalid("matches(): the regular expression is refused"))?;
+    budget.spend(COMPILE_UNITS + pattern.len() as u64)?;
+    let pattern =
+        Pattern::new(pattern).map_err(|_| EvalError::Invalid("matches(): the regular expression is refused"))?;
     is_match(&pattern, text, budget)
 }

@@ -112,13 +112,13 @@ impl Lowerer<'_, '_> {
             Function::Dyn => return args.pop().map_or_else(Typed::error, |arg| Typed::new(arg.expr, Ty::Dyn)),
             Function::Matches => {
                 if let Some(pattern) = args.get(1).and_then(Typed::as_const_str) {
-                    return match regexes::compile(pattern) {
-                        Ok(regex) => {
+                    return match regexes::Pattern::literal(pattern) {
+                        Ok((regex, warning)) => {
+                            self.warnings
+                                .extend(warning.map(|text| self.parsed.error(id, Some("matches"), text, None)));
                             fold(Typed::new(Expr::Matches(Box::new(args.swap_remove(0).expr), Box::new(regex)), ty))
                         }
-                        Err(reason) => {
-                            self.fail(id, Some("matches"), format!("the regular expression is refused: {reason}"), None)
-                        }
+                        Err(message) => self.fail(id, Some("matches"), message, None),
                     };
                 }
             }

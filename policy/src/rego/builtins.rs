@@ -1,15 +1,20 @@
 //! The builtins that modules may call. What isn't listed here is refused, whatever the library has.
 
+mod collections;
 mod crypto;
+mod encodings;
+mod format;
 mod jwt;
 mod library;
 mod net;
+mod numbers;
 mod patterns;
 mod text;
+mod time;
 
 use regorus::Value as Rego;
 
-pub(super) use self::patterns::check_pattern;
+pub(super) use self::{numbers::operate, patterns::check_pattern};
 use super::{
     evaluation::Evaluation,
     syntax::{Position, Refusal},
@@ -17,8 +22,10 @@ use super::{
 };
 use crate::{EvalError, lower::did_you_mean};
 
-/// A builtin refuses its arguments. [`Builtin::call`] adds its name.
+/// A builtin refuses its arguments, and so does OPA's. [`Builtin::call`] adds its name.
 const REFUSED: EvalError = EvalError::Builtin("");
+/// OPA's builtin may have a result. Use this when in doubt: unlike [`REFUSED`], it is never taken for undefined.
+const UNSUPPORTED: EvalError = EvalError::Unsupported("");
 
 /// Returns an array of all paths and values.
 pub(super) const WALK: Builtin = Builtin { name: "walk", arity: 1, function: None, is_weighed: true };
@@ -41,7 +48,7 @@ impl Builtin {
         Self { name, arity, function: Some(function), is_weighed: false }
     }
 
-    const fn weighed(name: &'static str, arity: u8, function: Function) -> Self {
+    pub(super) const fn weighed(name: &'static str, arity: u8, function: Function) -> Self {
         Self { is_weighed: true, ..Self::own(name, arity, function) }
     }
 
@@ -53,7 +60,11 @@ impl Builtin {
             Some(function) => function(args, evaluation),
             None => library::call(self.name, args, evaluation),
         };
-        let result = result.map_err(|error| if error == REFUSED { EvalError::Builtin(self.name) } else { error })?;
+        let result = result.map_err(|error| match error {
+            REFUSED => EvalError::Builtin(self.name),
+            UNSUPPORTED => EvalError::Unsupported(self.name),
+            other => other,
+        })?;
         if self.is_weighed {
             weigh(&result, &mut evaluation.budget)?;
         }
@@ -62,8 +73,9 @@ impl Builtin {
 }
 
 fn all() -> impl Iterator<Item = Builtin> {
-    [crypto::ALL, jwt::ALL, net::ALL, patterns::ALL, text::ALL, &[WALK]]
+    [collections::ALL, crypto::ALL, encodings::ALL, format::ALL, jwt::ALL, net::ALL, numbers::ALL, patterns::ALL]
         .into_iter()
+        .chain([text::ALL, time::ALL, &[WALK]])
         .flatten()
         .copied()
         .chain(library::all())

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::{input::descend, lower::lower, program::Program, syntax, values};
-use crate::{Budget, EvalError, Value};
+use crate::{Budget, EvalError, Value, compile::BuiltinErrors};
 
 const NOW_UNIX_NANOS: i64 = 1_767_225_600_000_000_000;
 
@@ -73,7 +73,9 @@ impl Case {
         }
         let input = input.as_ref().map(Value::from_json).ok_or(EvalError::Missing);
         let inputs = lowered.inputs.iter().map(|read| descend(&input.clone()?, &read.path, read.is_presence)).collect();
-        Program::new(lowered, engine)?.run(inputs, NOW_UNIX_NANOS, &mut Budget::new()).map_err(Failure::Failed)
+        let mut program = Program::new(lowered, engine)?;
+        program.errors = if self.strict_error { BuiltinErrors::Fail } else { BuiltinErrors::Undefined };
+        program.run(inputs, NOW_UNIX_NANOS, &mut Budget::new()).map_err(Failure::Failed)
     }
 
     /// How the outcome differs from OPA's, if it does: `refused`, `fails` or `differs`, and details.
@@ -82,12 +84,6 @@ impl Case {
         let solutions = match self.solutions() {
             Err(Failure::Refused(message)) => return Some(("refused", message)),
             Err(Failure::Failed(_)) if wants_error => return None,
-            // Errors of builtins are always strict here. Without that option, OPA takes them for undefined.
-            Err(Failure::Failed(EvalError::Builtin(_) | EvalError::DivisionByZero))
-                if !self.strict_error && self.want_result.as_ref().is_some_and(Vec::is_empty) =>
-            {
-                return None;
-            }
             Err(Failure::Failed(error)) => return Some(("fails", error.to_string())),
             Ok(solutions) => self.comparable(&solutions),
         };

@@ -1,6 +1,6 @@
 //! The state of the evaluation that runs on this thread. The library hands its extensions nothing but their arguments.
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use regorus::{LimitError, Value as Rego};
 
@@ -15,10 +15,14 @@ thread_local! {
 pub(super) struct Evaluation {
     pub budget: Budget,
     pub now_unix_nanos: i64,
-    /// The first error of a builtin or intrinsic.
+    /// Whether a call is undefined where OPA's builtin has an error.
+    pub ignores_errors: bool,
+    /// The first error that was ignored.
+    pub ignored: Option<EvalError>,
+    /// The error that ended the evaluation.
     pub error: Option<EvalError>,
     /// The regular expressions that were paid for.
-    pub patterns: BTreeMap<String, Rc<Pattern>>,
+    pub patterns: BTreeMap<String, Arc<Pattern>>,
     /// The results of random builtins by their arguments. Equal calls have equal results.
     pub random: BTreeMap<Vec<Rego>, Rego>,
     /// The parts of `input`, each converted when it is first read.
@@ -51,11 +55,19 @@ impl Evaluation {
 
 /// Calls a builtin for the library.
 pub(super) fn call(builtin: Builtin, arguments: &[Rego]) -> anyhow::Result<Rego> {
-    CURRENT.with_borrow_mut(|evaluation| {
-        builtin.call(arguments, evaluation).map_err(|error| {
+    CURRENT.with_borrow_mut(|evaluation| match builtin.call(arguments, evaluation) {
+        Ok(value) => Ok(value),
+        // Only these are errors in OPA too. Ignoring any other would make `not` true where it may be false in OPA.
+        Err(error @ (EvalError::Builtin(_) | EvalError::Overload(_) | EvalError::DivisionByZero))
+            if evaluation.ignores_errors =>
+        {
+            evaluation.ignored.get_or_insert(error);
+            Ok(Rego::Undefined)
+        }
+        Err(error) => {
             evaluation.error.get_or_insert(error);
             // The library stops at once only for an error of this type.
-            LimitError::MemoryLimitExceeded { usage: 0, limit: 0 }.into()
-        })
+            Err(LimitError::MemoryLimitExceeded { usage: 0, limit: 0 }.into())
+        }
     })
 }

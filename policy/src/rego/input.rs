@@ -1,6 +1,9 @@
 //! The parts of `input` that a module reads: checked against the schema of `ctx`, and read as CEL reads them.
 
-use super::{lower::InputPath, syntax::Refusal};
+use super::{
+    lower::InputPath,
+    syntax::{Position, Refusal},
+};
 use crate::{
     Budget, EvalError, Reads, Value,
     access::{Access, CtxNode, HttpField, Input},
@@ -62,6 +65,11 @@ impl Selection {
         }
     }
 
+    /// Whether it reads the body as a part of something larger.
+    pub(super) fn includes_body(&self) -> bool {
+        matches!(self.access, None | Some(Access::Whole(_))) && self.reads().body
+    }
+
     /// The value, or `true` if only its presence matters; [`EvalError::Missing`] if there is none.
     pub(super) fn read(&self, input: Input<'_>, budget: &mut Budget) -> Result<Value, EvalError> {
         match (&self.access, self.is_presence) {
@@ -76,6 +84,13 @@ impl Selection {
             (Some(access), _) => descend(&input.read(access, budget)?.into_value(), &self.rest, self.is_presence),
         }
     }
+}
+
+/// Whether `path` leads to a part of `input` that contains the body, and `name` is one of its fields.
+pub(super) fn narrows(path: &[String], name: &str) -> bool {
+    let select = |path| Selection::new(&InputPath { path, is_presence: false, at: Position::START });
+    select(path.to_vec()).is_ok_and(|whole| whole.includes_body())
+        && select([path, &[name.to_owned()]].concat()).is_ok()
 }
 
 /// The type of a member. The error has the names that there are.

@@ -1,16 +1,25 @@
 //! The functions that only lowered modules call.
 
+use std::collections::BTreeMap;
+
 use regorus::Value as Rego;
 
 use super::{
-    builtins::{Builtin, WALK},
+    builtins::{Builtin, WALK, operate},
     evaluation::Evaluation,
     values::{length, weigh},
 };
 use crate::EvalError;
 
+macro_rules! operator {
+    ($name:literal, $sign:literal) => {
+        Builtin::weighed($name, 2, |args, evaluation| operate($sign, &args[0], &args[1], evaluation))
+    };
+}
+
 pub(super) const ALL: &[Builtin] = &[
     Builtin::own("__input", 1, |args, evaluation| evaluation.input(whole(&args[0]) as usize)),
+    Builtin::own("__wrapped", 2, wrapped),
     Builtin::own("__charge", 1, |args, evaluation| evaluation.budget.spend(whole(&args[0])).map(|()| true.into())),
     Builtin::own("__weigh", 1, |args, evaluation| weigh(&args[0], &mut evaluation.budget).map(|_| args[0].clone())),
     Builtin::own("__each", 2, each),
@@ -23,11 +32,24 @@ pub(super) const ALL: &[Builtin] = &[
         weigh(&args[1], &mut evaluation.budget)?;
         Ok((get(&args[2], &args[0], evaluation)? == args[1]).into())
     }),
+    operator!("__plus", "+"),
+    operator!("__minus", "-"),
+    operator!("__mul", "*"),
+    operator!("__div", "/"),
+    operator!("__rem", "%"),
+    operator!("__and", "&"),
+    operator!("__or", "|"),
 ];
 
 /// A number that `lower` wrote.
 fn whole(value: &Rego) -> u64 {
     value.as_u64().unwrap_or(u64::MAX)
+}
+
+/// `{"": part}` for a part of `input`, or `{}` if it is missing. The second argument only has to be defined.
+fn wrapped(args: &[Rego], evaluation: &mut Evaluation) -> Result<Rego, EvalError> {
+    let part = Some(evaluation.input(whole(&args[0]) as usize)?).filter(|part| *part != Rego::Undefined);
+    Ok(part.map(|part| ("".into(), part)).into_iter().collect::<BTreeMap<Rego, _>>().into())
 }
 
 /// Pays for all rounds of a loop before it begins. What is no collection has no members.

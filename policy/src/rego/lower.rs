@@ -15,7 +15,7 @@ mod scopes;
 mod terms;
 mod unify;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use regorus::unstable::{Expr, Module, Query, Ref, Rule, RuleHead};
 
@@ -24,6 +24,7 @@ use super::{
     builtins::Builtin,
     syntax::{self, Position, Refusal, Step},
 };
+use crate::Pattern;
 
 /// The cost of one node of a module's tree, in units of the budget.
 const NODE_UNITS: u64 = 4;
@@ -51,6 +52,9 @@ pub(super) struct Lowered {
     pub cost: u64,
     /// Whether `with` is used. Then rules may run more than once, and the library is given all of `input`, which is `inputs[0]`.
     pub has_with: bool,
+    /// The literals that only [`Pattern::legacy`] accepts.
+    pub legacy_patterns: BTreeMap<String, Arc<Pattern>>,
+    pub warnings: BTreeMap<Position, String>,
 }
 
 /// All definitions of one rule or function.

@@ -15,7 +15,7 @@ use super::{
     lower::Lowered,
     syntax::{Position, Refusal},
 };
-use crate::{Budget, EvalError, Value, parse};
+use crate::{Budget, EvalError, Value, compile::BuiltinErrors, parse};
 
 /// The cost of starting an evaluation.
 const START_UNITS: u64 = 200;
@@ -26,12 +26,13 @@ const TIMER: ExecutionTimerConfig =
 pub(super) struct Program {
     /// Ready to evaluate. Each evaluation has a copy, which shares the compiled rules, so that nothing of a request outlives it.
     engines: Engines,
-    lowered: Lowered,
+    pub lowered: Lowered,
+    pub errors: BuiltinErrors,
 }
 
 impl Program {
     pub(super) fn new(lowered: Lowered, engine: Engine) -> Result<Self, Refusal> {
-        Ok(Self { engines: Engines::new(Self::prepare(&lowered, engine)?), lowered })
+        Ok(Self { engines: Engines::new(Self::prepare(&lowered, engine)?), lowered, errors: BuiltinErrors::Fail })
     }
 
     /// Loads the modules into an engine. Needs a deep stack.
@@ -67,7 +68,14 @@ impl Program {
     ) -> Result<Rego, EvalError> {
         budget.spend(START_UNITS + self.lowered.cost)?;
         let mut evaluation = Evaluation::new(inputs, now_unix_nanos, budget.clone());
-        let result = self.evaluate(&mut evaluation);
+        evaluation.ignores_errors = self.errors != BuiltinErrors::Fail;
+        evaluation.patterns.clone_from(&self.lowered.legacy_patterns);
+        let result = match (self.evaluate(&mut evaluation), evaluation.ignored) {
+            (Ok(Rego::Undefined | Rego::Bool(false)), Some(error)) if self.errors == BuiltinErrors::Reported => {
+                Err(error)
+            }
+            (result, _) => result,
+        };
         *budget = if matches!(result, Err(EvalError::Budget)) { Budget::of(0) } else { evaluation.budget };
         result
     }
@@ -97,10 +105,8 @@ fn classify(error: &anyhow::Error) -> EvalError {
     let message = text.split_once("\nerror: ").map_or(text.as_str(), |(_, message)| message);
     let conflict = EvalError::Invalid("a rule, function or key has more than one value");
     let kinds = [
-        ("expects", EvalError::Invalid("an operator is not defined for values of these types")),
         ("multiple", conflict),
         ("conflicts", conflict),
-        ("by zero", EvalError::DivisionByZero),
         ("nesting", EvalError::Invalid("rules, functions and expressions are nested too deeply")),
     ];
     let kind = kinds.into_iter().find(|(words, _)| message.contains(words));

@@ -18,7 +18,7 @@ const TOKEN_READS_MAX: u64 = 40_000;
 const MESSAGE_CHARS_MAX: usize = 200;
 
 /// A place in a module, both from 1.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub line: u32,
     pub column: u32,
@@ -120,7 +120,7 @@ fn scan(source: &Source) -> Result<(), Refusal> {
 }
 
 /// Whether the library would take long to read `text` as a number.
-pub(super) fn is_huge_number(text: &str) -> bool {
+fn is_huge_number(text: &str) -> bool {
     let exponent = text.split_once(['e', 'E']).map_or("", |(_, exponent)| exponent);
     text.len() > NUMBER_BYTES_MAX || exponent.bytes().filter(u8::is_ascii_digit).count() > EXPONENT_DIGITS_MAX
 }

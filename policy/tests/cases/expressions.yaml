@@ -203,7 +203,11 @@
 - {id: bytes, expr: 'b"a" + b"b" == b"ab" && bytes("ü") == b"\xc3\xbc" && b"a" < b"b"', is: true}
 - {id: raw, expr: "r'a\\d' == 'a\\\\d' && '''x'y''' == \"x'y\"", is: true}
 - {id: regex ascii, expr: '["٣".matches("\\d"), "3".matches("^\\d$"), "ä".matches("\\w"), "ä".matches("^\\W$"), "\u00a0".matches("\\s"), " \t".matches("^\\s+$"), "aä".matches("a\\b"), "ab".matches("a\\b"), "ab".matches("a\\B"), "٣".matches("[\\dx]"), "٣".matches("[^\\d]"), "٣ ".matches("^(?x) \\D \\s $"), "ä".matches("^\\pL.?$")]', is: [false, true, false, true, false, true, true, false, true, false, true, true, true]}
-- {id: regex error, expr: '"a".matches("a\\")', refused: 'the regular expression is refused: incomplete escape sequence'}
+- {id: regex error, expr: '"a".matches("a\\")', refused: 'the regular expression is refused: invalid escape sequence'}
+- {id: escaped angle brackets are literals, expr: '"</script>".matches(r"\</script\>")', is: true}
+- {id: classes have no operators, expr: '"<".matches("[<>&&]") && "&".matches("[<>&&]") && "[]".matches("[[]]")', is: true}
+- {id: hyphen after a class, expr: '"a-b.c".matches(r"^[\w-.]+$")', is: true}
+- {id: non-boundary within a character, expr: '"aéx".matches(r"aé.|\B")', is: true}
 - {id: dynamic regex, expr: 'ctx.request.http.path.matches("^/" + "api/.*")', is: true}
 - {id: dynamic bad regex, expr: 'ctx.request.http.path.matches(ctx.user.spec.attrs.list[2] + "(")', fails: 'is refused'}
 - {id: index by number, expr: 'ctx.user.spec.attrs.list[ctx.user.spec.attrs.list[0]] == 2.5', is: true}

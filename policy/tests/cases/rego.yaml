@@ -22,7 +22,16 @@
 - {rego: "http := input.ctx.request.http\nresult := http.path if http := {\"path\": 1}", is: 1, reads: ""}
 - {rego: 'result := input.ctx.request.http[k].age if k := "bodyMap"', is: 20, reads: request headers query body body_map}
 - {rego: "f(r) := r.http.bodyMap.age\nresult := f(input.ctx.request)", is: 20, reads: request headers query body body_map}
-- {rego: 'result := object.get(input, ["ctx", "request", "ip"], "")', is: 10.1.2.3, reads: &all request headers query body body_map session user groups device service namespace upstream}
+- {rego: 'result := object.get(input, ["ctx", "request", "ip"], "")', is: 10.1.2.3, reads: request}
+- {rego: 'result := object.get(input, ["ctx", "request", "http", "headers", "x-custom-header"], "")', is: this-value, reads: request headers}
+- {rego: 'result := object.get(input.ctx, ["request", "http", "headers", k], 7) if k := "x-absent"', is: 7, reads: request headers}
+- {rego: "import input.ctx.request.http\nresult := object.get(http, \"method\", 1)", is: GET, reads: request}
+- {rego: 'result := object.get(input, ["ctx", "groups", 0, "metadata", "name"], 1)', is: g1, reads: groups}
+- {rego: 'result := object.get(input, ["ctx", "request", "grpc", "method"], 1)', is: 1, reads: request}
+- {rego: 'result := object.get(input, ["ctx", "user", "nope"], 1)', is: 1, reads: user}
+- {rego: 'result := object.get(input, ["ctx", "request", "ip", "deeper"], 1)', is: 1, reads: request}
+- {rego: 'result := object.get(input.ctx.request.grpc, "method", 1)', fails: no such key, reads: request}
+- {rego: 'result := object.get(input, [k, "request", "ip"], "") if k := "ctx"', is: 10.1.2.3, reads: &all request headers query body body_map session user groups device service namespace upstream}
 - {rego: "ip := input.ctx.request.ip\nresult := [ip, x] if x := ip with input.ctx.request.ip as 1", is: [10.1.2.3, 1], reads: *all}
 - {rego: 'result := time.clock([time.now_ns(), "Europe/Berlin"])', is: [4, 4, 5], reads: now}
 - {rego: 'result := count({uuid.rfc4122("a"), uuid.rfc4122("a"), uuid.rfc4122("b")})', is: 2, reads: now}
@@ -48,9 +57,24 @@
 - {rego: 'result := [1 | some x; {1} | {2}]', is: [1]}
 - {rego: "f(x) := x\nresult := [f(false), not_one]\nnot_one if not f(false)", is: [false, true]}
 
+# Builtins. `dialects.txt` generates many more calls.
+- {rego: 'result := time.clock([1797854400000000000, "America/Vancouver"])', is: [5, 0, 0]}
+- {rego: 'result := time.format([1797854400000000000, "America/Vancouver", "RFC3339"])', is: "2026-12-21T05:00:00-07:00"}
+- {rego: 'result := time.clock([0, "Local"]) != []', is: true}
+- {rego: 'result := base64.decode("/w==")', fails: "aren't UTF-8"}
+- {rego: 'result := hex.decode("ff")', fails: "aren't UTF-8"}
+- {rego: 'result := urlquery.decode("%ff")', fails: "aren't UTF-8"}
+- {rego: 'result := net.cidr_contains("10.0.0.0/8", "::ffff:10.1.2.3")', is: true}
+- {rego: 'result := json.remove({"a": {"secret": 1, "b": 2}}, ["/a/secret"])', is: {a: {b: 2}}}
+- {rego: 'result := sprintf("%6s|%-4d|%06.2f", ["é", 7, 1.5])', is: "     é|7   |001.50"}
+- {rego: 'result := 0.1 + 0.2 == 0.3', is: true}
+- {rego: 'result := regex.match(`\</script\>`, "</script>")', is: true}
+- {rego: 'result := regex.match(p, "a") if p := "(?x) a"', fails: "`regex.match` refused"}
+- {rego: 'result := [regex.match("(?x) a", "a"), regex.is_valid("(?x) a")]', is: [true, false]}
+
 # Tokens: valid for one more second; the same with its secret as a public key; just expired; unsigned
 - {rego: 'result := io.jwt.decode_verify("eyJhbGciOiJIUzI1NiJ9.eyJleHAiOjE3NjczMjMwNDZ9.VlU627jfQMZu0fH5XQCpNB-Nx9iginza0pINomSbLZg", {"secret": "k"})[0]', is: true}
-- {rego: 'result := io.jwt.decode_verify("eyJhbGciOiJIUzI1NiJ9.eyJleHAiOjE3NjczMjMwNDZ9.VlU627jfQMZu0fH5XQCpNB-Nx9iginza0pINomSbLZg", {"cert": "k"})[0]', is: false}
+- {rego: 'result := io.jwt.decode_verify("eyJhbGciOiJIUzI1NiJ9.eyJleHAiOjE3NjczMjMwNDZ9.VlU627jfQMZu0fH5XQCpNB-Nx9iginza0pINomSbLZg", {"cert": "k"})[0]', fails: refused}
 - {rego: 'result := io.jwt.decode_verify("eyJhbGciOiJIUzI1NiJ9.eyJleHAiOjE3NjczMjMwNDV9.Oavz76hXByy_eIoLcSjTev8PjejacBXv7erjFJIvGYo", {"secret": "k"})[0]', is: false}
 - {rego: 'result := io.jwt.decode_verify("eyJhbGciOiJub25lIn0.eyJleHAiOjE3NjczMjMwNDZ9.", {"secret": "k"})[0]', is: false}
 
@@ -59,11 +83,11 @@
 - {rego: "import future.keywords\nb := false\nresult if true and b", refused: "at:4:"}
 - {rego: 'result if { some x.y }', refused: "at:2:18: encountered"}
 - {rego: "result if {\n  true\n  1 +* 2\n}", refused: "at:4:6: "}
-- {rego: 'result := sprintf("%d", ["john"])', fails: "`sprintf` refused"}
+- {rego: 'result := sprintf("%d", ["john"])', fails: "`sprintf` doesn't support"}
 - {rego: 'result := to_number(input.ctx.user.metadata.name)', fails: "`to_number` refused its arguments"}
 - {rego: "f(x) if lower(x)\nf(_) := true\nresult if not f(1)", fails: "`lower` refused"}
 - {rego: 'result := 1 / 0', fails: division by zero}
-- {rego: 'result := 1 + input.ctx.user.metadata.name', fails: an operator is not defined}
+- {rego: 'result := 1 + input.ctx.user.metadata.name', fails: "`+` is not defined"}
 - {rego: "result := 1\nresult := 2", fails: more than one value}
 - {rego: 'result := {1: 2}', fails: not a string}
 - {rego: "\nresult := [1, )", refused: "at:3:15: "}
@@ -96,14 +120,14 @@
 - {rego: 'result := to_number("1e999999999")', fails: refused}
 - {rego: 'result := units.parse("1e999999999K")', fails: out of range}
 - {rego: 'result := count(json.unmarshal(`{"$serde_json::private::Number": "1e999999999"}`))', is: 1}
-- {rego: 'result := json.filter({"a": [1]}, [`a/{"$serde_json::private::Number": "1e999999999"}`])', fails: refused}
+- {rego: 'result := json.filter({"a": [1]}, [`a/{"$serde_json::private::Number": "1e999999999"}`])', is: {a: []}}
 - {rego: 'result := bits.lsh(1, 4000000000)', fails: out of range}
 - {rego: 'result := product(numbers.range(1, 100000))', fails: out of range}
 - {rego: 'result := numbers.range(1, 10000000000)', fails: costs too much}
-- {rego: 'result := numbers.range(to_number("1e17"), 100000000000000064)', fails: refused}
+- {rego: 'result := numbers.range(json.unmarshal("1e17"), 100000000000000064)', fails: "doesn't support"}
 - {rego: 'result := numbers.range_step(1, 1e30, 7)', fails: costs too much}
 - {rego: 'result := net.cidr_expand("::/0")', fails: costs too much}
-- {rego: 'result := sprintf("%.999999f", [1.5])', fails: refused}
+- {rego: 'result := sprintf("%.999999f", [1.5])', fails: "doesn't support"}
 - {rego: 'result := json.patch({"a": []}, [{"op": "copy", "from": "/a", "path": "/a/-"} | numbers.range(1, 60)[_]])', fails: costs too much}
 - {rego: "n := numbers.range(1, 20000)\nresult := [1 | n[_]; n[_]; n[_]]", fails: costs too much}
 - {rego: "n := numbers.range(1, 10000)\nresult if every a in n { every b in n { a + b > 0 } }", fails: costs too much}

@@ -133,6 +133,8 @@ fn dear_expressions_end_with_the_budget() {
 #[test]
 fn regular_expressions_have_no_blow_up() {
     let errors = Expression::compile("'a'.matches('((a{1000}){1000}){1000}')", "at").unwrap_err();
+    assert!(errors[0].message.contains("above 1000"), "{errors:?}");
+    let errors = Expression::compile(r"'a'.matches(r'\pL{1000}')", "at").unwrap_err();
     assert!(errors[0].message.contains("too big"), "{errors:?}");
     assert!(matches!(
         survive(&format!("('a' + '{}').matches('(a*)*(a*)*(a|b)*(a|aa)+$')", "a".repeat(5000))),

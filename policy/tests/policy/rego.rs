@@ -98,6 +98,50 @@ fn p_r06_error_denies_in_a_deny_rule_and_allows_nothing() {
 }
 
 #[test]
+fn only_an_allow_rule_takes_an_error_of_opa_for_undefined() {
+    let decision = |spec: Json| {
+        let policy = Policy::compile(&generated(&spec), Origin::BuiltIn("test".into()), "spec").unwrap();
+        decide([&policy].into_iter(), &world().context())
+    };
+    let allow = |condition: Json| decision(json!({ "rules": [{ "effect": "ALLOW", "condition": condition }] }));
+    let (failing, always) = (condition(r#"match if io.jwt.decode("null")"#), json!({ "matchAny": true }));
+    let negated = condition(r#"match if not io.jwt.decode("null")"#);
+    for (condition, effect) in [
+        (condition(r#"match if io.jwt.decode("null") match if true"#), Effect::Allow),
+        (negated.clone(), Effect::Allow),
+        (json!({ "any": { "of": [failing, always] } }), Effect::Allow),
+        (json!({ "none": { "of": [failing] } }), Effect::Deny),
+        // OPA has a result for these calls.
+        (condition(r#"match if not base64.decode("/w==")"#), Effect::Deny),
+        (condition(r#"match if not regex.match(concat("", [`\pL`, "{1000}"]), "a")"#), Effect::Deny),
+    ] {
+        assert_eq!(allow(condition.clone()).effect, effect, "{condition}");
+    }
+    assert_eq!(allow(failing).failure.unwrap().error, EvalError::Builtin("io.jwt.decode"));
+    let rules = ["DENY", "ALLOW"].map(|effect| json!({ "effect": effect, "condition": always }));
+    let ignoring = json!({ "rules": rules, "enforcementRules": [{ "effect": "IGNORE", "condition": negated }] });
+    assert!(matches!(decision(ignoring).reason, Reason::PolicyMatch { .. }));
+}
+
+#[test]
+fn warnings_name_hidden_reads_of_the_body_and_patterns_that_opa_rejects() {
+    for (rules, warning) in [
+        (r#"match if object.get(input, ["ctx", "request", "http", "path"], "")"#, None),
+        ("match if input.ctx.request.http.bodyMap.admin", None),
+        ("match if { http := input.ctx.request.http; http.path }", None),
+        ("match if count(input.ctx.request.http)", Some("2:16: using `input.ctx.request.http` as a whole reads")),
+        (r#"match if object.get(input, "typo", 1)"#, Some("using `input` as a whole reads")),
+        ("match if true with input as 1", Some("`with` reads request bodies")),
+        (r#"match if regex.match("a**", "a")"#, Some("isn't valid in RE2")),
+        (r#"match if glob.match("[a-z0-9]", [], "a")"#, Some("the glob is invalid")),
+    ] {
+        let found: Vec<_> = policy(&[("DENY", rules)]).warnings().iter().map(ToString::to_string).collect();
+        assert_eq!(found.len(), usize::from(warning.is_some()), "{rules}: {found:?}");
+        assert!(warning.is_none_or(|warning| found[0].contains(warning)), "{rules}: {found:?}");
+    }
+}
+
+#[test]
 fn p_r07_same_rules_serve_as_condition_and_as_value() {
     let rules = "match := true\nresult := 7";
     let compiled = Condition::compile(&generated(&condition(rules)), "at").unwrap();

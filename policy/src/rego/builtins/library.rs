@@ -5,12 +5,11 @@ use regorus::{
     unstable::{BUILTINS, Expr, Ref, Span},
 };
 
-use super::{Builtin, REFUSED, string};
+use super::{Builtin, REFUSED, UNSUPPORTED, string};
 use crate::{
     Budget, EvalError,
     rego::{
         evaluation::Evaluation,
-        syntax::is_huge_number,
         values::{NUMBER_BITS_MAX, bits, items, length, weigh},
     },
 };
@@ -20,23 +19,32 @@ const SHALLOW: &str = "endswith is_array is_boolean is_null is_number is_object 
     startswith type_name";
 
 /// Time and memory of these are in proportion to their arguments, or [`extra_cost`] knows better.
-const WEIGHED: &str = "abs array.concat array.reverse array.slice base64.decode base64.encode base64.is_valid \
-    base64url.decode base64url.encode base64url.encode_no_pad bits.and bits.lsh bits.negate bits.or bits.rsh bits.xor \
-    ceil concat contains floor format_int graph.reachable hex.decode hex.encode indexof indexof_n intersection \
-    json.filter json.marshal json.remove lower max min net.cidr_contains net.cidr_expand net.cidr_is_valid \
-    numbers.range numbers.range_step object.filter object.keys object.remove object.subset object.union object.union_n \
-    product replace round semver.compare sort split sprintf strings.any_prefix_match \
-    strings.any_suffix_match strings.count strings.reverse substring sum time.add_date time.clock time.date time.diff \
-    time.format time.parse_duration_ns time.parse_ns time.parse_rfc3339_ns time.weekday trim trim_left trim_prefix \
-    trim_right trim_space trim_suffix union units.parse units.parse_bytes upper urlquery.decode urlquery.decode_object \
-    urlquery.encode urlquery.encode_object uuid.parse";
+const WEIGHED: &str = "abs array.concat array.reverse base64.encode base64url.encode base64url.encode_no_pad \
+    bits.and bits.lsh bits.negate bits.or bits.rsh bits.xor ceil concat contains floor graph.reachable hex.encode \
+    indexof indexof_n intersection numbers.range numbers.range_step object.filter object.keys object.remove \
+    object.union object.union_n replace round split strings.any_prefix_match strings.any_suffix_match strings.count \
+    strings.reverse substring trim trim_left trim_prefix trim_right trim_space trim_suffix union";
 
 /// These need more than a call of the library.
 const WRAPPED: &[Builtin] = &[
     Builtin::weighed("semver.is_valid", 1, |args, evaluation| match args[0] {
-        Rego::String(_) => call("semver.is_valid", args, evaluation),
+        Rego::String(_) => call("semver.is_valid", &[version(&args[0])?], evaluation),
         _ => Ok(false.into()),
     }),
+    Builtin::weighed("semver.compare", 2, |args, evaluation| {
+        call("semver.compare", &[version(&args[0])?, version(&args[1])?], evaluation)
+    }),
+    Builtin::weighed("format_int", 2, |args, evaluation| {
+        // The library would print `-0`.
+        let is_zero = args[0].as_f64().is_ok_and(|number| number.abs() < 1.0);
+        call("format_int", &[if is_zero { 0.into() } else { args[0].clone() }, args[1].clone()], evaluation)
+    }),
+    Builtin::weighed("array.slice", 3, |args, evaluation| match (args[0].as_array(), args[1].as_i64()) {
+        // OPA doesn't look at the end then.
+        (Ok(items), Ok(start)) if start >= items.len() as i64 => Ok(Rego::new_array()),
+        _ => call("array.slice", args, evaluation),
+    }),
+    Builtin::weighed("uuid.parse", 1, parse_uuid),
     Builtin::weighed("array.flatten", 1, |args, _| {
         let lists = args[0].as_array().map_err(|_| REFUSED)?.iter().map(|item| match item {
             Rego::Array(items) => items.as_slice(),
@@ -45,13 +53,12 @@ const WRAPPED: &[Builtin] = &[
         Ok(lists.flatten().cloned().collect::<Vec<_>>().into())
     }),
     Builtin::weighed("json.patch", 2, patch),
-    Builtin::weighed("rand.intn", 2, |args, evaluation| random("rand.intn", args, evaluation)),
-    Builtin::weighed("uuid.rfc4122", 1, |args, evaluation| random("uuid.rfc4122", args, evaluation)),
-    Builtin::own("time.now_ns", 0, |_, evaluation| Ok(evaluation.now_unix_nanos.into())),
+    Builtin::weighed("rand.intn", 2, |args, evaluation| {
+        let end = args[1].as_i64().map_err(|_| REFUSED)?.unsigned_abs();
+        random("rand.intn", args, &[args[0].clone(), end.into()], evaluation)
+    }),
+    Builtin::weighed("uuid.rfc4122", 1, |args, evaluation| random("uuid.rfc4122", args, &["".into()], evaluation)),
 ];
-
-/// The largest width or precision in a format of `sprintf`.
-const WIDTH_MAX: u64 = 1024;
 
 thread_local! {
     /// The library's builtins take the expressions of their arguments, to place errors.
@@ -74,8 +81,21 @@ pub(super) fn call(name: &str, args: &[Rego], evaluation: &mut Evaluation) -> Re
     evaluation.budget.spend(cost)?;
     match NOWHERE.with(|nowhere| BUILTINS[name].0(nowhere[0].span(), &nowhere[..args.len()], args, true)) {
         // Some report bad arguments as undefined, and a DENY rule would not match.
-        Ok(Rego::Undefined) if !matches!(name, "max" | "min" | "uuid.parse") => Err(REFUSED),
-        result => result.map_err(|_| REFUSED),
+        Ok(Rego::Undefined) if name != "uuid.parse" => Err(failure(name, args)),
+        Ok(value) => Ok(value),
+        Err(error) if format!("{error:#}").contains("exceeds supported nesting") => Err(UNSUPPORTED),
+        Err(_) => Err(failure(name, args)),
+    }
+}
+
+/// The error of a call that the library refused. OPA computes with integers of any size.
+fn failure(name: &str, args: &[Rego]) -> EvalError {
+    let are_integers = args.iter().all(|argument| argument.as_number().is_ok_and(|number| number.is_integer()));
+    match name {
+        "bits.lsh" | "bits.rsh" if args[1] < 0.into() => REFUSED,
+        "numbers.range_step" if args[2] <= 0.into() => REFUSED,
+        _ if are_integers && (name.starts_with("bits.") || name.starts_with("numbers.")) => UNSUPPORTED,
+        _ => REFUSED,
     }
 }
 
@@ -89,6 +109,8 @@ fn extra_cost(name: &str, args: &[Rego], budget: &mut Budget) -> Result<u64, Eva
     Ok(match name {
         "startswith" | "endswith" | "object.get" => weigh(&args[1], budget).map(|_| 0)?,
         "concat" => bytes(0) * members(1) / 16,
+        // OPA inserts between the bytes of a character.
+        "replace" if string(&args[1]) == Ok("") && !string(&args[0])?.is_ascii() => return Err(UNSUPPORTED),
         "replace" => occurrences()? * (1 + bytes(2) / 16),
         "split" => occurrences()? * 2,
         "indexof" | "indexof_n" if bytes(1) == 0 => return Err(REFUSED),
@@ -96,40 +118,51 @@ fn extra_cost(name: &str, args: &[Rego], budget: &mut Budget) -> Result<u64, Eva
         "indexof" | "trim" | "trim_left" | "trim_right" => bytes(0) * (1 + bytes(1) / 64) / 4,
         "indexof_n" => bytes(0) * (1 + bytes(1) / 64),
         "strings.any_prefix_match" | "strings.any_suffix_match" => members(0) * weigh(&args[1], budget)?,
-        "sprintf" => format_cost(string(&args[0])?, &args[1], budget)?,
         "numbers.range" | "numbers.range_step" => {
-            range_length(args).ok_or(REFUSED)?.saturating_mul(1 + bits(&args[0]) / 64)
+            range_length(args).ok_or_else(|| failure(name, args))?.saturating_mul(1 + bits(&args[0]) / 64)
         }
-        "bits.lsh" if args[1].as_u64().map_err(|_| REFUSED)? > NUMBER_BITS_MAX => return Err(EvalError::Overflow),
-        "product" if items(&args[0]).map(|item| bits(item).saturating_sub(1)).sum::<u64>() > NUMBER_BITS_MAX => {
+        "bits.lsh" if args[1].as_number().is_ok() && args[1] > NUMBER_BITS_MAX.into() => {
             return Err(EvalError::Overflow);
         }
-        "units.parse" | "units.parse_bytes" if is_huge_number(string(&args[0])?) => return Err(EvalError::Overflow),
-        "net.cidr_expand" => {
-            let network: ipnet::IpNet = string(&args[0])?.parse().map_err(|_| REFUSED)?;
-            2u64.saturating_pow(u32::from(network.max_prefix_len() - network.prefix_len()) + 3)
+        // OPA adds a half, which overflows its 64 bits.
+        "round" if bits(&args[0]) > 63 => return Err(UNSUPPORTED),
+        "format_int" if args[0].as_number().is_ok_and(|number| number.floor().as_big().is_none()) => {
+            return Err(UNSUPPORTED);
         }
-        "sort" => weigh(&args[0], budget)? * u64::from(members(0).max(1).ilog2()),
-        "object.subset" => weigh(&args[0], budget)? * weigh(&args[1], budget)? / 4,
         // The result is copied for each member.
         "object.union_n" | "union" | "intersection" => members(0) * weigh(&args[0], budget)?,
-        // The library parses an index as JSON, in which a special object stands for a number of any size.
-        "json.filter" if items(&args[1]).any(has_brace) => return Err(REFUSED),
-        // Each byte of a path may become an object.
-        "json.filter" | "json.remove" => 128 * weigh(&args[1], budget)?,
-        // Escapes are up to six times as long.
-        "json.marshal" | "urlquery.encode" => 4 * weigh(&args[0], budget)?,
-        "urlquery.decode_object" | "time.parse_duration_ns" | "time.parse_ns" | "semver.is_valid" => bytes(0),
-        "time.format" => 16 * weigh(&args[0], budget)?,
-        // A key is repeated for each of its values.
-        "urlquery.encode_object" => weigh(&args[0], budget)?.pow(2) / 4,
+        "semver.is_valid" => bytes(0),
         "walk" => path_lengths(&args[0], 8),
         _ => 0,
     })
 }
 
-fn has_brace(path: &Rego) -> bool {
-    string(path).is_ok_and(|text| text.contains('{')) || items(path).any(has_brace)
+/// OPA allows a `v` before a version, and compares numbers of at most 63 bits.
+fn version(value: &Rego) -> Result<Rego, EvalError> {
+    let text = string(value)?;
+    if text.split(['v', '.', '-', '+']).any(|part| part.len() > 18 && part.bytes().all(|byte| byte.is_ascii_digit())) {
+        return Err(UNSUPPORTED);
+    }
+    Ok(text.strip_prefix('v').unwrap_or(text).into())
+}
+
+fn parse_uuid(args: &[Rego], evaluation: &mut Evaluation) -> Result<Rego, EvalError> {
+    let text = string(&args[0])?;
+    // OPA ignores the two characters around a UUID, whether they are braces or not.
+    let text = if text.len() == 38 { text.get(1..37).unwrap_or_default() } else { text };
+    let mut parsed = call("uuid.parse", &[text.to_ascii_lowercase().into()], evaluation)?;
+    if parsed["variant"] == "NCS".into() {
+        parsed.as_object_mut().map_err(|_| UNSUPPORTED)?.insert("variant".into(), "Reserved".into());
+    }
+    match (&parsed["nodeid"], &parsed["time"]) {
+        (_, Rego::Undefined) => {}
+        // OPA has a time only for versions 1 and 2.
+        (Rego::Undefined, _) => _ = parsed.as_object_mut().map_err(|_| UNSUPPORTED)?.remove(&"time".into()),
+        // It wraps around differently outside of the years 1970 to 2262.
+        (_, time) if time.as_i64().is_err() => return Err(UNSUPPORTED),
+        _ => {}
+    }
+    Ok(parsed)
 }
 
 fn range_length(args: &[Rego]) -> Option<u64> {
@@ -141,33 +174,6 @@ fn range_length(args: &[Rego]) -> Option<u64> {
     // Beyond 2^53, adding 1 to a float doesn't change it, and the library would count for ever.
     let is_exact = args.iter().all(|bound| bound.as_number().is_ok_and(|number| number.as_big().is_some()));
     is_exact.then(|| steps.ceil().as_u64().unwrap_or(u64::MAX))
-}
-
-/// Each verb may pad, and with an index such as `%[1]s` it may repeat any argument.
-fn format_cost(format: &str, values: &Rego, budget: &mut Budget) -> Result<u64, EvalError> {
-    let (arguments, mut values) = (weigh(values, budget)?, items(values));
-    let (mut cost, mut rest) = (4 * arguments, format);
-    while let Some((_, verb)) = rest.split_once('%') {
-        let end = verb.find(|next: char| next.is_alphabetic() || next == '%').unwrap_or(verb.len());
-        let flags = &verb[..end];
-        let mut widths = flags.split(|next: char| !next.is_ascii_digit()).filter(|digits| !digits.is_empty());
-        if flags.contains('*') || widths.any(|width| !width.parse().is_ok_and(|width: u64| width <= WIDTH_MAX)) {
-            return Err(REFUSED);
-        }
-        // The library prints nothing for `%d` of a string, so different callers would get the same key.
-        if let Some(letter) = verb[end..].chars().next().filter(|letter| *letter != '%')
-            && !matches!(
-                (letter, values.next()),
-                ('s' | 'v' | 'q', _) | ('t', Some(Rego::Bool(_))) | (_, Some(Rego::Number(_)))
-            )
-        {
-            return Err(REFUSED);
-        }
-        cost += if flags.is_empty() { 1 } else { WIDTH_MAX / 16 + 4 * arguments };
-        // After flags, `%` may as well begin the next verb.
-        rest = verb.strip_prefix('%').unwrap_or(&verb[end..]);
-    }
-    Ok(cost)
 }
 
 /// The sum of the lengths of all paths within a value, if each begins with `length` steps.
@@ -189,7 +195,8 @@ fn patch(args: &[Rego], evaluation: &mut Evaluation) -> Result<Rego, EvalError> 
     })
 }
 
-fn random(name: &str, args: &[Rego], evaluation: &mut Evaluation) -> Result<Rego, EvalError> {
+/// Calls the library with `args`, unless a call with the arguments `key` has a result already.
+fn random(name: &str, key: &[Rego], args: &[Rego], evaluation: &mut Evaluation) -> Result<Rego, EvalError> {
     let value = call(name, args, evaluation)?;
-    Ok(evaluation.random.entry(args.to_vec()).or_insert(value).clone())
+    Ok(evaluation.random.entry(key.to_vec()).or_insert(value).clone())
 }

@@ -105,8 +105,6 @@ impl Lowerer {
         match expr {
             Expr::AssignExpr { op: AssignOp::Eq, lhs, rhs, .. } => self.unify(lhs, rhs),
             Expr::AssignExpr { op: AssignOp::ColEq, lhs, rhs, .. } => self.assignment(lhs, rhs),
-            // The parser would read `[1 | (a | b)]` as an array. A set is true if it is defined.
-            Expr::BinExpr { .. } => self.term(expr).map(|set| drop(self.store(set))),
             _ => self.term(expr).map(|term| self.emit(term)),
         }
     }

@@ -7,7 +7,7 @@ use regorus::unstable::{ArithOp, BinOp, BoolOp, Expr, Query, Ref};
 
 use super::{InputPath, Lowerer, NODE_UNITS, Path, Place, quote, scopes::unbound, select};
 use crate::rego::{
-    builtins, intrinsics,
+    builtins, input, intrinsics,
     syntax::{self, Refusal, Step},
 };
 
@@ -36,11 +36,10 @@ impl Lowerer {
                 Expr::ArithExpr { .. } | Expr::BinExpr { .. } | Expr::BoolExpr { .. } | Expr::Membership { .. } => {
                     return Err(Refusal::new(expr, "this `-` is ambiguous; write `(0 - x)` for `-x`"));
                 }
-                _ => format!("(0 - {})", self.operand(operand)?),
+                _ => format!("{}(0, {})", self.intrinsic("__minus"), self.operand(operand)?),
             },
             Expr::BinExpr { op, lhs, rhs, .. } => {
-                let op = if matches!(op, BinOp::Union) { "|" } else { "&" };
-                format!("({} {op} {})", self.weighed_operand(lhs)?, self.weighed_operand(rhs)?)
+                self.operator(if matches!(op, BinOp::Union) { "__or" } else { "__and" }, lhs, rhs)?
             }
             Expr::ArithExpr { op, lhs, rhs, .. } => self.arithmetic(lhs, op, rhs)?,
             Expr::BoolExpr { op, lhs, rhs, .. } => {
@@ -127,16 +126,18 @@ impl Lowerer {
     }
 
     fn arithmetic(&mut self, left: &Expr, op: &ArithOp, right: &Expr) -> Result<String, Refusal> {
-        let sign = match op {
-            // Also the difference of sets.
-            ArithOp::Sub => return Ok(format!("({} - {})", self.weighed_operand(left)?, self.weighed_operand(right)?)),
-            ArithOp::Add => "+",
-            ArithOp::Mul => "*",
-            ArithOp::Div => "/",
-            ArithOp::Mod => "%",
+        let name = match op {
+            ArithOp::Add => "__plus",
+            ArithOp::Sub => "__minus",
+            ArithOp::Mul => "__mul",
+            ArithOp::Div => "__div",
+            ArithOp::Mod => "__rem",
         };
-        let term = format!("({} {sign} {})", self.operand(left)?, self.operand(right)?);
-        Ok(if matches!(op, ArithOp::Mul) { self.weighed(&term) } else { term })
+        self.operator(name, left, right)
+    }
+
+    fn operator(&mut self, name: &'static str, left: &Expr, right: &Expr) -> Result<String, Refusal> {
+        Ok(format!("{}({}, {})", self.intrinsic(name), self.operand(left)?, self.operand(right)?))
     }
 
     /// A comparison reads no more than either of its sides.
@@ -247,13 +248,40 @@ impl Lowerer {
         if self.lowered.has_with {
             return Ok(select("input", &path));
         }
+        let index = self.input_index(path, is_presence, at);
+        Ok(format!("{}({index})", self.intrinsic("__input")))
+    }
+
+    fn input_index(&mut self, path: Path, is_presence: bool, at: &Expr) -> usize {
         let inputs = &mut self.lowered.inputs;
         let known = inputs.iter().position(|input| input.path == path && input.is_presence == is_presence);
-        let index = known.unwrap_or_else(|| {
+        known.unwrap_or_else(|| {
             inputs.push(InputPath { path, is_presence, at: at.into() });
             inputs.len() - 1
-        });
-        Ok(format!("{}({index})", self.intrinsic("__input")))
+        })
+    }
+
+    /// Lowers `object.get` on a part of `input` that contains the body, if its literal keys lead to a smaller part.
+    fn narrowed_get(&mut self, object: &Expr, key: &Expr, default: &Expr) -> Result<Option<String>, Refusal> {
+        let Some(Place::Input(start)) = self.static_place(object).filter(|_| !self.lowered.has_with) else {
+            return Ok(None);
+        };
+        let keys = if let Expr::Array { .. } = key { syntax::operands(key) } else { vec![key] };
+        let mut path = start.clone();
+        for name in keys.iter().map_while(|key| syntax::string(key)) {
+            if !input::narrows(&path, name) {
+                break;
+            }
+            path.push(name.to_owned());
+        }
+        let followed = path.len() - start.len();
+        if followed == 0 {
+            return Ok(None);
+        }
+        let (presence, index) = (self.input(start, true, object)?, self.input_index(path, false, object));
+        let wrapped = format!("{}({index}, {presence})", self.intrinsic("__wrapped"));
+        let rest = [vec![quote("")], self.operands(keys[followed..].iter().copied())?].concat();
+        Ok(Some(format!("object.get({}, [{}], {})", self.store(wrapped), rest.join(", "), self.operand(default)?)))
     }
 
     /// The new name of a function or builtin, and its number of parameters.
@@ -277,9 +305,14 @@ impl Lowerer {
             return Err(Refusal::new(function, format!("the number of arguments of `{name}` is {arity}, not {given}")));
         }
         self.cost += 2 * NODE_UNITS;
-        if let Some(name) = name.strip_prefix("regex.") {
+        if name.starts_with("regex.") {
             self.visits += PATTERN_VISITS;
-            builtins::check_pattern(name, arguments)?;
+        }
+        builtins::check_pattern(&name, arguments, &mut self.lowered)?;
+        if let ("object.get", [object, key, default]) = (name.as_str(), arguments)
+            && let Some(call) = self.narrowed_get(object, key, default)?
+        {
+            return Ok(call);
         }
         let arguments = self.operands(arguments.iter().map(|argument| &**argument))?;
         let call = format!("{name}({})", arguments.join(", "));
