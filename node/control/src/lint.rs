@@ -3,10 +3,14 @@
 use octelium_api::{
     Object,
     core::{Service, secret},
-    name, validate,
+    manifest, name, validate,
 };
+use octelium_policy::Language;
+use serde_json::Value as Json;
 
 use crate::draft::Draft;
+
+const EXPRESSION_WARNINGS_MAX: usize = 20;
 
 /// Checks what depends on this node's settings. See [`crate::Control::set_linter`].
 pub trait Linter: Send + Sync {
@@ -34,7 +38,7 @@ impl<'a> From<&'a Draft> for Applied<'a> {
 /// A sentence for each, with the path of its field.
 pub fn warnings(object: &Object) -> Vec<String> {
     match object {
-        Object::Service(service) => reachable(object, service),
+        Object::Service(service) => [reachable(object, service), expressions(service)].concat(),
         Object::Secret(secret) => {
             let data = secret.spec.as_ref().and_then(|spec| spec.data.as_ref()).and_then(|data| data.r#type.as_ref());
             let bytes = match data {
@@ -46,6 +50,44 @@ pub fn warnings(object: &Object) -> Vec<String> {
             (!is_certificate).then(|| format!("spec.data: {}", validate::READABLE)).into_iter().collect()
         }
         _ => Vec::new(),
+    }
+}
+
+/// The warnings of the CEL and Rego in a Service's configurations. Its policies report their own.
+fn expressions(service: &Service) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let Some(spec) = &service.spec else { return warnings };
+    if let Some(config) = spec.config.as_ref().filter(|config| config.r#type.is_some()) {
+        visit(&manifest::message_to_json(config), "spec.config", &mut warnings);
+    }
+    if let Some(config) = &spec.dynamic_config {
+        visit(&manifest::message_to_json(config), "spec.dynamicConfig", &mut warnings);
+    }
+    warnings.truncate(EXPRESSION_WARNINGS_MAX);
+    warnings
+}
+
+fn visit(value: &Json, path: &str, warnings: &mut Vec<String>) {
+    match value {
+        Json::Array(items) => {
+            items.iter().enumerate().for_each(|(index, item)| visit(item, &format!("{path}[{index}]"), warnings))
+        }
+        Json::Object(fields) => {
+            fields.iter().for_each(|(name, field)| visit(field, &format!("{path}.{name}"), warnings))
+        }
+        Json::String(text) => {
+            let language = match path.rsplit('.').next() {
+                Some("match" | "not" | "eval") => Language::Cel,
+                Some("opa") => Language::RegoValue,
+                _ if path.ends_with(".opa.inline") => Language::RegoCondition,
+                _ => return,
+            };
+            warnings.extend(octelium_policy::warnings(text, language, path).into_iter().map(|warning| {
+                let hint = warning.hint.map(|hint| format!("; {hint}")).unwrap_or_default();
+                format!("{path}: line {}, column {}: {}{hint}", warning.line, warning.column, warning.message)
+            }));
+        }
+        _ => {}
     }
 }
 

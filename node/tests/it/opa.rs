@@ -62,6 +62,44 @@ async fn body_is_read_only_for_a_module_that_reads_it() {
 }
 
 #[tokio::test]
+async fn malformed_token_leaves_other_definitions_of_an_allow_rule_in_force() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let body = r#"http.path == "/public"
+        match if io.jwt.decode(http.headers["x-token"])[1].admin"#;
+    let denying = [rule("DENY", body), rule("ALLOW", "true")];
+    let services = [("allow", &[rule("ALLOW", body)][..]), ("deny", &denying)];
+    cluster.api.apply(&services.map(|(name, rules)| service(name, &upstream.url(), only(rules)))).await;
+    let token = cluster.api.caller("alice").await;
+    for (name, path, status) in [("allow", "/public", 200), ("allow", "/private", 403), ("deny", "/private", 403)] {
+        let answer = cluster.call(&get(name, path).header("X-Token", "null").token(&token)).await;
+        assert_eq!(answer.status, status, "{name}{path}");
+        assert!(status == 200 || cluster.record_of(&answer).await.to_string().contains("io.jwt.decode"));
+    }
+}
+
+#[tokio::test]
+async fn object_get_with_a_literal_path_reads_no_body_and_any_other_has_a_warning() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let literal = r#"object.get(input, ["ctx", "request", "http", "headers", "x-tenant"], "") == "blue""#;
+    let whole = r#"object.get(http, lower("PATH"), "")"#;
+    let header = json!({ "addRequestHeaders": [{ "key": "X-Path", "opa": value("json.marshal(input.ctx.request)") }] });
+    let services = [
+        service("literal", &upstream.url(), only(&[rule("ALLOW", literal)])),
+        service("policy", &upstream.url(), only(&[rule("ALLOW", whole)])),
+        service("header", &upstream.url(), json!({ "config": { "http": { "header": header } } })),
+    ];
+    for result in cluster.api.apply(&services).await.results {
+        let is_warned = result.warnings.iter().any(|warning| warning.contains("reads request bodies"));
+        assert_eq!(is_warned, !result.name.starts_with("literal"), "{result:?}");
+    }
+    let token = cluster.api.caller("alice").await;
+    for (tenant, status) in [("blue", 200), ("red", 403)] {
+        let form = post("literal", "/", "a=1").header("Content-Type", "application/x-www-form-urlencoded");
+        assert_eq!(cluster.call(&form.header("X-Tenant", tenant).token(&token)).await.status, status);
+    }
+}
+
+#[tokio::test]
 async fn p_r04_modules_choose_and_make_configurations() {
     let (cluster, usual, made) = (Cluster::start().await, Upstream::ok().await, Upstream::ok().await);
     let header = r#"{"addRequestHeaders": [{"key": "X-User", "value": input.ctx.user.metadata.name}]}"#;

@@ -396,3 +396,68 @@ async fn rules_that_cost_too_much_choose_no_configuration() {
     assert_eq!(cluster.call(&get("svc", "/").token(&token)).await.short(), (502, "CONFIG_INVALID"));
     assert!(upstream.seen().is_empty());
 }
+
+#[tokio::test]
+async fn patterns_have_the_meaning_of_re2_in_every_language() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let token = cluster.api.caller("alice").await;
+    for (pattern, text) in
+        [(r"\</script\>", "</script>"), ("[<>&&]", "a<b"), (r"^[\w-.]+$", "a-b.c"), ("a{,2}", "a{,2}")]
+    {
+        let cel = rule("DENY", &format!("ctx.request.http.headers['x-text'].matches(r'{pattern}')"));
+        let rego = format!(
+            "package octelium.condition\nmatch if regex.match(`{pattern}`, input.ctx.request.http.headers[`x-text`])"
+        );
+        let rego = json!({ "effect": "DENY", "condition": { "opa": { "inline": rego } } });
+        let guard = format!(
+            "if regexp.match([==[{pattern}]==], ctx.request.http.headers['x-text']) then octelium.req.exit(403) end"
+        );
+        let specs = [("cel", only(&[cel, allow()])), ("rego", only(&[rego, allow()])), ("lua", script(&guard))];
+        cluster.api.apply(&specs.clone().map(|(name, spec)| service(name, &upstream.url(), spec))).await;
+        for (name, _) in specs {
+            for (text, status) in [(text, 403), ("a b", 200)] {
+                let answer = cluster.call(&get(name, "/").header("X-Text", text).token(&token)).await;
+                assert_eq!(answer.status, status, "{name}: {pattern} on {text}");
+            }
+        }
+    }
+}
+
+fn script(body: &str) -> Value {
+    let lua = json!({ "inline": format!("function onRequest(ctx) {body} end") });
+    json!({ "config": { "http": { "plugins": [{ "name": "guard", "condition": { "matchAny": true }, "lua": lua }] } } })
+}
+
+#[tokio::test]
+async fn lua_patterns_keep_bytes_and_never_fail_silently_where_they_have_a_meaning() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let token = cluster.api.caller("alice").await;
+    for (body, status) in [
+        (r#"assert(regexp.compile("(?P<1x>b)"):replaceAll("\xe2\x82b\xff", "\xfe$1x") == "\xe2\x82\xfeb\xff")"#, 200),
+        (r#"assert(regexp.compile("^.(.)(a){0}"):findAllStringSubmatch("\xe2\x82")[1][2] == "\x82")"#, 200),
+        (r#"assert(regexp.match("(", "") == nil)"#, 200),
+        (r#"regexp.match("(?x) a", "a")"#, 500),
+        (r#"regexp.match("\\pL{1000}", "a")"#, 500),
+    ] {
+        cluster.api.apply(&[service("svc", &upstream.url(), script(body))]).await;
+        assert_eq!(cluster.call(&get("svc", "/").token(&token)).await.status, status, "{body}");
+    }
+}
+
+#[tokio::test]
+async fn literal_that_re2_rejects_keeps_its_meaning_with_a_warning() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let expression = "ctx.request.http.path.matches('(?x) ^/ admin')";
+    let mut spec = only(&[rule("DENY", expression), allow()]);
+    let rules = json!([{ "condition": { "not": expression }, "configName": "other" }]);
+    let configs = json!([{ "name": "other", "upstream": { "url": upstream.url() } }]);
+    merge(&mut spec, json!({ "dynamicConfig": { "configs": configs, "rules": rules } }));
+    let warnings = cluster.api.apply(&[service("svc", &upstream.url(), spec)]).await.results.remove(0).warnings;
+    for field in ["spec.rules[0].condition.match: line 1", "spec.dynamicConfig.rules[0].condition.not: line 1"] {
+        assert!(warnings.iter().any(|text| text.contains(field) && text.contains("RE2")), "{warnings:?}");
+    }
+    let token = cluster.api.caller("alice").await;
+    for (path, status) in [("/admin", 403), ("/other", 200)] {
+        assert_eq!(cluster.call(&get("svc", path).token(&token)).await.status, status);
+    }
+}
