@@ -4,6 +4,8 @@
 
 mod cases;
 mod conformance;
+#[cfg(feature = "opa")]
+mod dialects;
 mod errors;
 mod examples;
 mod expressions;
