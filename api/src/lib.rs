@@ -6,6 +6,7 @@ pub mod descriptor;
 pub mod duration;
 #[cfg(feature = "explain")]
 pub mod explain;
+pub mod json;
 pub mod kind;
 pub mod kubernetes;
 pub mod manifest;

@@ -1,8 +1,10 @@
-//! The JSON of Lua scripts accepts what `serde_json` does, except duplicate keys, and a round trip keeps the value.
+//! The JSON of Lua scripts accepts what `serde_json` does, except duplicate keys and with lone surrogates. A round trip
+//! keeps the value.
 
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
+use octelium_api::json::well_formed;
 use octelium_plugins::lua::json_round_trip;
 use serde_json::Value;
 
@@ -11,13 +13,13 @@ fuzz_target!(|text: &[u8]| {
     if text.windows(11).any(|window| window == b"$serde_json") {
         return;
     }
-    let expected = serde_json::from_slice::<Value>(text);
+    let expected = serde_json::from_slice::<Value>(&well_formed(text));
     for levels in [0, 2, u8::MAX] {
         match (json_round_trip(text, levels), &expected) {
             // A number outside any table has no place for its digits.
             (_, Ok(Value::Number(_))) | (Err(_), Err(_)) => {}
             (Ok(encoded), Ok(expected)) => {
-                let found = serde_json::from_slice(&encoded).expect("the output is JSON");
+                let found = serde_json::from_slice(&well_formed(&encoded)).expect("the output is JSON");
                 assert!(is_same(&found, expected), "{found} for {expected}");
             }
             (Err(error), Ok(_)) => assert!(error.contains("stands twice"), "{error}"),

@@ -2,7 +2,7 @@
 
 mod schema;
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -17,6 +17,7 @@ use octelium_api::{
             plugin::{self, json_schema},
         },
     },
+    json::well_formed,
     validate::Violation,
 };
 use octelium_http::{Code, FixedResponse, Rejection};
@@ -24,7 +25,7 @@ use octelium_policy::Condition;
 
 pub(crate) use self::schema::Schema;
 use crate::{
-    Call, Host, Plugin, Settings, Source, Verdict,
+    Call, Host, Plugin, Settings, Source, Verdict, buffer,
     compile::{POST_AUTH_RANK, fixed_response, violations},
     step::{InDoubt, PluginType, Step},
 };
@@ -63,7 +64,10 @@ impl PluginType for JsonSchema {
 
     async fn request<H: Host>(&self, (): (), call: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
         let schema = self.schema.clone();
-        let body = Box::pin(call.decoded_body(BODY_BYTES_MAX)).await?;
+        let mut body = Box::pin(call.decoded_body(BODY_BYTES_MAX)).await?;
+        if let Cow::Owned(copy) = well_formed(&body) {
+            body = buffer::counted(copy.into(), call.host.reserve())?;
+        }
         // A body that isn't JSON fits no better than one that is other JSON.
         let checked = call.host.json(body, move |value, depth| schema.check(value, depth)).await?;
         checked.flatten().map_err(|cause| {

@@ -8,6 +8,7 @@ use std::{
     hash::{BuildHasher, RandomState},
 };
 
+use octelium_api::json::well_formed;
 use octelium_policy::Value;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
@@ -20,7 +21,7 @@ const KEYS_MAX: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 /// A sentence, if `bytes` aren't one JSON object, nest deeper than 128, or have a key twice.
 pub fn object(bytes: &[u8]) -> Result<Value, String> {
     begins_object(bytes)?;
-    Value::parse_object(bytes)
+    Value::parse_object(&well_formed(bytes))
 }
 
 /// Estimates the memory that [`object`] needs for this text, rather too high.
@@ -52,7 +53,8 @@ fn begins_object(bytes: &[u8]) -> Result<(), String> {
 /// As there.
 pub fn check(bytes: &[u8]) -> Result<(), String> {
     begins_object(bytes)?;
-    let mut deserializer = serde_json::Deserializer::from_slice(bytes);
+    let bytes = well_formed(bytes);
+    let mut deserializer = serde_json::Deserializer::from_slice(&bytes);
     (&Checker::default()).deserialize(&mut deserializer).map_err(|error| error.to_string())?;
     deserializer.end().map_err(|error| error.to_string())
 }

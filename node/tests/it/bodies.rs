@@ -395,3 +395,36 @@ async fn a_length_of_none_is_passed_on_where_the_caller_told_it() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_lone_surrogate_is_read_as_the_replacement_character_and_forwarded() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::echo().await);
+    let token = cluster.api.caller("alice").await;
+    for (written, read) in [
+        (r"\ud83d", "\u{fffd}"),
+        (r"\uDE00\uD83Dx", "\u{fffd}\u{fffd}x"),
+        (r"\ud83d\ud83d\ude00\ud83d\u0041", "\u{fffd}😀\u{fffd}A"),
+        (r"\\ud83d\ude00\\\ud83d\n", "\\ud83d\u{fffd}\\\u{fffd}\n"),
+    ] {
+        let schema = json!({ "properties": { "text": { "const": read } } }).to_string();
+        let plugin = json!({ "name": "schema", "condition": { "matchAny": true }, "jsonSchema": { "inline": schema } });
+        for spec in [
+            only(&[rule("ALLOW", &format!("ctx.request.http.bodyMap.text == {}", json!(read)))]),
+            json!({ "config": { "http": { "enableRequestBuffering": true, "body": { "mode": "JSON" } } } }),
+            json!({ "config": { "http": { "plugins": [plugin] } } }),
+        ] {
+            cluster.api.apply(&[service("svc", &upstream.url(), spec.clone())]).await;
+            let call = async |more: &str| {
+                let body = format!(r#"{{"text":"{written}","\ud800":1{more}}}"#);
+                (cluster.call(&post("svc", "/", &body).token(&token)).await.status, body)
+            };
+            let (status, body) = call("").await;
+            assert_eq!(status, 200, "{body} {spec}");
+            assert_eq!(upstream.only().body, body.as_bytes());
+            // An upstream that replaces surrogates as well would find these keys twice.
+            for twice in [r#","\ud801":2"#, r#","\ufffd":2"#] {
+                assert_eq!(call(twice).await.0, 400, "{twice} {spec}");
+            }
+        }
+    }
+}

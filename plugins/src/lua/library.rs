@@ -17,6 +17,7 @@ use std::{
 };
 
 use mlua::{BorrowedBytes, Error, FromLua, FromLuaMulti, IntoLua, IntoLuaMulti, Lua, Result, Table, Value};
+use octelium_api::json::well_formed;
 
 use super::{
     ctx::Ctx,
@@ -203,7 +204,7 @@ fn fits(schema: &Text, document: &[u8]) -> Option<()> {
     }
     let schema = SCHEMAS.with(|known| compile_once(known, &schema.lossy(), |text| Schema::of(text).ok()))?;
     let depth = json::check(document).ok()?;
-    schema.check(&serde_json::from_slice(document).ok()?, depth).ok()
+    schema.check(&serde_json::from_slice(&well_formed(document)).ok()?, depth).ok()
 }
 
 fn time(lua: &Lua) -> Result<Table> {

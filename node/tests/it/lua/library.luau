@@ -42,9 +42,11 @@ function parts.json()
   is(seen, string.rep("1b2a", 4))
 
   is({ {}, json.array(), { [1] = 1, [3] = 3 }, { 1, a = 2 }, 2 ^ 40 }, '[{},[],{"1":1,"3":3},{"1":1,"a":2},1099511627776]')
-  for _, bad in { "", "{", "1 2", '[{"a":1,"\\u0061":2}]', '"\255"', '"\\ud800"', string.rep("[", 1e5), 1, {} } do
+  for _, bad in { "", "{", "1 2", '[{"a":1,"\\u0061":2}]', '"\255"', '"\\ud80"', '{"\\ud800":1,"\\udfff":2}', string.rep("[", 1e5), 1, {} } do
     fails(json.decode(bad))
   end
+  is(json.decode('{"a":["x\\ud83d"]}').a[1], "x\u{fffd}")
+  assert(json.isSchemaValid('{"const":"\\ufffd"}', '"\\ud83d"'))
   local cycle = {}
   cycle[1] = cycle
   for _, bad in { cycle, 0 / 0, print, { [true] = 1 }, { 1, ["1"] = 1 } } do

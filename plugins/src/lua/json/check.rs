@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, fmt};
 
+use octelium_api::json::well_formed;
 use serde::{
     Deserialize,
     de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor},
@@ -15,7 +16,8 @@ pub fn check(text: &[u8]) -> Result<usize, String> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(format!("the JSON text is longer than {TEXT_BYTES_MAX} bytes"));
     }
-    let text = std::str::from_utf8(text).map_err(|error| format!("invalid JSON: {error}"))?;
+    let text = well_formed(text);
+    let text = std::str::from_utf8(&text).map_err(|error| format!("invalid JSON: {error}"))?;
     let mut deserializer = serde_json::Deserializer::from_str(text);
     let depth = Checker { keys: Vec::with_capacity(32) }.deserialize(&mut deserializer);
     depth.and_then(|depth| deserializer.end().map(|()| depth)).map_err(|error| format!("invalid JSON: {error}"))

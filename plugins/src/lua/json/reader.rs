@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use octelium_api::json::well_formed;
+
 /// A position in a text.
 pub struct Reader<'t> {
     text: &'t [u8],
@@ -111,5 +113,5 @@ impl<'t> Reader<'t> {
 }
 
 fn unescape(quoted: &[u8]) -> String {
-    serde_json::from_slice(quoted).expect("the text was checked")
+    serde_json::from_slice(&well_formed(quoted)).expect("the text was checked")
 }
