@@ -3,6 +3,7 @@
 mod client;
 mod library;
 mod limits;
+mod unchanged;
 
 use serde_json::{Value, json};
 
@@ -179,7 +180,7 @@ async fn p_l07_edits_of_the_request_reach_the_upstream_and_the_next_script() {
         post("svc", "/old?z=x%20y&drop=1&dr%6fp=2&b=0&c=;drop=3", "body").header("X-Drop", "1").header("X-Email", "e");
     stage.scripts(&edits, &(on_request(sees) + &on_response(sees))).await.passes(call).await;
     let seen = stage.upstream.only();
-    assert_eq!(seen.target, "/new%20path/%C3%A4%3F?b=x+y%26&c=%3Bdrop=3&z=x%20y");
+    assert_eq!(seen.target, "/new%20path/%C3%A4%3F?z=x%20y&b=x+y%26&c=%3Bdrop=3");
     assert_eq!((&seen.body[..], seen.header("content-length")), (&b"pre-body"[..], Some("8")));
     assert_eq!((seen.header("x-drop"), seen.header("x-email")), (None, None));
 }
@@ -303,6 +304,9 @@ async fn an_edit_of_framing_or_identity_fails_the_request() {
         "setRequestBody, json.encode(print)",
         "setPath, '/a/../admin'",
         "setPath, 'relative'",
+        "setRawPath, '/a/%2e%2e/admin'",
+        "setRawPath, '/a?admin=1'",
+        "setRawPath, '/a%2'",
     ] {
         let answer = stage.script(&on_request(&format!("pcall(req.{edit})"))).await.get("/").await;
         assert_eq!(answer.short(), (500, "EDIT_REFUSED"), "{edit}");

@@ -36,6 +36,8 @@ pub struct Tables {
     /// Members that are tables, by parent and key: a script gets the same table each time.
     children: HashMap<[*const c_void; 2], (Table, LuaString)>,
     outer: Option<Outer>,
+    /// Whether the script has read the decoded path.
+    pub has_shown_path: bool,
 }
 
 /// The tables on the way to `http`, which nearly every script takes. They hold nothing of a request until one of them is
@@ -51,6 +53,7 @@ impl Tables {
     pub fn clear(&mut self) {
         self.nodes.clear();
         self.children.clear();
+        self.has_shown_path = false;
         self.outer.take_if(|outer| outer.is_expanded);
     }
 
@@ -247,7 +250,10 @@ impl Builder<'_> {
         let lua = self.lua;
         match key {
             "method" => request.method().into_lua(lua),
-            "path" => request.path().into_lua(lua),
+            "path" => {
+                self.tables.has_shown_path = true;
+                request.path().into_lua(lua)
+            }
             "uri" => request.uri().into_lua(lua),
             "host" => request.host().into_lua(lua),
             "scheme" => request.scheme().into_lua(lua),

@@ -1,35 +1,35 @@
 //! JSON for scripts.
 //!
 //! A text is checked as a whole, but decoded one level at a time: a nested object or array is a lazy table that holds
-//! the text and an offset until the script touches it. Encoding copies what wasn't touched from the text.
+//! the text and an offset until the script touches it. Encoding copies what wasn't touched from the text. The
+//! metatable of a touched table remembers what Lua can't hold: the order of keys, nulls and the spelling of numbers.
 
 mod check;
 mod encode;
+mod numbers;
 mod reader;
 
-use std::ptr;
+use std::{cell::RefCell, ptr};
 
 use mlua::{Error, Function, LightUserData, Lua, LuaString, Nil, Result, Table, Value};
 
-pub use self::check::check;
 use self::reader::Reader;
+pub use self::{check::check, numbers::LargeNumbers};
 use super::meter;
-
-/// The longest number that a double is sure to hold exactly.
-const EXACT_DIGITS: usize = 15;
 
 /// Keys that no script can make.
 const fn private_key(number: usize) -> LightUserData {
     LightUserData(ptr::without_provenance_mut(number))
 }
-/// In a lazy table: the text.
+/// In a lazy table, and in the metatable of an object: the text.
 const TEXT: LightUserData = private_key(1);
-/// In a lazy table: where its value begins in the text.
+/// Beside [`TEXT`]: where the value begins in the text.
 const OFFSET: LightUserData = private_key(2);
 /// In a metatable: the table is an array, even if it is empty.
 const IS_ARRAY: LightUserData = private_key(3);
-/// In a metatable: the JSON text of members that Lua can't hold, by key. These are nulls and long numbers.
-const LITERALS: LightUserData = private_key(4);
+/// In a metatable: the JSON text of members that Lua can't hold, by key. These are nulls, numbers that would be
+/// written differently, and strings with a lone surrogate. The prelude moves them along with the items of an array.
+pub const LITERALS: LightUserData = private_key(4);
 
 /// The codec of one VM.
 pub struct Json {
@@ -39,6 +39,8 @@ pub struct Json {
     pub array: Table,
     /// The `__newindex` of tables with literals: an assignment to a member that was null replaces the null.
     assign: Function,
+    /// Those of the running call.
+    pub large_numbers: RefCell<LargeNumbers>,
 }
 
 impl Json {
@@ -49,7 +51,8 @@ impl Json {
             }
             table.raw_set(key, value)
         })?;
-        Ok(Self { lazy: lua.create_table()?, array: lua.create_table_from([(IS_ARRAY, true)])?, assign })
+        let (lazy, array) = (lua.create_table()?, lua.create_table_from([(IS_ARRAY, true)])?);
+        Ok(Self { lazy, array, assign, large_numbers: RefCell::default() })
     }
 
     /// Decodes a text. The inner error says why it isn't accepted.
@@ -78,16 +81,17 @@ impl Json {
     }
 
     fn read_members(&self, lua: &Lua, text: &LuaString, mut reader: Reader<'_>, table: &Table) -> Result<()> {
-        let is_array = reader.take() == b'[';
+        let (offset, is_array) = (reader.offset(), reader.take() == b'[');
         let mut literals = None;
         let mut index = 0;
         while reader.has_member() {
             meter::step(lua)?;
             index += 1;
-            let key = if is_array { Value::Integer(index) } else { Value::String(lua.create_string(reader.key())?) };
+            let key =
+                if is_array { Value::Integer(index) } else { Value::String(lua.create_string(reader.key().value())?) };
             let (value, literal) = match self.read_value(lua, text, &mut reader)? {
                 // In an array null stays `json.null`: at a nil `ipairs` would stop, and miss the rest.
-                (Value::LightUserData(_), _) if !is_array => (Nil, Some("null")),
+                (Value::LightUserData(_), _) if !is_array => (Nil, Some(&b"null"[..])),
                 read => read,
             };
             if let Some(literal) = literal {
@@ -95,27 +99,46 @@ impl Json {
                     Some(literals) => literals,
                     None => literals.insert(lua.create_table()?),
                 };
-                literals.raw_set(&key, literal)?;
+                literals.raw_set(&key, lua.create_string(literal)?)?;
             }
             table.raw_set(key, value)?;
         }
-        let Some(literals) = literals else { return table.set_metatable(is_array.then(|| self.array.clone())) };
-        let metatable = lua.create_table_from([(LITERALS, literals)])?;
-        metatable.raw_set(IS_ARRAY, is_array)?;
-        metatable.raw_set("__newindex", &self.assign)?;
+        if is_array && literals.is_none() {
+            return table.set_metatable(Some(self.array.clone()));
+        }
+        let metatable = lua.create_table_with_capacity(0, 2)?;
+        if is_array {
+            metatable.raw_set(IS_ARRAY, true)?;
+        } else {
+            metatable.raw_set(TEXT, text)?;
+            metatable.raw_set(OFFSET, offset)?;
+        }
+        if let Some(literals) = literals {
+            metatable.raw_set(LITERALS, literals)?;
+            metatable.raw_set("__newindex", &self.assign)?;
+        }
         table.set_metatable(Some(metatable))
     }
 
-    /// The next value, and its text if it is a number that may have been rounded.
-    fn read_value<'t>(&self, lua: &Lua, text: &LuaString, reader: &mut Reader<'t>) -> Result<(Value, Option<&'t str>)> {
+    /// The next value, and its text if encoding the value wouldn't restore it.
+    fn read_value<'t>(
+        &self,
+        lua: &Lua,
+        text: &LuaString,
+        reader: &mut Reader<'t>,
+    ) -> Result<(Value, Option<&'t [u8]>)> {
         let value = match reader.peek() {
-            b'"' => Value::String(lua.create_string(reader.string())?),
+            b'"' => {
+                let quoted = reader.string();
+                let literal = quoted.has_lone_surrogate().then_some(quoted.text);
+                return Ok((Value::String(lua.create_string(quoted.value())?), literal));
+            }
             b'{' | b'[' => {
                 let table = lua.create_table_with_capacity(0, 2)?;
                 table.raw_set(TEXT, text)?;
                 table.raw_set(OFFSET, reader.offset())?;
                 table.set_metatable(Some(self.lazy.clone()))?;
-                reader.skip_container();
+                reader.skip();
                 Value::Table(table)
             }
             _ => match reader.literal() {
@@ -124,8 +147,9 @@ impl Json {
                 "false" => Value::Boolean(false),
                 digits => {
                     let number: f64 = digits.parse().map_err(Error::runtime)?;
-                    let is_exact = digits.len() <= EXACT_DIGITS && number.is_finite();
-                    return Ok((Value::Number(number), (!is_exact).then_some(digits)));
+                    self.large_numbers.borrow_mut().remember(lua, number, digits)?;
+                    let literal = (!numbers::is_canonical(number, digits)).then_some(digits.as_bytes());
+                    return Ok((Value::Number(number), literal));
                 }
             },
         };

@@ -5,6 +5,7 @@ mod crypto;
 mod regexp;
 mod req;
 mod strings;
+mod target;
 
 use std::{
     borrow::Cow,
@@ -64,6 +65,7 @@ pub fn host(lua: &Lua, ctx: &Rc<Ctx>) -> Result<Table> {
     module.add_fallible("prepareFetch", fetch::prepare)?;
     let host = module.table;
     host.raw_set("jsonMetatable", &ctx.json.lazy)?;
+    host.raw_set("literalsKey", json::LITERALS)?;
     host.raw_set("ctxMetatable", &ctx.lazy)?;
     host.raw_set("ctxLinks", &ctx.links)?;
     host.raw_set("regexp", regexp::module(lua)?)?;

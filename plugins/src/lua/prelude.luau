@@ -88,8 +88,35 @@ globals.math = table.clone(math)
 function globals.math.randomseed() end
 
 globals.table = { pack = table.pack }
-for _, name in { "concat", "find", "getn", "insert", "maxn", "remove", "unpack" } do
+for _, name in { "concat", "find", "getn", "maxn", "unpack" } do
   globals.table[name] = expanding(table[name])
+end
+
+-- The JSON text of those items of a decoded array that Lua can't hold exactly, by index. It moves with the items.
+local LITERALS = host.literalsKey
+
+local function literalsOf(t)
+  local metatable = getmetatable(expanded(t))
+  return type(metatable) == "table" and rawget(metatable, LITERALS)
+end
+
+function globals.table.insert(t, ...)
+  local literals = literalsOf(t)
+  table.insert(t, ...)
+  local index = literals and select("#", ...) == 2 and tonumber((...))
+  if index and index >= 1 and index < #t then
+    table.move(literals, index, #t - 1, index + 1)
+    literals[index] = nil
+  end
+end
+
+function globals.table.remove(t, ...)
+  local literals = literalsOf(t)
+  local index = literals and (tonumber((...)) or #t)
+  if index and index >= 1 and index <= #t then
+    table.move(literals, index + 1, #t + 1, index)
+  end
+  return table.remove(t, ...)
 end
 
 -- Without a function to call, a sort couldn't be interrupted.
@@ -98,7 +125,26 @@ local function less(a, b)
 end
 
 function globals.table.sort(t, compare)
-  table.sort(expanded(t), compare or less)
+  local literals = literalsOf(t)
+  if not literals then
+    return table.sort(t, compare or less)
+  end
+  -- Several literals can have one value, so each value gets a linked list.
+  local byValue = {}
+  for index = #t, 1, -1 do
+    local value = t[index]
+    if literals[index] and (type(value) == "string" or type(value) == "number" and value == value) then
+      byValue[value] = { literal = literals[index], rest = byValue[value] }
+    end
+  end
+  table.sort(t, compare or less)
+  for index = 1, #t do
+    local first = byValue[t[index]]
+    literals[index] = first and first.literal
+    if first then
+      byValue[t[index]] = first.rest
+    end
+  end
 end
 
 globals.string = {}

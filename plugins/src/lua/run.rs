@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     Fetched, HttpClient, NO_BODY_BEFORE_AUTH, Shared, failure,
+    json::LargeNumbers,
     meter::{self, Limit, Usage, WALL_TIME_MAX},
     share::{self, CALLS_MAX, Share},
     state::{self, State},
@@ -68,6 +69,8 @@ pub struct Run {
     ctx: Option<Value>,
     /// The request's body, if the script has read it.
     request_body: Option<Bytes>,
+    /// Lent to the VM while the thread runs.
+    large_numbers: LargeNumbers,
     client: Rc<dyn HttpClient>,
     /// Whether the thread is ready for another request.
     is_finished: bool,
@@ -89,7 +92,8 @@ impl Run {
         let (thread, mut tables) = share.vm.take_thread().map_err(overloaded)?;
         let ctx = Some(share.vm.ctx.root(&share.vm.lua, &mut tables, snapshot.is_grpc()).map_err(overloaded)?);
         let state = Rc::new(RefCell::new(State::new(plugin.clone(), snapshot, tables)));
-        Ok(Self { thread, state, ctx, request_body: None, client, is_finished: false, share })
+        let large_numbers = LargeNumbers::default();
+        Ok(Self { thread, state, ctx, request_body: None, large_numbers, client, is_finished: false, share })
     }
 
     pub fn state(&self) -> RefMut<'_, State> {
@@ -134,7 +138,8 @@ impl Run {
     }
 
     fn resume(&mut self, reply: Reply, usage: &mut Usage) -> Result<Pause, Rejection> {
-        let Self { thread, state, share, .. } = self;
+        let Self { thread, state, large_numbers, share, .. } = self;
+        share.vm.ctx.json.large_numbers.replace(std::mem::take(large_numbers));
         let (result, exceeded) = share.spend(|Vm { lua, .. }, bytes_max| {
             let resume = || match reply {
                 Reply::Nothing => thread.resume::<Option<usize>>(()),
@@ -145,6 +150,7 @@ impl Run {
             };
             state::enter(state, || meter::measure(lua, usage, bytes_max, resume))
         });
+        *large_numbers = share.vm.ctx.json.large_numbers.take();
         let refused_edit = self.state().refused_edit.take();
         match (refused_edit, exceeded, result) {
             (Some(reason), ..) => Err(self.rejection(Code::EditRefused, reason)),

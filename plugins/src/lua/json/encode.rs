@@ -12,7 +12,7 @@ const DEPTH_MAX: usize = 128;
 const MEMBERS_MAX: usize = 100_000;
 
 impl Json {
-    /// Encodes a value, the keys of tables in order. `expand` is called for each table that may be a lazy one of `ctx`.
+    /// Encodes a value. `expand` is called for each table that may be a lazy one of `ctx`.
     pub fn encode(&self, lua: &Lua, value: &Value, expand: &dyn Fn(&Table) -> Result<()>) -> Result<Vec<u8>> {
         let mut encoder = Encoder { lua, json: self, expand, out: Vec::with_capacity(1024), members: 0 };
         encoder.value(value, 0)?;
@@ -34,8 +34,8 @@ impl Encoder<'_> {
         match value {
             Value::Nil | Value::LightUserData(_) => self.scalar(()),
             Value::Boolean(value) => self.scalar(value),
-            Value::Integer(number) => self.scalar(number),
-            Value::Number(number) if number.is_finite() => self.scalar(number),
+            Value::Integer(number) => self.number(*number as f64, number),
+            Value::Number(number) if number.is_finite() => self.number(*number, number),
             Value::Number(_) => Err(Error::runtime("JSON has no NaN and no infinity")),
             Value::String(text) => self.string(&text.as_bytes()),
             Value::Table(table) if depth < DEPTH_MAX => self.table(table, depth + 1),
@@ -47,6 +47,12 @@ impl Encoder<'_> {
 
     fn scalar(&mut self, value: impl Serialize) -> Result<()> {
         serde_json::to_writer(&mut self.out, &value).map_err(Error::runtime)
+    }
+
+    fn number(&mut self, double: f64, number: impl Serialize) -> Result<()> {
+        let Some(digits) = self.json.large_numbers.borrow().digits(double)? else { return self.scalar(number) };
+        self.out.extend_from_slice(&digits.as_bytes());
+        Ok(())
     }
 
     fn string(&mut self, bytes: &[u8]) -> Result<()> {
@@ -65,7 +71,7 @@ impl Encoder<'_> {
             (self.expand)(table)?;
             metatable = table.metatable();
         }
-        let (is_array, literals): (bool, Option<Table>) = match metatable {
+        let (is_array, literals): (bool, Option<Table>) = match &metatable {
             Some(metatable) => (metatable.raw_get(IS_ARRAY)?, metatable.raw_get(LITERALS)?),
             None => (false, None),
         };
@@ -94,7 +100,11 @@ impl Encoder<'_> {
                 Ok(())
             })?;
         }
-        self.object(members, literals.as_ref(), depth)?;
+        let source = match &metatable {
+            Some(metatable) => metatable.raw_get::<Option<LuaString>>(TEXT)?.zip(metatable.raw_get(OFFSET)?),
+            None => None,
+        };
+        self.object(members, source, literals.as_ref(), depth)?;
         self.members = outer_members;
         Ok(())
     }
@@ -121,9 +131,11 @@ impl Encoder<'_> {
         Ok(())
     }
 
+    /// Writes the members that `source` has, a text and an offset, in its order. The others follow, sorted by name.
     fn object(
         &mut self,
         mut members: Vec<(BorrowedBytes, Value)>,
+        source: Option<(LuaString, usize)>,
         literals: Option<&Table>,
         depth: usize,
     ) -> Result<()> {
@@ -131,12 +143,33 @@ impl Encoder<'_> {
         if members.windows(2).any(|pair| pair[0].0[..] == pair[1].0[..]) {
             return Err(Error::runtime("a key stands twice, as a number and as a string"));
         }
+        let text = source.as_ref().map(|(text, offset)| (text.as_bytes(), *offset));
+        let (mut order, mut is_new) = (Vec::with_capacity(members.len()), vec![true; members.len()]);
+        if let Some((text, offset)) = &text {
+            let mut reader = Reader::new(text, *offset);
+            reader.take();
+            while reader.has_member() {
+                meter::step(self.lua)?;
+                let key = reader.key();
+                let name = key.value();
+                if let Ok(index) = members.binary_search_by(|(other, _)| other[..].cmp(&name[..])) {
+                    order.push((index, Some(key)));
+                    is_new[index] = false;
+                }
+                reader.skip();
+            }
+        }
+        order.extend((0..members.len()).filter(|index| is_new[*index]).map(|index| (index, None)));
         self.out.push(b'{');
-        for (index, (name, value)) in members.iter().enumerate() {
-            if index > 0 {
+        for (written, (index, key)) in order.into_iter().enumerate() {
+            if written > 0 {
                 self.out.push(b',');
             }
-            self.string(name)?;
+            let (name, value) = &members[index];
+            match key {
+                Some(key) => key.copy(&mut self.out),
+                None => self.string(name)?,
+            }
             self.out.push(b':');
             self.member(value, literals.map_or(Ok(None), |literals| literals.raw_get(name))?, depth)?;
         }
@@ -144,13 +177,19 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Writes a value, with the digits that it was decoded from if it still is that number.
+    /// Writes a value, as the literal that it was decoded from if it still has that value.
     fn member(&mut self, value: &Value, literal: Option<String>, depth: usize) -> Result<()> {
-        let number = || value.as_number().or(value.as_integer().map(|number| number as f64));
-        match literal.filter(|literal| literal.parse().is_ok_and(|parsed| Some(parsed) == number())) {
-            Some(digits) => self.out.extend_from_slice(digits.as_bytes()),
-            None => self.value(value, depth)?,
+        let Some(literal) = literal else { return self.value(value, depth) };
+        meter::step(self.lua)?;
+        let quoted = literal.starts_with('"').then(|| Reader::new(literal.as_bytes(), 0).string());
+        let number = value.as_number().or(value.as_integer().map(|number| number as f64));
+        match (value, quoted) {
+            (Value::String(text), Some(quoted)) if text.as_bytes()[..] == quoted.value()[..] => {
+                quoted.copy(&mut self.out)
+            }
+            _ if number.is_some() && literal.parse().ok() == number => self.out.extend_from_slice(literal.as_bytes()),
+            _ => self.value(value, depth)?,
         }
-        Ok(())
+        check_length(self.out.len())
     }
 }

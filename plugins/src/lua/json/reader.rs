@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use octelium_api::json::well_formed;
+use octelium_api::json::{ESCAPE_BYTES, lone_surrogates, well_formed};
 
 /// A position in a text.
 pub struct Reader<'t> {
@@ -42,19 +42,16 @@ impl<'t> Reader<'t> {
     }
 
     /// Reads a key and its colon.
-    pub fn key(&mut self) -> Cow<'t, [u8]> {
+    pub fn key(&mut self) -> Quoted<'t> {
         let key = self.string();
         self.take();
         key
     }
 
     /// Reads a string.
-    pub fn string(&mut self) -> Cow<'t, [u8]> {
+    pub fn string(&mut self) -> Quoted<'t> {
         self.take();
-        match self.rest_of_string() {
-            (quoted, true) => unescape(quoted).into_bytes().into(),
-            (quoted, false) => quoted[1..quoted.len() - 1].into(),
-        }
+        self.rest_of_string()
     }
 
     /// Reads a number, `true`, `false` or `null`.
@@ -65,26 +62,26 @@ impl<'t> Reader<'t> {
         std::str::from_utf8(&rest[..length]).expect("literals are ASCII")
     }
 
-    /// Moves past an object or array.
-    pub fn skip_container(&mut self) {
-        self.walk(&mut (), |(), _| {}, |(), _, _| {});
+    /// Moves past any value.
+    pub fn skip(&mut self) {
+        match self.peek() {
+            b'{' | b'[' => self.walk(&mut (), |(), _| {}, |_, ()| {}),
+            b'"' => _ = self.string(),
+            _ => _ = self.literal(),
+        }
     }
 
     /// Copies an object or array, without white space and needless escapes.
     pub fn copy_container(&mut self, out: &mut Vec<u8>) {
-        self.walk(out, Vec::push, |out, quoted, has_escapes| match has_escapes {
-            true => serde_json::to_writer(out, &unescape(quoted)).expect("a vector takes all bytes"),
-            false => out.extend_from_slice(quoted),
-        });
+        self.walk(out, Vec::push, Quoted::copy);
     }
 
-    fn walk<T>(&mut self, out: &mut T, on_byte: impl Fn(&mut T, u8), on_string: impl Fn(&mut T, &[u8], bool)) {
+    fn walk<T>(&mut self, out: &mut T, on_byte: impl Fn(&mut T, u8), on_string: impl Fn(Quoted<'t>, &mut T)) {
         let mut depth = 0_usize;
         loop {
             let byte = self.take();
             if byte == b'"' {
-                let (quoted, has_escapes) = self.rest_of_string();
-                on_string(out, quoted, has_escapes);
+                on_string(self.rest_of_string(), out);
                 continue;
             }
             on_byte(out, byte);
@@ -97,8 +94,8 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// The string whose opening quote was just taken, with both quotes, and whether it has escapes.
-    fn rest_of_string(&mut self) -> (&'t [u8], bool) {
+    /// The string whose opening quote was just taken.
+    fn rest_of_string(&mut self) -> Quoted<'t> {
         let (start, mut end, mut has_escapes) = (self.offset - 1, self.offset, false);
         while self.text[end] != b'"' {
             if self.text[end] == b'\\' {
@@ -108,7 +105,47 @@ impl<'t> Reader<'t> {
             end += 1;
         }
         self.offset = end + 1;
-        (&self.text[start..=end], has_escapes)
+        Quoted { text: &self.text[start..=end], has_escapes }
+    }
+}
+
+/// A string as it is written.
+#[derive(Clone, Copy)]
+pub struct Quoted<'t> {
+    /// With both quotes.
+    pub text: &'t [u8],
+    has_escapes: bool,
+}
+
+impl<'t> Quoted<'t> {
+    pub fn value(self) -> Cow<'t, [u8]> {
+        if self.has_escapes {
+            unescape(self.text).into_bytes().into()
+        } else {
+            self.text[1..self.text.len() - 1].into()
+        }
+    }
+
+    /// Whether [`Self::value`] loses a part of it.
+    pub fn has_lone_surrogate(self) -> bool {
+        self.has_escapes && lone_surrogates(self.text).next().is_some()
+    }
+
+    /// Copies it without needless escapes, which could hide a word from a script that searches the encoded text.
+    pub fn copy(self, out: &mut Vec<u8>) {
+        if !self.has_escapes {
+            return out.extend_from_slice(self.text);
+        }
+        let mut start = 1;
+        out.push(b'"');
+        // Each piece ends at a lone surrogate or at the closing quote. Both are copied as they are.
+        for end in lone_surrogates(self.text).chain([self.text.len() - 1]) {
+            let piece = unescape(&[b"\"", &self.text[start..end], b"\""].concat());
+            let piece = serde_json::to_vec(&piece).expect("a string has a JSON form");
+            out.extend_from_slice(&piece[1..piece.len() - 1]);
+            start = self.text.len().min(end + ESCAPE_BYTES);
+            out.extend_from_slice(&self.text[end..start]);
+        }
     }
 }
 

@@ -6,23 +6,17 @@
 use http::{HeaderName, HeaderValue, StatusCode};
 use mlua::{Error, FromLua, Lua, LuaString, Result, Table, Value};
 use octelium_http::Headers;
-use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
-use url::form_urlencoded::{byte_serialize, parse};
 
-use super::{Module, Text};
+use super::{Module, Text, target};
 use crate::{
-    CheckedHeaders, EditError, final_status,
+    CheckedHeaders, EditError,
+    edits::EDITED_BYTES_MAX,
+    final_status,
     lua::{
         failure, meter,
         state::{self, State},
     },
     path::split_target,
-};
-
-/// The bytes that are escaped in a path (RFC 3986 §3.3).
-const PATH: &AsciiSet = &{
-    let set = CONTROLS.add(b' ').add(b'"').add(b'#').add(b'%').add(b'<').add(b'>').add(b'?');
-    set.add(b'[').add(b'\\').add(b']').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}')
 };
 
 pub fn module(lua: &Lua) -> Result<Table> {
@@ -56,7 +50,8 @@ fn add_request(module: &Module<'_>) -> Result<()> {
         })
     })?;
     module.add("getQueryParam", |lua, name: Value| {
-        Ok(Text::from_lua(name, lua).map_or_else(|error| failure::message(&error), |name| query_param(&name)))
+        let value = |name: Text| state::with(|state| target::query_param(state.target(), &name));
+        Ok(Text::from_lua(name, lua).map_or_else(|error| failure::message(&error), value))
     })?;
     module.add_fallible("setQueryParam", |lua, (name, value): (Value, Value)| {
         let value = Text::from_lua(value, lua);
@@ -66,9 +61,20 @@ fn add_request(module: &Module<'_>) -> Result<()> {
     module.add_fallible("setPath", |lua, path: Value| {
         let path = Text::from_lua(path, lua)?;
         edit_request(|state| {
-            let target = format!("{}{}", percent_encode(&path, PATH), split_target(state.target()).1);
-            state.edits.set_target(target)
-        })
+            if path.len() > EDITED_BYTES_MAX {
+                return Err(EditError::TooMuch);
+            }
+            // The caller has no say in the spelling of a path that can't have been made from its own.
+            let original = if state.tables.has_shown_path { split_target(state.snapshot.head().target).0 } else { "" };
+            let path = target::escape_path(&path, original);
+            set_raw_path(state, &path)
+        })?;
+        meter::charge()
+    })?;
+    module.add("getRawPath", |lua, ()| state::with(|state| lua.create_string(split_target(state.target()).0)))?;
+    module.add_fallible("setRawPath", |lua, path: Value| {
+        let path = Text::from_lua(path, lua)?;
+        edit_request(|state| set_raw_path(state, &path.lossy()))
     })
 }
 
@@ -137,24 +143,17 @@ fn set_status(lua: &Lua, status: Value) -> Result<()> {
     Ok(())
 }
 
-fn query_param(name: &[u8]) -> String {
-    state::with(|state| {
-        let (_, query) = state.target().split_once('?').unwrap_or_default();
-        parse(query.as_bytes()).find(|(key, _)| key.as_bytes() == name).unwrap_or_default().1.into_owned()
-    })
+fn set_raw_path(state: &mut State, path: &str) -> std::result::Result<(), EditError> {
+    if path.contains('?') {
+        return Err(EditError::Target);
+    }
+    let target = format!("{path}{}", split_target(state.target()).1);
+    state.edits.set_target(target)
 }
 
-/// Replaces or removes all parameters of a name, and sorts the query by name.
 fn set_query_param(name: &[u8], value: Option<&[u8]>) -> Result<()> {
-    let name_of = |pair: &str| parse(pair.as_bytes()).next().unwrap_or_default().0.into_owned();
     edit_request(|state| {
-        let (path, query) = state.target().split_once('?').unwrap_or((state.target(), ""));
-        let kept = query.split('&').filter(|pair| !pair.is_empty() && name_of(pair).as_bytes() != name);
-        // Some upstreams split at semicolons too, and would find the parameter inside another.
-        let mut pairs: Vec<String> = kept.map(|pair| pair.replace(';', "%3B")).collect();
-        pairs.extend(value.map(|value| byte_serialize(name).chain(["="]).chain(byte_serialize(value)).collect()));
-        pairs.sort_by_cached_key(|pair| name_of(pair));
-        let target = if pairs.is_empty() { path.to_owned() } else { format!("{path}?{}", pairs.join("&")) };
+        let target = target::with_query_param(state.target(), name, value);
         state.edits.set_target(target)
     })?;
     meter::charge()
