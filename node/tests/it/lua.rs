@@ -186,6 +186,33 @@ async fn p_l07_edits_of_the_request_reach_the_upstream_and_the_next_script() {
 }
 
 #[tokio::test]
+async fn a_script_adds_a_value_to_a_header_and_reads_all_values() {
+    let cookies = Upstream::start(|_| answer("200 OK", &[("Set-Cookie", "a=1"), ("Set-Cookie", "b=2")], "")).await;
+    let stage = Stage::before(cookies).await;
+    let values = |headers: &[(String, String)], name: &str| {
+        let named = headers.iter().filter(|(found, _)| found.eq_ignore_ascii_case(name));
+        named.map(|(_, value)| value.as_str()).collect::<Vec<_>>().join(" ")
+    };
+    let script =
+        on_request(&format!(
+            "req.addRequestHeader('X-Tag', 2) req.addResponseHeader('Set-Cookie', 'c=3')
+         assert(table.concat(req.getRequestHeaderValues('X-Tag')) == '12' and #req.getRequestHeaderValues('No') == 0)
+         local response = http.client():request():get('{}')
+         assert(response:header('Set-Cookie') == 'a=1' and response:headerValues('Set-Cookie')[2] == 'b=2')",
+            stage.upstream.url()
+        )) + &on_response("req.addResponseHeader('Set-Cookie', 'd=' .. #req.getResponseHeaderValues('Set-Cookie'))");
+    let allowed = json!({ "lua": { "allowedDestinations": [stage.upstream.address.to_string()] } });
+    stage.plugins(&[plugin("main", &script, allowed)]).await;
+    let answer = stage.passes(get("svc", "/").header("X-Tag", "1")).await;
+    assert_eq!(values(&answer.headers, "set-cookie"), "a=1 b=2 c=3 d=3");
+    assert_eq!(values(&stage.upstream.seen()[1].headers, "x-tag"), "1 2");
+
+    let adds = |more: &str| on_request(&format!("req.addResponseHeader('Set-Cookie', {more}"));
+    let answer = stage.scripts(&adds("'a=1')"), &adds("'b=2') req.exit(403)")).await.get("/").await;
+    assert_eq!(values(&answer.headers, "set-cookie"), "a=1 b=2");
+}
+
+#[tokio::test]
 async fn p_l10_an_error_fails_closed_unless_errors_are_allowed() {
     let stage = Stage::new().await;
     for (statement, cause) in [
@@ -299,6 +326,8 @@ async fn an_edit_of_framing_or_identity_fails_the_request() {
         r"setRequestHeader, 'A', 'b\r\nC: d'",
         "setRequestHeader, 'A: b', 'c'",
         "deleteRequestHeader, 'Host'",
+        "addRequestHeader, 'X-Octelium-Auth', 'x'",
+        "addResponseHeader, 'Content-Length', 1",
         "setResponseHeader, 'Connection', 'close'",
         "setResponseHeader, 'A', string.rep('x', 2^18)",
         "setRequestBody, json.encode(print)",

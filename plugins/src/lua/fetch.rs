@@ -56,9 +56,9 @@ impl Fetched {
         let headers = lua.create_table()?;
         for (name, value) in self.headers.iter() {
             let name = lua.create_string(name.to_ascii_lowercase())?;
-            if !headers.contains_key(&name)? {
-                headers.raw_set(name, lua.create_string(value)?)?;
-            }
+            let values = headers.raw_get::<Option<Table>>(&name)?.map_or_else(|| lua.create_table(), Ok)?;
+            values.raw_push(lua.create_string(value)?)?;
+            headers.raw_set(name, values)?;
         }
         let fields = lua.create_table_from([("headers", headers)])?;
         fields.raw_set("status", self.status.as_u16())?;

@@ -108,7 +108,11 @@ impl ResponseStep for OnResponse {
             // A later script has called `exit`: its headers win, and no `onResponse` runs.
             let has_exited = answer.origin == Origin::SameType;
             if has_exited {
-                headers.retain(|name, _| answer.response.headers.iter().all(|(other, _)| other != name));
+                // Each cookie has a line of its own, so one doesn't replace another.
+                let later = &answer.response.headers;
+                headers.retain(|name, _| name == b"set-cookie" || later.iter().all(|(other, _)| other != name));
+                // They come last, so they also win for a cookie that both scripts set.
+                mem::swap(&mut headers, &mut answer.response.headers);
             }
             answer.response.headers.extend(&headers);
             match run {

@@ -284,8 +284,12 @@ function Response:body()
   return self.content
 end
 
+function Response:headerValues(name)
+  return table.clone(self.headers[string.lower(text(name))] or {})
+end
+
 function Response:header(name)
-  return self.headers[string.lower(text(name))]
+  return Response.headerValues(self, name)[1]
 end
 
 local function freeze(t)

@@ -30,6 +30,14 @@ fn add_request(module: &Module<'_>) -> Result<()> {
     module.add("getRequestHeader", |lua, name: Text| {
         state::with(|state| first_value(lua, &state.edits.applied(state.snapshot.head().headers), &name))
     })?;
+    module.add("getRequestHeaderValues", |lua, name: Text| {
+        state::with(|state| all_values(lua, &state.edits.applied(state.snapshot.head().headers), &name))
+    })?;
+    module.add_fallible("addRequestHeader", |lua, (name, value): (Value, Value)| {
+        let name = header_name(lua, name)?;
+        let value = header_value(lua, &name, value)?;
+        edit_request(|state| state.edits.append(name, value))
+    })?;
     module.add_fallible("setRequestHeader", |lua, (name, value): (Value, Value)| {
         let name = header_name(lua, name)?;
         match header_value(lua, &name, value) {
@@ -81,6 +89,14 @@ fn add_request(module: &Module<'_>) -> Result<()> {
 fn add_response(module: &Module<'_>) -> Result<()> {
     module.add("getResponseHeader", |lua, name: Text| {
         state::with(|state| first_value(lua, &state.response_headers, &name))
+    })?;
+    module.add("getResponseHeaderValues", |lua, name: Text| {
+        state::with(|state| all_values(lua, &state.response_headers, &name))
+    })?;
+    module.add_fallible("addResponseHeader", |lua, (name, value): (Value, Value)| {
+        let name = header_name(lua, name)?;
+        let value = header_value(lua, &name, value)?;
+        state::with(|state| CheckedHeaders(&mut state.response_headers).append(&name, &value)).map_err(refuse)
     })?;
     module.add_fallible("setResponseHeader", |lua, (name, value): (Value, Value)| {
         let name = header_name(lua, name)?;
@@ -135,6 +151,14 @@ fn body_of(lua: &Lua, body: Value) -> Result<LuaString> {
 fn first_value(lua: &Lua, headers: &Headers, name: &[u8]) -> Result<Option<LuaString>> {
     let value = HeaderName::from_bytes(name).ok().and_then(|name| headers.get(name));
     value.map(|value| lua.create_string(value)).transpose()
+}
+
+fn all_values(lua: &Lua, headers: &Headers, name: &[u8]) -> Result<Table> {
+    let values = lua.create_table()?;
+    for (_, value) in headers.iter().filter(|(found, _)| found.eq_ignore_ascii_case(name)) {
+        values.raw_push(lua.create_string(value)?)?;
+    }
+    Ok(values)
 }
 
 fn set_status(lua: &Lua, status: Value) -> Result<()> {
