@@ -113,7 +113,7 @@ impl<'a, H: Host> Call<'a, H> {
     /// A copy of the headers, as edited so far.
     pub fn headers(&self) -> Headers {
         let mut headers = self.host.received().headers.clone();
-        self.host.hide_claims(&mut headers);
+        self.host.replace_claims(&mut headers);
         self.effects.edits.apply(&mut headers);
         headers
     }

@@ -11,6 +11,8 @@ use crate::path::PathRewrite;
 const EDITS_MAX: usize = 1024;
 /// Bytes of these edits together, and of the headers of a response that plugins edit.
 pub(crate) const EDITED_BYTES_MAX: usize = 128 << 10;
+/// The header with the ID of a request.
+pub(crate) const REQUEST_ID: &str = "x-request-id";
 /// Headers that describe the bytes of a body as it is encoded.
 pub(crate) const OF_ENCODED_BODY: [&str; 5] =
     ["content-encoding", "content-digest", "repr-digest", "digest", "content-md5"];
@@ -97,6 +99,11 @@ pub struct RequestEdits(Vec<Edit>);
 
 impl RequestEdits {
     fn push(&mut self, edit: Edit) -> Result<(), EditError> {
+        // The upstream gets the gateway's ID in any case, so later plugins must see that one. Some processors send back all
+        // headers, and as an edit the ID would give each request a cache key of its own.
+        if matches!(&edit, Edit::Set(name, _) | Edit::Append(name, _) | Edit::Remove(name) if name == REQUEST_ID) {
+            return Ok(());
+        }
         if self.0.len() >= EDITS_MAX || self.0.iter().chain([&edit]).map(Edit::bytes).sum::<usize>() > EDITED_BYTES_MAX
         {
             return Err(EditError::TooMuch);

@@ -20,11 +20,12 @@ pub trait Host {
     /// Who asks; `None` before that is known, and at anonymous Services.
     fn caller(&self) -> Option<Caller<'_>>;
 
-    /// The request as it came. Its headers lack the gateway's credentials, but not the claims of [`Self::hide_claims`].
+    /// The request as it came. Its headers lack the gateway's credentials, but not the claims of [`Self::replace_claims`].
     fn received(&self) -> RequestHead<'_>;
 
-    /// Removes the headers by which a caller claims to be the gateway or a proxy. Rules don't see them either.
-    fn hide_claims(&self, headers: &mut Headers);
+    /// Removes the headers by which a caller claims to be the gateway or a proxy. Rules don't see them either. Then
+    /// adds the `X-Request-Id` that the upstream gets.
+    fn replace_claims(&self, headers: &mut Headers);
 
     /// A copy of the request: as it came, or with these edits and this body.
     fn snapshot(&self, edited: Option<(&RequestEdits, &Body)>) -> Rc<dyn Snapshot>;
@@ -82,14 +83,24 @@ pub trait Snapshot {
     fn is_grpc(&self) -> bool;
 
     /// Shows `ctx` to `look`. The body is there if the Service buffers it, and `bodyMap` only if `reads` asks for it too.
-    fn show(&self, reads: Reads, look: &mut dyn FnMut(&Context<'_>));
+    /// Its headers include `X-Request-Id` only with `shows_id`.
+    fn show(&self, reads: Reads, shows_id: bool, look: &mut dyn FnMut(&Context<'_>));
 }
 
 impl dyn Snapshot {
-    /// [`Snapshot::show`], with a result.
+    /// Returns what `look` makes of `ctx` as rules see it.
     pub fn with_context<T>(&self, reads: Reads, look: impl FnOnce(&Context<'_>) -> T) -> T {
+        self.result_of(reads, false, look)
+    }
+
+    /// The same as scripts see it: with the request's ID.
+    pub fn with_script_context<T>(&self, look: impl FnOnce(&Context<'_>) -> T) -> T {
+        self.result_of(Reads::default(), true, look)
+    }
+
+    fn result_of<T>(&self, reads: Reads, shows_id: bool, look: impl FnOnce(&Context<'_>) -> T) -> T {
         let (mut look, mut result) = (Some(look), None);
-        self.show(reads, &mut |context| result = look.take().map(|look| look(context)));
+        self.show(reads, shows_id, &mut |context| result = look.take().map(|look| look(context)));
         result.expect("a snapshot shows its context once")
     }
 }

@@ -15,6 +15,7 @@ use super::{
     grpc, header_rules,
     readings::{self, Reading},
     scrub,
+    trace::REQUEST_ID,
 };
 
 /// Bytes that are searched for single headers and parameters before maps are built, which answer at once. A rule may
@@ -40,6 +41,7 @@ pub struct RequestContext<'a> {
     /// The body as a JSON object, if the request doesn't hold it any more.
     reparsed: Option<&'a Value>,
     is_body_unread: bool,
+    shows_id: bool,
 }
 
 impl<'a> RequestContext<'a> {
@@ -68,6 +70,7 @@ impl<'a> RequestContext<'a> {
             others,
             reparsed: None,
             is_body_unread: false,
+            shows_id: false,
         }
     }
 
@@ -79,6 +82,11 @@ impl<'a> RequestContext<'a> {
     /// Makes rules fail that read the body, for one that couldn't be parsed again.
     pub fn with_unread_body(self) -> Self {
         Self { is_body_unread: true, ..self }
+    }
+
+    /// Shows `X-Request-Id`, for a request in which the gateway's own has replaced the caller's.
+    pub fn showing_id(self, shows_id: bool) -> Self {
+        Self { shows_id, ..self }
     }
 
     fn target(&self) -> &Target {
@@ -112,9 +120,9 @@ impl<'a> RequestContext<'a> {
     /// Whether rules see headers of this name. They don't see those by which a caller claims to be the gateway or a
     /// proxy.
     fn shows(&self, name: &[u8]) -> bool {
-        !scrub::is_claim(name, || {
-            self.request.route.as_ref().is_some_and(|route| header_rules::may_keep_forwarded(route))
-        })
+        let keeps_forwarded =
+            || self.request.route.as_ref().is_some_and(|route| header_rules::may_keep_forwarded(route));
+        !scrub::is_claim(name, keeps_forwarded) || self.shows_id && name == REQUEST_ID.as_str().as_bytes()
     }
 
     /// Names and values. `X_User` is also listed as `x-user`, after headers that came under that name: many upstreams

@@ -164,8 +164,10 @@ impl Host for Gateway<'_> {
         self.request.head()
     }
 
-    fn hide_claims(&self, headers: &mut Headers) {
+    fn replace_claims(&self, headers: &mut Headers) {
         headers.retain(|name, _| !scrub::is_claim(name, || header_rules::may_keep_forwarded(self.route)));
+        // As for a response, this adds the ID because there is none now.
+        self.request.trace.set_response_headers(self.request.id, headers);
     }
 
     fn snapshot(&self, edited: Option<(&RequestEdits, &Body)>) -> Rc<dyn Snapshot> {

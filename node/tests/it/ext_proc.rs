@@ -167,6 +167,22 @@ async fn streams_share_a_connection_and_end_in_order() {
 }
 
 #[tokio::test]
+async fn a_processor_sees_the_request_id_that_the_upstream_gets() {
+    let processor = Server::answering(|message| {
+        let Some(id) = message.header("x-request-id") else { return message.pass() };
+        let attribute = [field(1, "request.id"), field(2, field(3, &id))].concat();
+        let has_attribute = message.whole.windows(attribute.len()).any(|window| window == attribute);
+        message.answer(&set("x-seen", &format!("{id} {has_attribute}")), None)
+    })
+    .await;
+    let upstream = Upstream::ok().await;
+    let cluster = start(&upstream, &processor, json!({ "requestAttributes": ["request.id"] })).await;
+    cluster.call(&get("svc", "/").header("X-Request-Id", "forged")).await;
+    let seen = upstream.only();
+    assert_eq!(seen.header("x-seen").unwrap(), format!("{} true", seen.header("x-request-id").unwrap()));
+}
+
+#[tokio::test]
 async fn each_append_action_is_applied() {
     let cases = [
         ("x-plain", Vec::new(), "new", "new"),

@@ -213,6 +213,24 @@ async fn a_script_adds_a_value_to_a_header_and_reads_all_values() {
 }
 
 #[tokio::test]
+async fn a_script_sees_the_request_id_that_the_upstream_gets() {
+    let stage = Stage::new().await;
+    let script = on_request("req.setRequestHeader('X-Request-Id', 'mine') id = req.getRequestHeader('X-Request-Id')")
+        + &on_response(
+            "local http = ctx.request.http
+             assert(http.headers['x-request-id'] == id and table.concat(http.headersAll['x-request-id']) == id)
+             req.setResponseBody(id)",
+        );
+    for phase in ["PRE_AUTH", "POST_AUTH"] {
+        stage.plugins(&[plugin("main", &script, json!({ "phase": phase }))]).await;
+        let call = get("svc", "/").header("X-Request-Id", "forged").header("X_Request_Id", "forged");
+        let id = stage.passes(call).await.text();
+        assert_eq!(stage.upstream.only().header("x-request-id"), Some(&*id));
+        stage.cluster.record(&id, |record| record["requestId"] == id).await;
+    }
+}
+
+#[tokio::test]
 async fn p_l10_an_error_fails_closed_unless_errors_are_allowed() {
     let stage = Stage::new().await;
     for (statement, cause) in [

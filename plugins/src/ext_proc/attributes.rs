@@ -6,8 +6,10 @@ use octelium_policy::{Request, Value};
 
 use super::encode::Encoder;
 use super::mode::Direction;
+use crate::{Call, Host, edits};
 
-/// The only attribute that isn't known with the request.
+/// The attributes that `ctx.request` doesn't have.
+const REQUEST_ID: &str = "request.id";
 const RESPONSE_CODE: &str = "response.code";
 
 type Attribute = (&'static str, fn(&dyn Request) -> Option<Value>);
@@ -34,6 +36,7 @@ fn text(text: &str) -> Option<Value> {
 #[derive(Default)]
 pub struct Attributes {
     of_request: Vec<Attribute>,
+    has_id: bool,
     has_code: bool,
 }
 
@@ -43,11 +46,14 @@ impl Attributes {
         for (index, name) in names.iter().enumerate() {
             if let Some(attribute) = OF_REQUEST.iter().find(|(known, _)| known == name) {
                 attributes.of_request.push(*attribute);
+            } else if name == REQUEST_ID {
+                attributes.has_id = true;
             } else if name == RESPONSE_CODE && direction == Direction::Response {
                 attributes.has_code = true;
             } else {
                 let known = OF_REQUEST.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-                let message = format!("unknown attribute; there are {known} and, for responses, {RESPONSE_CODE}");
+                let message =
+                    format!("unknown attribute; there are {known}, {REQUEST_ID} and, for responses, {RESPONSE_CODE}");
                 return Err(vec![Violation { path: format!("{path}[{index}]"), message }]);
             }
         }
@@ -57,7 +63,7 @@ impl Attributes {
     /// Their values for a request. One that the request doesn't have is left out.
     pub fn evaluate(&self, request: Option<&dyn Request>) -> AttributeValues {
         let values = self.of_request.iter().filter_map(|(name, read)| Some((*name, read(request?)?)));
-        AttributeValues { values: values.collect(), has_code: self.has_code }
+        AttributeValues { values: values.collect(), has_id: self.has_id, has_code: self.has_code }
     }
 }
 
@@ -65,10 +71,19 @@ impl Attributes {
 #[derive(Default)]
 pub struct AttributeValues {
     values: Vec<(&'static str, Value)>,
+    has_id: bool,
     has_code: bool,
 }
 
 impl AttributeValues {
+    pub fn set_id(&mut self, call: &Call<'_, impl Host>) {
+        if self.has_id
+            && let Some(id) = call.headers().get(edits::REQUEST_ID)
+        {
+            self.values.push((REQUEST_ID, Value::string(String::from_utf8_lossy(id))));
+        }
+    }
+
     pub fn set_status(&mut self, status: StatusCode) {
         if self.has_code {
             self.values.push((RESPONSE_CODE, Value::Int(status.as_u16().into())));

@@ -22,7 +22,9 @@ pub async fn request<H: Host>(
     input: Input,
     call: &mut Call<'_, H>,
 ) -> Result<Verdict, Rejection> {
-    let Input { metadata, attributes: [of_request, of_response] } = input;
+    let Input { metadata, attributes: [mut of_request, mut of_response] } = input;
+    of_request.set_id(call);
+    of_response.set_id(call);
     let conversation = Rc::new(Conversation::new(config, metadata, call));
     if let Err(end) = process(Channel::new(&conversation, Direction::Request, of_request), call).await {
         return Ok(conclude(&conversation, end, call)?.map_or(Verdict::Pass, Verdict::Respond));

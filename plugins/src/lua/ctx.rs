@@ -8,7 +8,7 @@ use std::{ffi::c_void, sync::Arc};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use hashbrown::HashMap;
 use mlua::{Error, IntoLua, Lua, LuaString, Nil, Result, Table, Value};
-use octelium_policy::{self as policy, Context, Reads, Request};
+use octelium_policy::{self as policy, Context, Request};
 
 use super::{
     json::Json,
@@ -157,7 +157,7 @@ impl Ctx {
         state::with(|State { snapshot, tables, .. }| {
             let node = tables.node(table).ok_or_else(|| Error::runtime("this table belongs to another request"))?;
             let builder = &mut Builder { lua, ctx: self, tables };
-            meter::building(lua, || snapshot.with_context(Reads::default(), |context| work(builder, &node, context)))
+            meter::building(lua, || snapshot.with_script_context(|context| work(builder, &node, context)))
         })
     }
 }

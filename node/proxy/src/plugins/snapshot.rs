@@ -20,7 +20,7 @@ pub(super) struct RequestCopy {
 impl RequestCopy {
     pub(super) fn new(gateway: &Gateway<'_>, edited: Option<(&RequestEdits, &Body)>) -> Self {
         let mut request = gateway.request.copy();
-        gateway.hide_claims(&mut request.headers);
+        gateway.replace_claims(&mut request.headers);
         if let Some((edits, body)) = edited {
             edits.apply(&mut request.headers);
             if let Some(method) = edits.method() {
@@ -49,8 +49,8 @@ impl Snapshot for RequestCopy {
         RequestContext::new(&self.request, None).grpc().is_some()
     }
 
-    fn show(&self, reads: Reads, look: &mut dyn FnMut(&Context<'_>)) {
-        let request = RequestContext::new(&self.request, None);
+    fn show(&self, reads: Reads, shows_id: bool, look: &mut dyn FnMut(&Context<'_>)) {
+        let request = RequestContext::new(&self.request, None).showing_id(shows_id);
         let parsed =
             reads.body_map.then(|| self.body_map.get_or_init(|| body::map_of_copy(&self.request).map_err(drop)));
         let request = match parsed {
