@@ -1,4 +1,7 @@
 //! Measures the time, steps and memory of the call that runs on this thread, and stops it at a limit.
+//!
+//! The limits on computation count CPU time: a busy or throttled machine isn't the script's fault. Reading it takes a system
+//! call, so the wall clock is read in its place, and corrected only when a call has run for a while.
 
 use std::{
     cell::Cell,
@@ -6,6 +9,7 @@ use std::{
 };
 
 use mlua::{Error, Lua, Result, VmState};
+use rustix::time::{ClockId, clock_gettime};
 
 /// How long a call runs before the worker's other requests get their turn.
 pub const SLICE: Duration = Duration::from_millis(1);
@@ -15,7 +19,7 @@ pub const WALL_TIME_MAX: Duration = Duration::from_secs(10);
 const RUN_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long a call may run where Luau can't suspend it: in pattern matching, metamethods and library functions.
 const BLOCKING_TIME_MAX: Duration = Duration::from_millis(100);
-/// The most that is charged between two readings of the clock. A thread that the system suspends isn't the script's fault.
+/// The most that is charged between two readings of the clock. So one slow function that has returned doesn't fail a call.
 const INTERVAL_MAX: Duration = Duration::from_millis(25);
 /// Function calls, returns, loop iterations and attempts to match a pattern in one hook.
 const STEPS_MAX: u32 = 20_000_000;
@@ -63,6 +67,8 @@ struct Meter {
     /// The run time since the call was resumed.
     slice: Cell<Duration>,
     read_at: Cell<Option<Instant>>,
+    /// The thread's CPU time at most one [`SLICE`] before the call was resumed, and when it was read.
+    cpu_before: Cell<Option<(Duration, Instant)>>,
     /// The size that the VM may reach; 0 for any.
     bytes_max: Cell<usize>,
     /// Once this is set every step fails, so `pcall` can't outlast a limit.
@@ -79,13 +85,24 @@ impl Meter {
         let interval = now - self.read_at.replace(Some(now)).unwrap_or(now);
         self.slice.set(self.slice.get() + interval.min(INTERVAL_MAX));
         if self.slice.get() > BLOCKING_TIME_MAX {
-            self.exceeded.set(Some(Limit::Blocking));
+            self.slice.set(self.slice.get().min(self.cpu_used()));
+            if self.slice.get() > BLOCKING_TIME_MAX {
+                self.exceeded.set(Some(Limit::Blocking));
+            }
         }
+    }
+
+    fn cpu_used(&self) -> Duration {
+        self.cpu_before.get().map_or(Duration::ZERO, |(before, _)| cpu_time().saturating_sub(before))
     }
 
     fn check(&self) -> Result<()> {
         self.exceeded.get().map_or(Ok(()), |limit| Err(Error::runtime(limit)))
     }
+}
+
+fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 /// Runs `work` while the VM may grow to `bytes_max`, and adds its cost to `usage`.
@@ -94,7 +111,12 @@ pub fn measure<T>(lua: &Lua, usage: &mut Usage, bytes_max: usize, work: impl FnO
         meter.steps.set(0);
         meter.slice.take();
         meter.exceeded.take();
-        meter.read_at.set(Some(Instant::now()));
+        let start = Instant::now();
+        meter.read_at.set(Some(start));
+        // Short calls share a reading. One that has run for long gets its own, so that the errors don't add up.
+        if usage.run_time > SLICE || meter.cpu_before.get().is_none_or(|(_, read_at)| start - read_at > SLICE) {
+            meter.cpu_before.set(Some((cpu_time(), start)));
+        }
         meter.bytes_max.set(bytes_max);
         limit_memory(lua, bytes_max);
         let result = work();
@@ -102,7 +124,8 @@ pub fn measure<T>(lua: &Lua, usage: &mut Usage, bytes_max: usize, work: impl FnO
         limit_memory(lua, 0);
         meter.bytes_max.set(0);
         usage.steps += meter.steps.get();
-        usage.run_time += meter.slice.get();
+        let elapsed = meter.read_at.get().unwrap_or(start) - start;
+        usage.run_time += if elapsed > SLICE { elapsed.min(meter.cpu_used()) } else { elapsed };
         usage.slice += meter.slice.get();
         let is_spent = usage.steps > STEPS_MAX || usage.run_time > RUN_TIME_MAX;
         (result, meter.exceeded.take().or(is_spent.then_some(Limit::Computation)))
@@ -154,4 +177,27 @@ pub fn building<T>(lua: &Lua, build: impl FnOnce() -> T) -> T {
     let built = build();
     limit_memory(lua, METER.with(|meter| meter.bytes_max.get()));
     built
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_off_the_processor_is_not_charged() {
+        let (lua, mut usage) = (Lua::new(), Usage::default());
+        // To the meter, a thread that sleeps is one that the system has suspended.
+        let suspended = || {
+            (0..8).try_for_each(|_| {
+                std::thread::sleep(INTERVAL_MAX);
+                charge()
+            })
+        };
+        let (result, limit) = measure(&lua, &mut usage, 1 << 30, suspended);
+        assert!(result.is_ok() && limit.is_none() && usage.run_time < BLOCKING_TIME_MAX);
+
+        let before = cpu_time();
+        let (_, limit) = measure(&lua, &mut usage, 1 << 30, || while charge().is_ok() {});
+        assert!(limit == Some(Limit::Blocking) && cpu_time() - before > BLOCKING_TIME_MAX - SLICE);
+    }
 }
