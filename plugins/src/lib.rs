@@ -21,6 +21,7 @@ pub mod json_schema;
 #[cfg(feature = "lua")]
 pub mod lua;
 pub mod path;
+pub mod pools;
 pub mod rate_limit;
 mod response;
 mod run;

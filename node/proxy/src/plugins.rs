@@ -201,7 +201,13 @@ impl Host for Gateway<'_> {
 
     #[cfg(feature = "ext-proc")]
     fn call_processor(&self, endpoint: &Arc<ext_proc::Endpoint>, messages: Body) -> ext_proc::Opening {
-        Box::pin(ext_proc::call(self.proxy.clone(), self.routes.clone(), endpoint.clone(), messages))
+        Box::pin(ext_proc::call(
+            self.proxy.clone(),
+            self.routes.clone(),
+            self.route.clone(),
+            endpoint.clone(),
+            messages,
+        ))
     }
 
     async fn spend(&mut self, limit: &RateLimit, key: &str) -> Spent {

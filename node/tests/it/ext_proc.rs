@@ -16,7 +16,7 @@ use crate::support::{
     cluster::Cluster,
     http::{Answer, Call, full, get, post},
     manifest::{merge, secret, service},
-    soon,
+    soon, until,
     upstream::{Reply, Upstream, answer},
 };
 
@@ -180,6 +180,31 @@ async fn a_processor_sees_the_request_id_that_the_upstream_gets() {
     cluster.call(&get("svc", "/").header("X-Request-Id", "forged")).await;
     let seen = upstream.only();
     assert_eq!(seen.header("x-seen").unwrap(), format!("{} true", seen.header("x-request-id").unwrap()));
+}
+
+#[tokio::test]
+async fn each_service_has_its_own_connections_and_a_share_of_the_streams() {
+    const SHARE: usize = 8192;
+    const PLUGINS: usize = 256;
+    let (stuck, upstream) = (Upstream::start(|_| Reply::Hang).await, Upstream::ok().await);
+    let processor = Server::answering(Message::pass).await;
+    let cluster = start(&upstream, &processor, json!({})).await;
+    let for_response = plugin(&processor.address, json!({ "processingMode": { "requestHeaderMode": "SKIP" } }));
+    let many: Vec<_> = (0..PLUGINS).map(|n| with(for_response.clone(), json!({ "name": format!("p{n}") }))).collect();
+    let second = anonymous("second", &upstream.url(), &[for_response]);
+    cluster.api.apply(&[anonymous("greedy", &stuck.url(), &many), second]).await;
+    let mut waiting = Vec::new();
+    while waiting.len() < SHARE / PLUGINS {
+        let mut connection = cluster.connect().await;
+        connection.send(get("greedy", "/").bytes()).await;
+        waiting.push(connection);
+        until("the request", async || (stuck.seen().len() == waiting.len()).then_some(())).await;
+    }
+    assert_eq!(cluster.call(&get("greedy", "/")).await.short(), (503, "OVERLOADED"));
+    for service in ["svc", "second", "svc"] {
+        assert_eq!(cluster.call(&get(service, "/")).await.status, 200);
+    }
+    assert_eq!(processor.connections.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test]

@@ -40,17 +40,17 @@ pub struct Conversation {
 }
 
 impl Conversation {
-    pub fn new<H: Host>(config: &Arc<Config>, metadata: Vec<u8>, call: &Call<'_, H>) -> Self {
+    pub fn new<H: Host>(config: &Arc<Config>, metadata: Vec<u8>, call: &Call<'_, H>) -> Result<Self, Failure> {
         let stream = Rc::default();
-        Self {
+        Ok(Self {
             config: config.clone(),
             modes: Cell::new(config.modes),
             excused: call.allows_errors().then(|| call.effects.steps.degraded().clone()),
             is_grpc: call.host.received().headers.get(header::CONTENT_TYPE).is_some_and(is_grpc),
-            driver: Cell::new(Some(Driver::new(Rc::clone(&stream), config, &call.host))),
+            driver: Cell::new(Some(Driver::new(Rc::clone(&stream), config, &call.host)?)),
             stream,
             metadata,
-        }
+        })
     }
 }
 

@@ -12,14 +12,17 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
-use octelium_http::{Body, BodyError, Source};
+use octelium_http::{Body, BodyError, Code, Source};
 use tokio::time::timeout;
 
 use super::{
     Config, Deframer, Failure, Opening,
     stream::{End, Stream},
 };
-use crate::{BufferError, Host, Reservation};
+use crate::{
+    BufferError, Host, Reservation,
+    pools::{Account, Pool, Slot},
+};
 
 /// How long the processor has to end a stream that the gateway has ended.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,13 +34,18 @@ pub struct Driver {
     opening: Opening,
     reservation: Box<dyn Reservation>,
     timeout_max: Duration,
+    slot: Slot,
 }
 
 impl Driver {
     /// Nothing is dialled before [`Self::run`].
-    pub fn new(stream: Rc<RefCell<Stream>>, config: &Config, host: &impl Host) -> Self {
+    pub fn new(stream: Rc<RefCell<Stream>>, config: &Config, host: &impl Host) -> Result<Self, Failure> {
+        let slot = Account::of(host.service()).try_take(Pool::ProcessorStreams).ok_or(Failure {
+            code: Code::Overloaded,
+            cause: "the Service has its share of the worker's streams to processors".into(),
+        })?;
         let opening = host.call_processor(&config.endpoint, Body::from_source(Outgoing(stream.clone())));
-        Self { stream, opening, reservation: host.reserve(), timeout_max: config.message_timeout_max }
+        Ok(Self { stream, opening, reservation: host.reserve(), timeout_max: config.message_timeout_max, slot })
     }
 
     pub async fn run(self) {
@@ -62,7 +70,7 @@ impl Driver {
 
     /// Reads the processor's response to its end. Polling it also sends what is in the outbox.
     async fn read(self) -> Result<(), Failure> {
-        let Self { stream, opening, mut reservation, timeout_max } = self;
+        let Self { stream, opening, mut reservation, timeout_max, slot: _slot } = self;
         let response = opening.await.map_err(|cause| Failure::new(format!("calling the processor: {cause}")))?;
         let (head, mut body) = response.into_parts();
         let is_grpc = head.headers.get(header::CONTENT_TYPE).is_some_and(|found| is_grpc(found.as_bytes()));

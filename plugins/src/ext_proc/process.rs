@@ -25,7 +25,7 @@ pub async fn request<H: Host>(
     let Input { metadata, attributes: [mut of_request, mut of_response] } = input;
     of_request.set_id(call);
     of_response.set_id(call);
-    let conversation = Rc::new(Conversation::new(config, metadata, call));
+    let conversation = Rc::new(Conversation::new(config, metadata, call).map_err(|failure| failure.rejection(config))?);
     if let Err(end) = process(Channel::new(&conversation, Direction::Request, of_request), call).await {
         return Ok(conclude(&conversation, end, call)?.map_or(Verdict::Pass, Verdict::Respond));
     }

@@ -1,6 +1,6 @@
 //! The HTTP requests of scripts. The gateway sends them.
 
-use std::pin::Pin;
+use std::{pin::Pin, rc::Rc};
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
@@ -9,7 +9,7 @@ use octelium_http::Headers;
 use url::Url;
 
 use super::{Destinations, library::Text, meter, state};
-use crate::{CheckedHeaders, Reservation};
+use crate::{CheckedHeaders, Reservation, pools::Account};
 
 const URL_BYTES_MAX: usize = 16 << 10;
 
@@ -19,11 +19,12 @@ pub type Fetching<'a> = Pin<Box<dyn Future<Output = Result<Fetched, String>> + '
 /// Sends the requests of scripts.
 pub trait HttpClient {
     /// Sends a request and follows its redirects, dialling only what `destinations` allows. The response's body is
-    /// counted by `reservation`.
+    /// counted by `reservation`, and the request by `account`.
     fn fetch<'a>(
         &'a self,
         fetch: Fetch,
         destinations: &'a Destinations,
+        account: &'a Rc<Account>,
         reservation: Box<dyn Reservation>,
     ) -> Fetching<'a>;
 }

@@ -24,7 +24,8 @@ const STREAM_TYPES: [&str; 3] = ["text/event-stream", "application/grpc", "multi
 
 /// Runs the top level and `onRequest`.
 pub async fn on_request<H: Host>(plugin: &Arc<Shared>, call: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
-    let mut run = Run::new(plugin, call.snapshot(), call.host.http_client())?;
+    let snapshot = call.snapshot();
+    let mut run = Run::new(plugin, call.host.service(), snapshot, call.host.http_client())?;
     let allows_errors = call.allows_errors();
     run_hook(&mut run, call, allows_errors).await?;
     let mut state = run.state();

@@ -16,11 +16,11 @@ use super::{
     Fetched, HttpClient, NO_BODY_BEFORE_AUTH, Shared, failure,
     json::LargeNumbers,
     meter::{self, Limit, Usage, WALL_TIME_MAX},
-    share::{self, CALLS_MAX, Share},
+    share::{self, Share},
     state::{self, State},
     vm::Vm,
 };
-use crate::{Phase, Reservation, Snapshot};
+use crate::{Phase, Reservation, Snapshot, pools::Account};
 
 /// The message that a hook works on: the request or the response.
 pub trait Message {
@@ -81,14 +81,13 @@ pub struct Run {
 impl Run {
     pub fn new(
         plugin: &Arc<Shared>,
+        service: &str,
         snapshot: Rc<dyn Snapshot>,
         client: Rc<dyn HttpClient>,
     ) -> Result<Self, Rejection> {
         let overloaded = |error| plugin.rejection(Code::Overloaded, failure::message(&error));
-        let share = Share::new(Vm::of(&plugin.script).map_err(overloaded)?);
-        let share = share.ok_or_else(|| {
-            plugin.rejection(Code::Overloaded, format!("the worker has {CALLS_MAX} calls of scripts"))
-        })?;
+        let share = Share::new(&plugin.script, &Account::of(service));
+        let share = share.map_err(|cause| plugin.rejection(Code::Overloaded, cause))?;
         let (thread, mut tables) = share.vm.take_thread().map_err(overloaded)?;
         let ctx = Some(share.vm.ctx.root(&share.vm.lua, &mut tables, snapshot.is_grpc()).map_err(overloaded)?);
         let state = Rc::new(RefCell::new(State::new(plugin.clone(), snapshot, tables)));
@@ -127,7 +126,7 @@ impl Run {
             let is_due = usage.take_slice();
             let waiting = async {
                 if is_due {
-                    share::next_slice().await;
+                    share::next_slice(self.share.account()).await;
                 }
                 self.wait(pause, message).await
             };
@@ -178,7 +177,8 @@ impl Run {
             Pause::Fetch => {
                 let fetch = self.state().fetch.take().expect("the prelude prepares a request before it yields");
                 let plugin = self.state().plugin.clone();
-                let fetched = self.client.fetch(*fetch, &plugin.destinations, message.reserve()).await;
+                let fetched =
+                    self.client.fetch(*fetch, &plugin.destinations, self.share.account(), message.reserve()).await;
                 Ok(fetched.map_or_else(Reply::Error, |fetched| Reply::Fetched(Box::new(fetched))))
             }
             Pause::Preempted | Pause::Finished | Pause::AwaitsResponse => Ok(Reply::Nothing),

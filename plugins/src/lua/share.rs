@@ -1,64 +1,64 @@
 //! Divides a worker's memory and time between the calls of scripts.
 
-use std::{cell::Cell, future::poll_fn, rc::Rc, task::Poll};
+use std::{future::poll_fn, rc::Rc, sync::Arc, task::Poll};
 
-use super::{meter::SLICE, vm::Vm};
+use super::{failure, meter::SLICE, script::Script, vm::Vm};
+use crate::pools::{Account, Pool, Slot};
 
-/// Calls under way on one worker, those that wait for the upstream's response included.
-pub const CALLS_MAX: usize = 8192;
 /// The memory of one call.
 const CALL_BYTES_MAX: usize = 64 << 20;
-/// The memory of all calls of one worker.
-const WORKER_BYTES_MAX: usize = 256 << 20;
-/// The memory that a call gets even if others have taken the worker's.
+/// The memory that a call gets even if its Service has its share.
 const CALL_BYTES_MIN: usize = 256 << 10;
+/// The memory of a Service's calls at which that ends. Many small calls could fill a VM that other Services use too.
+const SERVICE_BYTES_MAX: usize = 192 << 20;
 /// The size of one VM, with its garbage.
 const VM_BYTES_MAX: usize = 512 << 20;
-
-thread_local! {
-    static CALLS: Cell<usize> = const { Cell::new(0) };
-    static BYTES: Cell<usize> = const { Cell::new(0) };
-    /// Calls that have used up a time slice and wait for the next.
-    static PREEMPTED: Cell<u32> = const { Cell::new(0) };
-}
 
 /// One call's share of a VM and of its worker, given back when dropped.
 pub struct Share {
     pub vm: Rc<Vm>,
     /// By how much the VM has grown while this call ran.
-    bytes: usize,
+    bytes: Slot,
+    _call: Slot,
+    _vm: Rc<Slot>,
 }
 
 impl Share {
-    /// `None` if the worker has [`CALLS_MAX`] calls.
-    pub fn new(vm: Rc<Vm>) -> Option<Self> {
-        (CALLS.get() < CALLS_MAX).then(|| {
-            CALLS.set(CALLS.get() + 1);
-            Self { vm, bytes: 0 }
-        })
+    /// The error says what there is no room for.
+    pub fn new(script: &Arc<Script>, account: &Rc<Account>) -> Result<Self, String> {
+        let over = |what: &str| format!("the Service has its share of the worker's {what}");
+        if account.held(Pool::ScriptBytes) >= SERVICE_BYTES_MAX {
+            return Err(over("memory for scripts"));
+        }
+        let call = account.try_take(Pool::ScriptCalls).ok_or_else(|| over("calls of scripts"))?;
+        let vm = Vm::of(script).map_err(|error| failure::message(&error))?;
+        let slot = vm.slot(account).ok_or_else(|| over("VMs for scripts"))?;
+        Ok(Self { vm, bytes: account.take(Pool::ScriptBytes, 0), _call: call, _vm: slot })
+    }
+
+    pub fn account(&self) -> &Rc<Account> {
+        self.bytes.account()
     }
 
     /// Runs `work` with the size that the VM may reach, and charges its growth. So what other calls hold doesn't count.
     pub fn spend<T>(&mut self, work: impl FnOnce(&Vm, usize) -> T) -> T {
-        let (before, of_others) = (self.vm.lua.used_memory(), BYTES.get() - self.bytes);
-        let allowed = WORKER_BYTES_MAX.saturating_sub(of_others).clamp(CALL_BYTES_MIN, CALL_BYTES_MAX);
-        let result = work(&self.vm, (before + allowed.saturating_sub(self.bytes)).min(VM_BYTES_MAX));
-        self.bytes = (self.bytes + self.vm.lua.used_memory()).saturating_sub(before);
-        BYTES.set(of_others + self.bytes);
+        let (before, own, account) = (self.vm.lua.used_memory(), self.bytes.amount(), self.account());
+        let least = if account.held(Pool::ScriptBytes) < SERVICE_BYTES_MAX { CALL_BYTES_MIN } else { 0 };
+        let allowed = (own + account.room(Pool::ScriptBytes)).clamp(least, CALL_BYTES_MAX);
+        let result = work(&self.vm, (before + allowed.saturating_sub(own)).min(VM_BYTES_MAX));
+        self.bytes.resize((own + self.vm.lua.used_memory()).saturating_sub(before));
         result
     }
 
     /// Whether the call has used little memory. Otherwise its thread may have a large stack, and isn't worth keeping.
     pub fn is_small(&self) -> bool {
-        self.bytes < CALL_BYTES_MIN
+        self.bytes.amount() < CALL_BYTES_MIN
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        CALLS.set(CALLS.get() - 1);
-        BYTES.set(BYTES.get() - self.bytes);
-        self.vm.collect_after(self.bytes);
+        self.vm.collect_after(self.bytes.amount());
     }
 }
 
@@ -77,37 +77,55 @@ pub async fn after_ready_tasks() {
 }
 
 /// Waits for a call's next time slice. The more calls wait, the longer each does: other requests then find about one
-/// slice ahead of them, however many scripts loop.
-pub async fn next_slice() {
-    struct Waiting;
-    impl Drop for Waiting {
-        fn drop(&mut self) {
-            PREEMPTED.set(PREEMPTED.get() - 1);
-        }
-    }
-    let (others, _waiting) = (PREEMPTED.replace(PREEMPTED.get() + 1), Waiting);
-    match others {
+/// slice ahead of them, however many scripts loop. Each Service gets the same number of slices, for all of its calls.
+pub async fn next_slice(account: &Rc<Account>) {
+    let _waiting = account.take(Pool::PreemptedCalls, 1);
+    match account.held(Pool::PreemptedCalls) * Pool::PreemptedCalls.holders() - 1 {
         0 => tokio::task::yield_now().await,
-        _ => tokio::time::sleep(SLICE * 2 * others).await,
+        others => tokio::time::sleep(SLICE * 2 * others as u32).await,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lua::script::Script;
 
     #[test]
-    fn a_full_worker_leaves_each_call_its_minimum_and_gets_everything_back() {
-        let script = Script::of("").unwrap();
-        let share = || Share::new(Vm::of(&script).unwrap());
+    fn a_service_with_its_share_of_calls_or_vms_leaves_room_for_another() {
+        let ([greedy, other], same) = (["greedy", "other"].map(Account::of), Script::of("").unwrap());
+        let calls: Vec<_> = std::iter::from_fn(|| Share::new(&same, &greedy).ok()).collect();
+        assert_eq!(calls.len(), Pool::ScriptCalls.capacity() / 2);
+        assert!(Share::new(&same, &other).is_ok());
+        drop(calls);
+
+        let scripts = (0..).map(|number| Script::of(&format!("y = {number}")).unwrap());
+        let calls: Vec<_> = scripts.map_while(|script| Share::new(&script, &greedy).ok()).collect();
+        assert_eq!(calls.len(), Pool::ScriptVms.capacity() / 2);
+        assert!(Share::new(&same, &other).is_ok());
+    }
+
+    #[test]
+    fn a_service_with_its_share_of_memory_leaves_room_for_another() {
+        let ([greedy, other], script) = (["greedy", "other"].map(Account::of), Script::of("").unwrap());
+        let share = |account| Share::new(&script, account);
         let room = |share: &mut Share| share.spend(|vm, bytes_max| bytes_max - vm.lua.used_memory());
-        let mut calls: Vec<_> = std::iter::from_fn(share).collect();
-        assert_eq!(calls.len(), CALLS_MAX);
-        calls[0].spend(|vm, _| drop(vm.lua.create_buffer_with_capacity(WORKER_BYTES_MAX)));
-        assert_eq!((room(&mut calls[0]), room(&mut calls[1])), (0, CALL_BYTES_MIN));
-        calls.swap_remove(0);
-        assert_eq!(room(&mut calls[1]), CALL_BYTES_MAX);
-        assert!(calls[1].vm.lua.used_memory() < 1 << 20);
+        let (mut large, mut small) = (share(&greedy).unwrap(), share(&greedy).unwrap());
+        large.spend(|vm, _| drop(vm.lua.create_buffer_with_capacity(Pool::ScriptBytes.capacity() / 2)));
+        assert_eq!((room(&mut large), room(&mut small)), (0, CALL_BYTES_MIN));
+        assert!(room(&mut share(&other).unwrap()) > CALL_BYTES_MAX / 2);
+
+        large.bytes.resize(SERVICE_BYTES_MAX);
+        assert!(room(&mut small) == 0 && share(&greedy).is_err() && share(&other).is_ok());
+        drop(large);
+        assert_eq!(room(&mut small), CALL_BYTES_MAX);
+        assert!(small.vm.lua.used_memory() < 1 << 20);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_looping_scripts_of_one_service_do_not_delay_those_of_another() {
+        let _looping = Account::of("greedy").take(Pool::PreemptedCalls, 1000);
+        let start = tokio::time::Instant::now();
+        next_slice(&Account::of("other")).await;
+        assert!(start.elapsed() < 5 * SLICE);
     }
 }

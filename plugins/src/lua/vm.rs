@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    rc::Rc,
+    rc::{self, Rc},
     sync::{Arc, LazyLock, Weak},
 };
 
@@ -17,9 +17,10 @@ use super::{
     library, meter,
     script::Script,
 };
+use crate::pools::{Account, Pool, Slot};
 
 /// VMs of one worker. The one that has been idle longest makes room.
-const VMS_MAX: usize = 256;
+const VMS_MAX: usize = Pool::ScriptVms.capacity();
 /// Threads that a VM keeps for later calls.
 const IDLE_THREADS_MAX: usize = 64;
 /// Garbage that may be left to the incremental collector, which runs only while scripts allocate.
@@ -46,6 +47,8 @@ pub struct Vm {
     /// Keeps the address by which the VM is found from being reused.
     script: Weak<Script>,
     last_use: Cell<u64>,
+    /// Held by its calls.
+    slot: RefCell<rc::Weak<Slot>>,
     /// The size after the last full collection without calls.
     resting_bytes: Cell<usize>,
     pub lua: Lua,
@@ -85,7 +88,16 @@ impl Vm {
         let main = main.set_environment(globals).into_function()?;
         lua.set_interrupt(meter::step);
         let (script, resting_bytes) = (Arc::downgrade(script), Cell::new(lua.used_memory()));
-        Ok(Self { ctx, main, serve, idle: RefCell::default(), script, last_use: Cell::new(0), resting_bytes, lua })
+        let (idle, last_use, slot) = Default::default();
+        Ok(Self { ctx, main, serve, idle, script, last_use, slot, resting_bytes, lua })
+    }
+
+    /// Its place among the VMs that have calls. The Service of the first call pays for it; `None` if that has its share.
+    pub fn slot(&self, account: &Rc<Account>) -> Option<Rc<Slot>> {
+        let mut known = self.slot.borrow_mut();
+        let slot = known.upgrade().or_else(|| account.try_take(Pool::ScriptVms).map(Rc::new))?;
+        *known = Rc::downgrade(&slot);
+        Some(slot)
     }
 
     /// A thread that waits for a request's `ctx`.

@@ -3,7 +3,7 @@
 use std::{rc::Rc, sync::Arc};
 
 use http::{HeaderValue, Method, Request, Response, Uri, header};
-use octelium_actors::router::{Routes, Upstream, compile};
+use octelium_actors::router::{Route, Routes, Upstream, compile};
 use octelium_http::Body;
 use octelium_http2::SendOptions;
 pub use octelium_plugins::ext_proc::{Endpoint, Opening};
@@ -29,6 +29,7 @@ fn target(Endpoint { address, tls, .. }: &Endpoint) -> Target {
 pub async fn call(
     proxy: Rc<Proxy>,
     routes: Arc<Routes>,
+    route: Arc<Route>,
     endpoint: Arc<Endpoint>,
     messages: Body,
 ) -> Result<Response<Body>, String> {
@@ -45,6 +46,8 @@ pub async fn call(
         (header::CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
         (header::TE, HeaderValue::from_static("trailers")),
     ]);
+    // Each Service has its own connections: streams that are stuck can use up the flow-control window of theirs.
+    let key = [&*route.reference.name, connector.pool_key()].join(" ");
     let options = SendOptions { is_call: true, replay: Some(&|| recording.body()), ..SendOptions::default() };
-    http2.send_with(connector.pool_key(), &connector, request, options).await.map_err(|error| error.to_string())
+    http2.send_with(&key, &connector, request, options).await.map_err(|error| error.to_string())
 }

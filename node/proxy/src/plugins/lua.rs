@@ -1,8 +1,11 @@
 //! The HTTP client of Lua scripts.
 
+mod lookups;
+
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    rc::Rc,
     sync::{Arc, LazyLock},
     time::Duration,
 };
@@ -15,8 +18,12 @@ use octelium_http1::Connect;
 use octelium_plugins::{
     Reservation, buffer,
     lua::{BODY_BYTES_MAX, Destinations, Fetch, Fetched, Fetching, HttpClient},
+    pools::Account,
 };
-use tokio::{net::TcpStream, sync::Semaphore, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout_at},
+};
 use url::{Position, Url};
 
 use crate::{
@@ -32,41 +39,45 @@ use crate::{
 /// The time limit for a request, with its redirects and the response's body.
 const TIMEOUT: Duration = Duration::from_secs(6);
 const REDIRECTS_MAX: usize = 5;
-/// Requests under way on one worker. Further ones wait, within their time limit.
-const REQUESTS_MAX: usize = 256;
 /// The headers that follow a redirect to another origin. Any other could hold a credential.
 const CROSS_ORIGIN_HEADERS: [&[u8]; 4] = [b"accept", b"accept-language", b"content-type", b"user-agent"];
 
 /// Callers may choose the names that scripts ask for. Slow ones must not hold up the names of upstreams.
 static RESOLVER: LazyLock<Arc<Resolver>> = LazyLock::new(Resolver::of_system);
 
-thread_local! {
-    static PERMITS: Arc<Semaphore> = Arc::new(Semaphore::new(REQUESTS_MAX));
-}
-
 impl HttpClient for Proxy {
     fn fetch<'a>(
         &'a self,
         fetch: Fetch,
         destinations: &'a Destinations,
+        account: &'a Rc<Account>,
         reservation: Box<dyn Reservation>,
     ) -> Fetching<'a> {
         let fetching = async move {
-            let _permit = PERMITS.with(Arc::clone).acquire_owned().await;
-            let Response { status, headers, mut body, .. } = follow(&self.forwarder, fetch, destinations).await?;
+            let Response { status, headers, mut body, .. } =
+                follow(&self.forwarder, fetch, destinations, account.service()).await?;
             let body = buffer::whole(&mut body, BODY_BYTES_MAX, || reservation).await;
             Ok(Fetched { status, headers, body: body.map_err(|error| error.to_string())? })
         };
-        Box::pin(async {
-            timeout(TIMEOUT, fetching).await.unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}")))
+        Box::pin(async move {
+            let deadline = Instant::now() + TIMEOUT;
+            let _slot = timeout_at(deadline, account.take_fetch()).await.map_err(|_| {
+                format!("not sent within {TIMEOUT:?}: the Service has its share of the worker's HTTP requests")
+            })?;
+            timeout_at(deadline, fetching).await.unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}")))
         })
     }
 }
 
 /// Sends a request and follows its redirects (RFC 9110 §15.4).
-async fn follow(forwarder: &Forwarder, mut fetch: Fetch, destinations: &Destinations) -> Result<Response, String> {
+async fn follow(
+    forwarder: &Forwarder,
+    mut fetch: Fetch,
+    destinations: &Destinations,
+    service: &str,
+) -> Result<Response, String> {
     for _ in 0..=REDIRECTS_MAX {
-        let response = send(forwarder, &fetch, destinations).await?;
+        let response = send(forwarder, &fetch, destinations, service).await?;
         let is_redirect = matches!(response.status.as_u16(), 301..=303 | 307 | 308);
         let Some(location) = response.headers.get(header::LOCATION).filter(|_| is_redirect) else {
             return Ok(response);
@@ -85,13 +96,18 @@ async fn follow(forwarder: &Forwarder, mut fetch: Fetch, destinations: &Destinat
     Err(format!("more than {REDIRECTS_MAX} redirects"))
 }
 
-async fn send(forwarder: &Forwarder, fetch: &Fetch, destinations: &Destinations) -> Result<Response, String> {
+async fn send(
+    forwarder: &Forwarder,
+    fetch: &Fetch,
+    destinations: &Destinations,
+    service: &str,
+) -> Result<Response, String> {
     let server = server(&fetch.url, destinations).ok_or("the URL must be http or https, without user and password")?;
     let mut request = Request::new(fetch.method.clone(), &fetch.url[Position::BeforePath..Position::AfterQuery]);
     request.headers.append(header::HOST, &server.authority);
     request.headers.extend(&fetch.headers);
     request.body = Body::full(fetch.body.clone());
-    let connector = GuardedConnector { dialer: &forwarder.dialer, server: &server, destinations };
+    let connector = GuardedConnector { dialer: &forwarder.dialer, server: &server, destinations, service };
     forwarder.pool.send(&server.pool_key, &connector, request).await.map_err(|error| error.to_string())
 }
 
@@ -122,6 +138,7 @@ struct GuardedConnector<'a> {
     dialer: &'a Dialer,
     server: &'a Upstream,
     destinations: &'a Destinations,
+    service: &'a str,
 }
 
 impl GuardedConnector<'_> {
@@ -132,7 +149,10 @@ impl GuardedConnector<'_> {
         }
         let found = match host.parse::<IpAddr>() {
             Ok(address) => Arc::from([address]),
-            Err(_) => RESOLVER.resolve(host).await?,
+            Err(_) => {
+                let host = host.to_string();
+                lookups::within_share(self.service, async move { RESOLVER.resolve(&host).await }).await?
+            }
         };
         let addresses = found.iter().map(|ip| SocketAddr::new(ip.to_canonical(), *port));
         let allowed: Vec<_> =

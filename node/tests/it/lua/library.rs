@@ -1,6 +1,8 @@
 //! The functions that scripts have, and what one request can leave for the next.
 
-use super::{Stage, on_request, on_response};
+use serde_json::json;
+
+use super::{Stage, on_request, on_response, plugin};
 use crate::support::http::{get, post};
 
 /// A failed assertion is reported with its line in the script.
@@ -47,4 +49,19 @@ async fn each_plugin_has_a_bounded_cache_of_its_own() {
          assert(not cache.get(1) and cache.get(300) == large)",
     );
     stage.script(&bounds).await.passes(get("svc", "/")).await;
+}
+
+#[tokio::test]
+async fn a_service_that_fills_its_cache_evicts_nothing_of_another() {
+    let stage = Stage::new().await;
+    let script = on_request(
+        "if ctx.request.http.path == '/fill' then for key = 1, 100 do cache.set(key, string.rep('x', 60000)) end end
+         req.setResponseBody(tostring(cache.get('seen'))) cache.set('seen', true) req.exit(200)",
+    );
+    let mut other = stage.service(&[plugin("main", &script, json!({}))]);
+    other["metadata"]["name"] = json!("other");
+    stage.script(&script).await.cluster.api.apply(&[other]).await;
+    for (service, path, expected) in [("svc", "/", "nil"), ("other", "/fill", "nil"), ("svc", "/", "true")] {
+        assert_eq!(stage.passes(get(service, path)).await.text(), expected);
+    }
 }

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{Stage, on_request, on_response, plugin};
 use crate::support::{
     http::{get, post},
+    manifest::service,
     until,
     upstream::{Reply, Upstream},
 };
@@ -103,4 +104,26 @@ async fn a_hook_that_keeps_waiting_is_stopped() {
     let answer = stage.plugins(&[plugin("main", &script, allowed)]).await.get("/").await;
     assert!(stage.cause(&answer, "SCRIPT_FAILED").await.contains("took more than 10s"));
     assert_eq!(stage.upstream.seen().len(), 2, "the first request timed out by itself");
+}
+
+#[tokio::test]
+async fn the_stuck_http_requests_of_one_service_do_not_hold_up_another() {
+    const SHARE: usize = 256;
+    let (stage, stuck) = (Stage::new().await, Upstream::start(|_| Reply::Hang).await);
+    let calling = |name: &str, server: &Upstream| {
+        let script = on_request(&format!("assert(http.client():request():get('{}'))", server.url()));
+        let plugin = plugin("main", &script, json!({ "lua": { "allowedDestinations": [server.address.to_string()] } }));
+        service(name, &stage.upstream.url(), json!({ "config": { "http": { "plugins": [plugin] } } }))
+    };
+    stage.cluster.api.apply(&[calling("greedy", &stuck), calling("svc", &stage.upstream)]).await;
+    let mut waiting = Vec::new();
+    for _ in 0..SHARE + 10 {
+        waiting.push(stage.cluster.connect().await);
+    }
+    for connection in &mut waiting {
+        connection.send(get("greedy", "/").token(&stage.token).bytes()).await;
+    }
+    until("the stuck requests", async || (stuck.connections() >= SHARE).then_some(())).await;
+    stage.passes(get("svc", "/")).await;
+    assert_eq!(stuck.connections(), SHARE, "the other Service had to wait for a timeout");
 }

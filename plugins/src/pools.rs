@@ -1,0 +1,191 @@
+//! Divides what the scripts and processors of a worker have in common between Services.
+//!
+//! A Service takes more of a pool only while it holds less than is free. So one Service gets half at most, and several that
+//! all want more get equal parts and leave one such part free.
+
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+};
+
+use hashbrown::HashMap;
+use tokio::sync::{Mutex, Notify};
+
+/// Something of which a worker has a limited amount.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pool {
+    /// Calls of scripts, those that wait for the upstream's response included.
+    ScriptCalls,
+    /// The memory of these calls.
+    ScriptBytes,
+    /// VMs that have a call.
+    ScriptVms,
+    /// Calls that have used up a time slice and wait for the next.
+    PreemptedCalls,
+    /// HTTP requests of scripts.
+    Fetches,
+    /// Streams to external processors.
+    ProcessorStreams,
+}
+
+const POOLS: usize = Pool::ProcessorStreams as usize + 1;
+
+impl Pool {
+    /// How much there is for all Services together.
+    pub const fn capacity(self) -> usize {
+        match self {
+            Self::ScriptCalls | Self::PreemptedCalls | Self::ProcessorStreams => 16_384,
+            Self::ScriptBytes => 256 << 20,
+            Self::ScriptVms | Self::Fetches => 512,
+        }
+    }
+
+    /// How much nobody holds.
+    pub fn free(self) -> usize {
+        self.capacity().saturating_sub(USED.with(|used| used[self as usize].get()))
+    }
+
+    /// How many Services hold any of it.
+    pub fn holders(self) -> usize {
+        HOLDERS.with(|holders| holders[self as usize].get())
+    }
+}
+
+type Counts = [Cell<usize>; POOLS];
+
+thread_local! {
+    static USED: Counts = const { [const { Cell::new(0) }; POOLS] };
+    static HOLDERS: Counts = const { [const { Cell::new(0) }; POOLS] };
+    static ACCOUNTS: RefCell<HashMap<Rc<str>, Rc<Account>>> = RefCell::default();
+    static FETCH_ENDED: Rc<Notify> = Rc::default();
+}
+
+/// What one Service holds of this worker's pools.
+pub struct Account {
+    service: Rc<str>,
+    held: Counts,
+    /// The Service's fetches wait here in order, so that a free slot wakes only one of them.
+    fetch_queue: Mutex<()>,
+    fetch_ended: Rc<Notify>,
+}
+
+impl Account {
+    /// The account of the Service with this name.
+    pub fn of(service: &str) -> Rc<Self> {
+        ACCOUNTS.with_borrow_mut(|accounts| {
+            if let Some(account) = accounts.get(service) {
+                return account.clone();
+            }
+            if accounts.len() == accounts.capacity() {
+                accounts.retain(|_, account| Rc::strong_count(account) > 1);
+            }
+            let account = Rc::new(Self {
+                service: service.into(),
+                held: Counts::default(),
+                fetch_queue: Mutex::default(),
+                fetch_ended: FETCH_ENDED.with(Rc::clone),
+            });
+            accounts.insert(account.service.clone(), account.clone());
+            account
+        })
+    }
+
+    /// The name of the Service.
+    pub fn service(&self) -> &str {
+        &self.service
+    }
+
+    /// How much it holds.
+    pub fn held(&self, pool: Pool) -> usize {
+        self.held[pool as usize].get()
+    }
+
+    /// How much more it may take.
+    pub fn room(&self, pool: Pool) -> usize {
+        pool.free().saturating_sub(self.held(pool)).div_ceil(2)
+    }
+
+    /// Takes `amount`, whether there is room or not.
+    pub fn take(self: &Rc<Self>, pool: Pool, amount: usize) -> Slot {
+        let mut slot = Slot { account: self.clone(), pool, amount: 0 };
+        slot.resize(amount);
+        slot
+    }
+
+    /// Takes one, unless the Service has its share.
+    pub fn try_take(self: &Rc<Self>, pool: Pool) -> Option<Slot> {
+        (self.room(pool) > 0).then(|| self.take(pool, 1))
+    }
+
+    /// Takes one of [`Pool::Fetches`] as soon as there is room.
+    pub async fn take_fetch(self: &Rc<Self>) -> Slot {
+        let _first = self.fetch_queue.lock().await;
+        loop {
+            match self.try_take(Pool::Fetches) {
+                Some(slot) => return slot,
+                None => self.fetch_ended.notified().await,
+            }
+        }
+    }
+}
+
+/// A part of a pool, given back when dropped.
+pub struct Slot {
+    account: Rc<Account>,
+    pool: Pool,
+    amount: usize,
+}
+
+impl Slot {
+    /// Whose it is.
+    pub fn account(&self) -> &Rc<Account> {
+        &self.account
+    }
+
+    /// Its size.
+    pub fn amount(&self) -> usize {
+        self.amount
+    }
+
+    /// Changes its size, whether there is room or not.
+    pub fn resize(&mut self, amount: usize) {
+        let (index, before) = (self.pool as usize, std::mem::replace(&mut self.amount, amount));
+        let held = &self.account.held[index];
+        let was_holder = held.replace(held.get() + amount - before) > 0;
+        USED.with(|used| used[index].update(|used| used + amount - before));
+        HOLDERS.with(|all| all[index].update(|all| all + usize::from(held.get() > 0) - usize::from(was_holder)));
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.resize(0);
+        if self.pool == Pool::Fetches {
+            self.account.fetch_ended.notify_waiters();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        pin::pin,
+        task::{Context, Waker},
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_service_over_its_share_waits_until_any_service_gives_back() {
+        let [a, b] = ["a", "b"].map(Account::of);
+        let fill = |account: &Rc<Account>| std::iter::from_fn(|| account.try_take(Pool::Fetches)).collect::<Vec<_>>();
+        let (of_a, of_b) = (fill(&a), fill(&b));
+        assert_eq!((of_a.len(), of_b.len(), Pool::Fetches.holders()), (256, 128, 2));
+        let (mut waiting, cx) = (pin!(b.take_fetch()), &mut Context::from_waker(Waker::noop()));
+        assert!(waiting.as_mut().poll(cx).is_pending());
+        drop(of_a);
+        assert!(waiting.poll(cx).is_ready());
+        drop(of_b);
+        assert_eq!((Pool::Fetches.free(), Pool::Fetches.holders()), (Pool::Fetches.capacity(), 0));
+    }
+}
