@@ -24,6 +24,7 @@ pub use directory::Directory;
 pub use header_rules::HeaderRules;
 pub use health_check::HealthCheck;
 pub use hosts::Hosts;
+pub use octelium_plugins::warnings as plugin_warnings;
 pub use retry::Retry;
 pub use route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, Route, Scheme, Tls, Upstream};
 use table::Table;

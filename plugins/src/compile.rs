@@ -3,9 +3,12 @@
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode};
 use octelium_api::{
-    core::service::spec::config::{
-        Http,
-        http::{Plugin as Block, PluginOrder, plugin},
+    core::service::{
+        Spec,
+        spec::config::{
+            self, Http,
+            http::{Plugin as Block, PluginOrder, plugin},
+        },
     },
     validate::Violation,
 };
@@ -71,6 +74,30 @@ fn plugin(block: &Block, phase: Phase, place: Option<u16>, path: &str) -> Result
     };
     let condition = Condition::compile(&block.condition.clone().unwrap_or_default(), &format!("{path}.condition"));
     Ok(Plugin { name: block.name.as_str().into(), condition: condition.map_err(violations)?, step, settings })
+}
+
+/// Sentences about plugins of a Service that are valid, but may not do what was meant. Each begins with the path of its field.
+pub fn warnings(spec: &Spec) -> impl Iterator<Item = String> {
+    let named = spec.dynamic_config.iter().flat_map(|dynamic| dynamic.configs.iter().enumerate());
+    let named = named.map(|(index, config)| (format!("spec.dynamicConfig.configs[{index}]"), config));
+    let configs = spec.config.iter().map(|config| ("spec.config".to_owned(), config)).chain(named);
+    configs.flat_map(|(path, config)| {
+        let blocks = match &config.r#type {
+            Some(config::Type::Http(http)) => http.plugins.as_slice(),
+            _ => &[],
+        };
+        blocks.iter().enumerate().filter(|(_, block)| !block.is_disabled).flat_map(move |(index, block)| {
+            let warnings: Vec<String> = match &block.r#type {
+                #[cfg(feature = "lua")]
+                Some(plugin::Type::Lua(plugin::Lua { r#type: Some(plugin::lua::Type::Inline(text)), .. })) => {
+                    crate::lua::warnings(text)
+                }
+                _ => Vec::new(),
+            };
+            let path = format!("{path}.http.plugins[{index}].lua.inline");
+            warnings.into_iter().map(move |warning| format!("{path}: {warning}"))
+        })
+    })
 }
 
 /// Errors of expressions.

@@ -2,8 +2,9 @@
 //!
 //! `script` compiles the text once. Each worker loads it into a `vm`, whose globals come from `library` and
 //! `prelude.luau`. Each request is a `run` on a thread of that VM, within the limits of `meter` and `share`; `hooks`
-//! applies what it did.
+//! applies what it did. `lint` and `local_hooks` look for mistakes in the `outline` of a script.
 
+mod bytecode;
 mod ctx;
 mod destinations;
 mod failure;
@@ -11,7 +12,10 @@ mod fetch;
 mod hooks;
 mod json;
 mod library;
+mod lint;
+mod local_hooks;
 mod meter;
+mod outline;
 mod run;
 mod script;
 mod share;
@@ -24,6 +28,7 @@ use octelium_api::{core::service::spec::config::http::plugin, validate::Violatio
 use octelium_http::{Code, Rejection};
 use octelium_policy::Reads;
 
+pub(crate) use self::lint::warnings;
 pub use self::{
     destinations::Destinations,
     fetch::{Fetch, Fetched, Fetching, HttpClient},

@@ -138,6 +138,9 @@ fn compile(object: &Object, warnings: &mut Vec<String>) -> Vec<validate::Violati
     {
         found.extend(violations);
     }
+    if let Object::Service(service) = object {
+        warnings.extend(service.spec.iter().flat_map(router::plugin_warnings).take(WARNINGS_MAX));
+    }
     found
 }
 

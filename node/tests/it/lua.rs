@@ -3,6 +3,7 @@
 mod client;
 mod library;
 mod limits;
+mod mistakes;
 mod unchanged;
 
 use serde_json::{Value, json};

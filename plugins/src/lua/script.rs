@@ -10,6 +10,8 @@ use mlua::chunk::Compiler;
 use parking_lot::Mutex;
 use regex::Regex;
 
+use super::local_hooks;
+
 /// The compiler recurses, up to 1 000 levels.
 const STACK_BYTES: usize = 32 << 20;
 
@@ -40,7 +42,7 @@ impl Script {
         if let Some(script) = IN_USE.lock().get(text).and_then(Weak::upgrade) {
             return Ok(script);
         }
-        let bytecode = compile(text)?;
+        let bytecode = compile(local_hooks::repaired(text).as_deref().unwrap_or(text), &Compiler::new())?;
         let script = Arc::new(Self {
             bytecode,
             names_body: BODY.is_match(text),
@@ -56,7 +58,7 @@ impl Script {
     }
 }
 
-fn compile(text: &str) -> Result<Vec<u8>, String> {
+pub fn compile(text: &str, compiler: &Compiler) -> Result<Vec<u8>, String> {
     // Luau takes a NUL for the end of the text, and would drop the rest silently.
     if let Some(index) = text.lines().position(|line| line.contains('\0')) {
         return Err(format!("line {}: a NUL character; write `\\0`", index + 1));
@@ -67,7 +69,7 @@ fn compile(text: &str) -> Result<Vec<u8>, String> {
     }
     let compiled = thread::scope(|scope| {
         let builder = thread::Builder::new().name("lua-compile".to_owned()).stack_size(STACK_BYTES);
-        let work = || Compiler::new().compile(text).map_err(|error| explain(&error, text));
+        let work = || compiler.compile(text).map_err(|error| explain(&error, text));
         builder.spawn_scoped(scope, work).ok()?.join().ok()
     });
     compiled.unwrap_or_else(|| Err("there is no thread to compile the script; try again".to_owned()))

@@ -36,6 +36,28 @@ thread_local! {
     static USES: Cell<u64> = const { Cell::new(0) };
 }
 
+/// A Luau VM that has run the prelude.
+pub struct Sandbox {
+    /// What scripts see.
+    pub globals: Table,
+    ctx: Rc<Ctx>,
+    serve: Function,
+    lua: Lua,
+}
+
+impl Sandbox {
+    pub fn new() -> Result<Self> {
+        let for_prelude = StdLib::COROUTINE | StdLib::MATH | StdLib::OS | StdLib::STRING | StdLib::TABLE;
+        let lua = Lua::new_with(for_prelude, LuaOptions::new())?;
+        lua.sandbox(true)?;
+        let ctx = Rc::new(Ctx::new(&lua)?);
+        let globals = library::globals(&lua, &ctx)?;
+        let prelude = lua.load(&PRELUDE[..]).set_name("=prelude").set_mode(ChunkMode::Binary);
+        let serve = prelude.call((&globals, library::host(&lua, &ctx)?))?;
+        Ok(Self { globals, ctx, serve, lua })
+    }
+}
+
 /// A Luau VM with one script loaded.
 pub struct Vm {
     pub ctx: Rc<Ctx>,
@@ -74,13 +96,7 @@ impl Vm {
     }
 
     fn new(script: &Arc<Script>) -> Result<Self> {
-        let for_prelude = StdLib::COROUTINE | StdLib::MATH | StdLib::OS | StdLib::STRING | StdLib::TABLE;
-        let lua = Lua::new_with(for_prelude, LuaOptions::new())?;
-        lua.sandbox(true)?;
-        let ctx = Rc::new(Ctx::new(&lua)?);
-        let globals = library::globals(&lua, &ctx)?;
-        let prelude = lua.load(&PRELUDE[..]).set_name("=prelude").set_mode(ChunkMode::Binary);
-        let serve = prelude.call((&globals, library::host(&lua, &ctx)?))?;
+        let Sandbox { lua, ctx, globals, serve } = Sandbox::new()?;
         let methods: Table = globals.raw_get("string")?;
         lua.set_type_metatable::<LuaString>(Some(lua.create_table_from([("__index", methods)])?));
         // No environment of the script is marked as safe, so Luau takes no shortcut around the prelude's functions.
