@@ -428,3 +428,18 @@ async fn a_lone_surrogate_is_read_as_the_replacement_character_and_forwarded() {
         }
     }
 }
+
+#[tokio::test]
+async fn json_parse_and_the_access_log_read_a_lone_surrogate_too() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::echo().await);
+    let mut spec =
+        only(&[rule("ALLOW", "json.parse(string(base64.decode(ctx.request.http.body))).text == '\u{fffd}'")]);
+    spec["config"]["http"]["visibility"] = json!({ "enableRequestBodyMap": true, "enableResponseBodyMap": true });
+    cluster.api.apply(&[service("svc", &upstream.url(), spec)]).await;
+    let call = post("svc", "/", r#"{"text":"\ud83d"}"#).token(&cluster.api.caller("alice").await);
+    let answer = cluster.call(&call).await;
+    assert_eq!(answer.status, 200);
+    let id = answer.header("x-request-id").unwrap();
+    let record = cluster.record(id, |record| record["requestId"] == id).await.to_string();
+    assert_eq!(record.matches("\"bodyMap\":{\"text\":\"\u{fffd}\"}").count(), 2, "{record}");
+}

@@ -11,7 +11,7 @@ use crate::{
 pub(super) fn parse(text: &str, budget: &mut Budget) -> Result<Value, EvalError> {
     // Every element needs at least two bytes, and a value is made for each.
     budget.spend(text.len() as u64 / 2 + 10)?;
-    Value::parse_object(text.as_bytes())
+    Value::parse_object(&octelium_api::json::well_formed(text.as_bytes()))
         .map_err(|_| EvalError::Invalid("json.parse(): the text is not a JSON object, or has a key twice"))
 }
 

@@ -172,7 +172,7 @@ impl Message {
         }
         if shown.body_map
             && is_whole
-            && let Ok(map @ Value::Object(_)) = serde_json::from_slice(&body.bytes)
+            && let Ok(map @ Value::Object(_)) = serde_json::from_slice(&octelium_api::json::well_formed(&body.bytes))
             && depth(&map) <= DEPTH_MAX
         {
             out.json("bodyMap", &map);

@@ -35,8 +35,9 @@ pub(super) fn is_accepted<T>(result: Result<T, EvalError>) -> Result<Rego, EvalE
 
 pub(super) fn json(text: &[u8], budget: &mut Budget) -> Result<Rego, EvalError> {
     budget.spend(2 * text.len() as u64)?;
+    let text = &*octelium_api::json::well_formed(text);
     let parsed = serde_json::from_slice(text).map_err(|_| {
-        // OPA also reads lone surrogates, bytes that aren't UTF-8, deeper nesting, larger numbers, and `null` after the value.
+        // OPA also reads bytes that aren't UTF-8, deeper nesting, larger numbers, and `null` after the value.
         let mut values = serde_json::Deserializer::from_slice(text).into_iter::<serde::de::IgnoredAny>();
         let has_value = matches!(values.next(), Some(Ok(_)));
         let rest = text[values.byte_offset()..].trim_ascii();
