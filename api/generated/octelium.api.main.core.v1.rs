@@ -3821,6 +3821,30 @@ pub mod service {
                     /// Sends no requests to the container while it fails. Default: a TCP connection to `port`.
                     #[prost(message, optional, tag = "13")]
                     pub readiness_probe: ::core::option::Option<container::Probe>,
+                    /// What Kubernetes reserves for each container, at most `resourceLimit`. The defaults can be changed in the
+                    /// chart, and are fitted to the namespace's LimitRanges.
+                    #[prost(message, optional, tag = "10000")]
+                    pub resource_request: ::core::option::Option<
+                        container::ResourceRequest,
+                    >,
+                    /// Labels that a Kubernetes node must have to run the pods. At most 32. Default: the chart's.
+                    #[prost(btree_map = "string, string", tag = "10001")]
+                    pub node_selector: ::prost::alloc::collections::BTreeMap<
+                        ::prost::alloc::string::String,
+                        ::prost::alloc::string::String,
+                    >,
+                    /// Taints of Kubernetes nodes that the pods accept. At most 32. Default: the chart's.
+                    #[prost(message, repeated, tag = "10002")]
+                    pub tolerations: ::prost::alloc::vec::Vec<container::Toleration>,
+                    /// The pods' Kubernetes ServiceAccount, which the chart's `containers.serviceAccounts` must list. Default: the
+                    /// chart's, or else none.
+                    #[prost(string, tag = "10003")]
+                    pub service_account_name: ::prost::alloc::string::String,
+                    /// Existing Kubernetes Secrets for pulling the image. At most 8. Default: the chart's.
+                    #[prost(message, repeated, tag = "10004")]
+                    pub image_pull_secrets: ::prost::alloc::vec::Vec<
+                        container::ImagePullSecret,
+                    >,
                 }
                 /// Nested message and enum types in `Container`.
                 pub mod container {
@@ -4033,6 +4057,105 @@ pub mod service {
                         }
                         fn type_url() -> ::prost::alloc::string::String {
                             "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.ResourceLimit"
+                                .into()
+                        }
+                    }
+                    /// What Kubernetes reserves for each container.
+                    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct ResourceRequest {
+                        /// Default: 10 millicores.
+                        #[prost(message, optional, tag = "1")]
+                        pub cpu: ::core::option::Option<resource_limit::Cpu>,
+                        /// Default: 5 megabytes.
+                        #[prost(message, optional, tag = "2")]
+                        pub memory: ::core::option::Option<resource_limit::Memory>,
+                        /// Space for temporary files and logs. Default: 50 megabytes.
+                        #[prost(message, optional, tag = "3")]
+                        pub ephemeral_storage: ::core::option::Option<
+                            resource_request::Storage,
+                        >,
+                    }
+                    /// Nested message and enum types in `ResourceRequest`.
+                    pub mod resource_request {
+                        /// Local disk space.
+                        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+                        pub struct Storage {
+                            /// In MiB.
+                            #[prost(uint32, tag = "1")]
+                            pub megabytes: u32,
+                        }
+                        impl ::prost::Name for Storage {
+                            const NAME: &'static str = "Storage";
+                            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                            fn full_name() -> ::prost::alloc::string::String {
+                                "octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.ResourceRequest.Storage"
+                                    .into()
+                            }
+                            fn type_url() -> ::prost::alloc::string::String {
+                                "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.ResourceRequest.Storage"
+                                    .into()
+                            }
+                        }
+                    }
+                    impl ::prost::Name for ResourceRequest {
+                        const NAME: &'static str = "ResourceRequest";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.ResourceRequest"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.ResourceRequest"
+                                .into()
+                        }
+                    }
+                    /// A taint of Kubernetes nodes that the pods accept.
+                    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct Toleration {
+                        /// The taint's key. Empty, with the operator `Exists`, it matches all keys.
+                        #[prost(string, tag = "1")]
+                        pub key: ::prost::alloc::string::String,
+                        /// `Equal` or `Exists`. Default: `Equal`.
+                        #[prost(string, tag = "2")]
+                        pub operator: ::prost::alloc::string::String,
+                        /// The taint's value, for the operator `Equal`.
+                        #[prost(string, tag = "3")]
+                        pub value: ::prost::alloc::string::String,
+                        /// `NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them.
+                        #[prost(string, tag = "4")]
+                        pub effect: ::prost::alloc::string::String,
+                        /// With `NoExecute`, how long a pod stays after the taint appears. Default: for ever.
+                        #[prost(uint32, optional, tag = "5")]
+                        pub toleration_seconds: ::core::option::Option<u32>,
+                    }
+                    impl ::prost::Name for Toleration {
+                        const NAME: &'static str = "Toleration";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.Toleration"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.Toleration"
+                                .into()
+                        }
+                    }
+                    /// A Kubernetes Secret of the type `kubernetes.io/dockerconfigjson` in the gateway's namespace.
+                    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct ImagePullSecret {
+                        /// The Secret's name.
+                        #[prost(string, tag = "1")]
+                        pub name: ::prost::alloc::string::String,
+                    }
+                    impl ::prost::Name for ImagePullSecret {
+                        const NAME: &'static str = "ImagePullSecret";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.ImagePullSecret"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.Container.ImagePullSecret"
                                 .into()
                         }
                     }

@@ -229,6 +229,9 @@ pub struct Node {
     /// Why it doesn't answer this node.
     #[prost(string, tag = "15")]
     pub unreachable_reason: ::prost::alloc::string::String,
+    /// How far its clock is ahead of the cluster's time; negative: behind. Absent if it doesn't tell its time.
+    #[prost(sint64, optional, tag = "16")]
+    pub clock_skew_milliseconds: ::core::option::Option<i64>,
 }
 /// Nested message and enum types in `Node`.
 pub mod node {

@@ -1,5 +1,7 @@
 //! The block of a managed container.
 
+mod pod;
+
 use std::collections::HashSet;
 
 use super::Report;
@@ -48,6 +50,7 @@ pub(super) fn check(path: &str, block: &Container, report: &mut Report) {
     if let Some(context) = &block.security_context {
         security(&format!("{path}.securityContext"), context, report);
     }
+    pod::check(path, block, report);
     volumes(path, block, report);
     for (member, block) in [("livenessProbe", &block.liveness_probe), ("readinessProbe", &block.readiness_probe)] {
         if let Some(block) = block {

@@ -1489,6 +1489,18 @@ spec:
                             description: Reference of the image, at most 256 bytes. Required.
                             nullable: true
                             type: string
+                          imagePullSecrets:
+                            description: "Existing Kubernetes Secrets for pulling the image. At most 8. Default: the chart's."
+                            items:
+                              properties:
+                                name:
+                                  description: The Secret's name.
+                                  nullable: true
+                                  type: string
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            nullable: true
+                            type: array
                           livenessProbe:
                             description: "Restarts the container when it fails. Default: none."
                             nullable: true
@@ -1549,6 +1561,13 @@ spec:
                                 type: integer
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
+                          nodeSelector:
+                            additionalProperties:
+                              nullable: true
+                              type: string
+                            description: "Labels that a Kubernetes node must have to run the pods. At most 32. Default: the chart's."
+                            nullable: true
+                            type: object
                           port:
                             description: Port that the container listens on, 1 to 65535. Required.
                             nullable: true
@@ -1652,6 +1671,44 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
+                          resourceRequest:
+                            description: >-
+                              What Kubernetes reserves for each container, at most `resourceLimit`. The
+                              defaults can be changed in the chart, and are fitted to the namespace's LimitRanges.
+                            nullable: true
+                            properties:
+                              cpu:
+                                description: "Default: 10 millicores."
+                                nullable: true
+                                properties:
+                                  millicores:
+                                    description: Thousandths of a processor core.
+                                    nullable: true
+                                    type: integer
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              ephemeralStorage:
+                                description: "Space for temporary files and logs. Default: 50 megabytes."
+                                nullable: true
+                                properties:
+                                  megabytes:
+                                    description: In MiB.
+                                    nullable: true
+                                    type: integer
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              memory:
+                                description: "Default: 5 megabytes."
+                                nullable: true
+                                properties:
+                                  megabytes:
+                                    description: In MiB.
+                                    nullable: true
+                                    type: integer
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
                           securityContext:
                             description: What the container is allowed to do. It is never privileged.
                             nullable: true
@@ -1688,6 +1745,38 @@ spec:
                                 type: integer
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
+                          serviceAccountName:
+                            description: "The pods' Kubernetes ServiceAccount, which the chart's `containers.serviceAccounts` must list. Default: the chart's, or else none."
+                            nullable: true
+                            type: string
+                          tolerations:
+                            description: "Taints of Kubernetes nodes that the pods accept. At most 32. Default: the chart's."
+                            items:
+                              properties:
+                                effect:
+                                  description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them."
+                                  nullable: true
+                                  type: string
+                                key:
+                                  description: The taint's key. Empty, with the operator `Exists`, it matches all keys.
+                                  nullable: true
+                                  type: string
+                                operator:
+                                  description: "`Equal` or `Exists`. Default: `Equal`."
+                                  nullable: true
+                                  type: string
+                                tolerationSeconds:
+                                  description: "With `NoExecute`, how long a pod stays after the taint appears. Default: for ever."
+                                  nullable: true
+                                  type: integer
+                                value:
+                                  description: The taint's value, for the operator `Equal`.
+                                  nullable: true
+                                  type: string
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            nullable: true
+                            type: array
                           volumeMounts:
                             description: Where storage is mounted. At most 32.
                             items:
@@ -3008,6 +3097,18 @@ spec:
                                   description: Reference of the image, at most 256 bytes. Required.
                                   nullable: true
                                   type: string
+                                imagePullSecrets:
+                                  description: "Existing Kubernetes Secrets for pulling the image. At most 8. Default: the chart's."
+                                  items:
+                                    properties:
+                                      name:
+                                        description: The Secret's name.
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  nullable: true
+                                  type: array
                                 livenessProbe:
                                   description: "Restarts the container when it fails. Default: none."
                                   nullable: true
@@ -3068,6 +3169,13 @@ spec:
                                       type: integer
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
+                                nodeSelector:
+                                  additionalProperties:
+                                    nullable: true
+                                    type: string
+                                  description: "Labels that a Kubernetes node must have to run the pods. At most 32. Default: the chart's."
+                                  nullable: true
+                                  type: object
                                 port:
                                   description: Port that the container listens on, 1 to 65535. Required.
                                   nullable: true
@@ -3171,6 +3279,44 @@ spec:
                                       x-kubernetes-preserve-unknown-fields: true
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
+                                resourceRequest:
+                                  description: >-
+                                    What Kubernetes reserves for each container, at most `resourceLimit`. The
+                                    defaults can be changed in the chart, and are fitted to the namespace's LimitRanges.
+                                  nullable: true
+                                  properties:
+                                    cpu:
+                                      description: "Default: 10 millicores."
+                                      nullable: true
+                                      properties:
+                                        millicores:
+                                          description: Thousandths of a processor core.
+                                          nullable: true
+                                          type: integer
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                    ephemeralStorage:
+                                      description: "Space for temporary files and logs. Default: 50 megabytes."
+                                      nullable: true
+                                      properties:
+                                        megabytes:
+                                          description: In MiB.
+                                          nullable: true
+                                          type: integer
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                    memory:
+                                      description: "Default: 5 megabytes."
+                                      nullable: true
+                                      properties:
+                                        megabytes:
+                                          description: In MiB.
+                                          nullable: true
+                                          type: integer
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
                                 securityContext:
                                   description: What the container is allowed to do. It is never privileged.
                                   nullable: true
@@ -3207,6 +3353,38 @@ spec:
                                       type: integer
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
+                                serviceAccountName:
+                                  description: "The pods' Kubernetes ServiceAccount, which the chart's `containers.serviceAccounts` must list. Default: the chart's, or else none."
+                                  nullable: true
+                                  type: string
+                                tolerations:
+                                  description: "Taints of Kubernetes nodes that the pods accept. At most 32. Default: the chart's."
+                                  items:
+                                    properties:
+                                      effect:
+                                        description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them."
+                                        nullable: true
+                                        type: string
+                                      key:
+                                        description: The taint's key. Empty, with the operator `Exists`, it matches all keys.
+                                        nullable: true
+                                        type: string
+                                      operator:
+                                        description: "`Equal` or `Exists`. Default: `Equal`."
+                                        nullable: true
+                                        type: string
+                                      tolerationSeconds:
+                                        description: "With `NoExecute`, how long a pod stays after the taint appears. Default: for ever."
+                                        nullable: true
+                                        type: integer
+                                      value:
+                                        description: The taint's value, for the operator `Equal`.
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  nullable: true
+                                  type: array
                                 volumeMounts:
                                   description: Where storage is mounted. At most 32.
                                   items:
