@@ -1,5 +1,7 @@
 //! The names by which resources are kept in Kubernetes, and the marks on those that Kubernetes owns.
 
+pub mod metadata;
+
 use crate::{Kind, Object};
 
 /// The API group of the custom resources.
@@ -10,7 +12,9 @@ pub const API_VERSION: &str = "octelium.com/v1";
 pub const CLASS: &str = "octelium.com/class";
 /// The annotation that lets an object replace a resource which Kubernetes doesn't own.
 pub const ADOPT: &str = "octelium.com/adopt";
-/// The member of a Secret's `data` and `spec.data` that names a key of a Kubernetes Secret.
+/// Stands for a Secret's `data`. `kubectl diff` takes `data` for that of a Kubernetes Secret, and panics on an object in it.
+pub const DATA_FROM: &str = "dataFrom";
+/// The member of a Secret's [`DATA_FROM`], `data` and `spec.data` that names a key of a Kubernetes Secret.
 pub const SECRET_REF: &str = "kubernetesSecretRef";
 
 /// The system label with the `namespace/name` of the object that owns a resource.

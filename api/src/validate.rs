@@ -16,7 +16,7 @@ mod endpoints;
 mod ext_proc;
 mod headers;
 mod identity;
-mod metadata;
+pub(crate) mod metadata;
 mod plugins;
 mod references;
 mod retry;

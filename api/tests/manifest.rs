@@ -392,16 +392,45 @@ fn a_custom_resource_is_read_as_the_manifest_that_it_stands_for() {
     assert!(namespace.text.contains("metadata.namespace") && label.text.contains("app.kubernetes.io/name"));
 
     let secret = "kind: Secret\nmetadata: {name: key}\nspec: {}\n";
-    let custom =
-        parse(&format!("apiVersion: octelium.com/v1\n{secret}data: {{kubernetesSecretRef: {{name: a, key: b}}}}"));
-    assert_eq!((&custom[0].object, custom[0].notes.len()), (&parse(secret)[0].object, 1));
+    for member in ["data", "dataFrom"] {
+        let reference = "{kubernetesSecretRef: {name: a, key: b}}";
+        let custom = parse(&format!("apiVersion: octelium.com/v1\n{secret}{member}: {reference}"));
+        assert_eq!((&custom[0].object, custom[0].notes.len()), (&parse(secret)[0].object, 1));
+    }
+}
+
+#[test]
+fn labels_and_annotations_that_a_resource_cannot_have_are_left_out_with_a_note() {
+    let long = "x".repeat(2_000);
+    let many = |count| (0..count).map(|n| format!("k{n:03}: a")).collect::<Vec<_>>().join(", ");
+    for (written, kept, note) in [
+        ("labels: {version: v1.2.3, team: red}", "labels: {team: red}", "`version` is left out"),
+        ("labels: {costCenter: a}", "", "`costCenter` is left out"),
+        ("labels: {a: b}", "", "`a` is left out"),
+        ("labels: {canary: ''}", "", "`canary` is left out"),
+        ("labels: {canary: null}", "", "`canary` is left out"),
+        ("labels: {octelium.com/clas: edge}", "", "did you mean `octelium.com/class`"),
+        ("labels: {octelium.com/tags: eu}", "", "unknown key"),
+        (&format!("labels: {{{}}}", many(65)), &format!("labels: {{{}}}", many(64)), "`k064` is left out"),
+        ("annotations: {Owner_Team: a, note: Hi there}", "annotations: {note: Hi there}", "`Owner_Team`"),
+        (&format!("annotations: {{note: {long}}}"), "", "longer than 63 bytes"),
+        (&format!("annotations: {{octelium.com/description: {long}}}"), "", "longer than 1024 bytes"),
+        (&format!("annotations: {{octelium.com/display-name: {long}}}"), "", "longer than 100 bytes"),
+        ("annotations: {octelium.com/tags: 'eu, Paid, eu'}", "tags: [eu]", "some tags"),
+    ] {
+        let group = |metadata: &str| format!("kind: Group\nmetadata: {{name: staff, {metadata}}}\nspec: {{}}");
+        let custom = parse(&format!("apiVersion: octelium.com/v1\n{}", group(written))).remove(0);
+        assert_eq!(custom.object, parse(&group(kept))[0].object, "{written}");
+        assert!(matches!(&custom.notes[..], [only] if only.text.contains(note)), "{written}: {:?}", custom.notes);
+        assert_eq!(octelium_api::validate::check(&custom.object, std::time::UNIX_EPOCH), []);
+    }
 }
 
 #[test]
 fn a_custom_resource_that_kubernetes_would_read_otherwise_is_refused() {
     for (metadata, spec, expected) in [
         ("tags: [eu]", "", "write the annotation `octelium.com/tags`"),
-        ("labels: {octelium.com/clas: edge}", "", "did you mean `octelium.com/class`"),
+        ("labels: {version: 1.2}", "", "put it in quotes"),
         ("labels: {a.io/b: c, a.io/b: d}", "", "a.io/b"),
         ("lables: {}", "", "unknown key"),
         ("", "data: {kubernetesSecretRef: {name: a, key: b}}", "only the operator reads"),

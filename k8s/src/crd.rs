@@ -62,7 +62,8 @@ fn columns(kind: Kind) -> Vec<Value> {
         Kind::Service => &[("Mode", ".spec.mode"), ("Containers", ".status.containers")],
         Kind::User => &[("Type", ".spec.type")],
         Kind::Credential => &[("Type", ".spec.type"), ("User", ".spec.user")],
-        Kind::Secret => &[("Source", ".data.kubernetesSecretRef.name")],
+        // Either `dataFrom` or `data`.
+        Kind::Secret => &[("Source", ".*.kubernetesSecretRef.name")],
         _ => &[],
     };
     let ready = |member: &str| format!(".status.conditions[?(@.type==\"Ready\")].{member}");

@@ -1,18 +1,19 @@
 //! Rewrites a Kubernetes custom resource as the manifest that it stands for. The operator and `octeliumctl` both read
 //! it this way, so that one file means the same to both.
 
-use std::{borrow::Cow, rc::Rc};
+use std::{borrow::Cow, collections::BTreeMap, rc::Rc};
 
 use super::{
     alias::Normalised,
-    scalar::{self, Scalar, quote, shorten},
-    source_map::Mark,
+    scalar::{self, Scalar, quote},
     tree::{Content, Entry, Error, Node},
 };
 use crate::{
     Kind,
-    kubernetes::{ADOPT, API_VERSION, CLASS, GROUP, SECRET_REF},
-    suggest::did_you_mean,
+    kubernetes::{
+        API_VERSION, DATA_FROM, SECRET_REF,
+        metadata::{self, ANNOTATED, Map},
+    },
 };
 
 /// Members of `metadata` that mean something to Kubernetes alone.
@@ -27,15 +28,6 @@ const BOOKKEEPING: [&str; 9] = [
     "ownerReferences",
     "managedFields",
 ];
-/// Annotations that stand for the members of `metadata` which Kubernetes doesn't store.
-const ANNOTATED: [(&str, &str); 4] = [
-    ("octelium.com/display-name", "displayName"),
-    ("octelium.com/description", "description"),
-    ("octelium.com/tags", "tags"),
-    ("octelium.com/pic-url", "picURL"),
-];
-/// Far more than a resource may have: validation refuses a list that was cut here.
-const TAGS_READ_MAX: usize = 256;
 
 /// The members of the manifest; `None` if the document isn't a custom resource.
 pub(super) fn normalise<'t>(kind: Kind, entries: &[Entry<'t>]) -> Option<Normalised<'t>> {
@@ -51,11 +43,18 @@ pub(super) fn normalise<'t>(kind: Kind, entries: &[Entry<'t>]) -> Option<Normali
                 let members = metadata(members, &mut out);
                 out.entries.push(with_members(entry, members));
             }
-            ("data", _) if kind == Kind::Secret && is_reference(entry) => {
+            (DATA_FROM, _) if kind == Kind::Secret && entries.iter().any(|other| other.key == "data") => {
+                let message = "stands for `data`, which is given too; keep one".to_owned();
+                out.errors.push(Error { at: entry.at, path: DATA_FROM.to_owned(), message });
+            }
+            ("data" | DATA_FROM, _) if kind == Kind::Secret && is_reference(entry) => {
                 let note = "only the operator reads a Kubernetes Secret; the Secret keeps the data that is stored";
                 out.notes.push((entry.at, note.to_owned()));
             }
-            ("spec", Content::Mapping(members)) if kind == Kind::Secret && members.iter().any(is_reference) => {
+            ("spec", Content::Mapping(members))
+                if kind == Kind::Secret
+                    && members.iter().any(|member| member.key == "data" && is_reference(member)) =>
+            {
                 let message = "only the operator reads a Kubernetes Secret; write `value` here".to_owned();
                 out.errors.push(Error { at: entry.at, path: format!("spec.data.{SECRET_REF}"), message });
             }
@@ -79,12 +78,8 @@ fn metadata<'t>(members: &[Entry<'t>], out: &mut Normalised<'t>) -> Vec<Entry<'t
                             name: `name.namespace`";
                 out.notes.push((member.at, note.to_owned()));
             }
-            (map @ ("labels" | "annotations"), Content::Mapping(pairs)) => {
-                let (prefixed, plain): (Vec<_>, Vec<_>) =
-                    pairs.iter().cloned().partition(|pair| pair.key.contains('/'));
-                kept.push(with_members(member, plain));
-                kept.extend(prefixed.iter().filter_map(|pair| read_prefixed(map, pair, out)));
-            }
+            ("labels", Content::Mapping(pairs)) => kept.extend(read_map(Map::Labels, member, pairs, out)),
+            ("annotations", Content::Mapping(pairs)) => kept.extend(read_map(Map::Annotations, member, pairs, out)),
             (key, _) => match ANNOTATED.iter().find(|(_, name)| *name == key) {
                 Some((annotation, _)) => out.errors.push(Error {
                     at: member.at,
@@ -98,30 +93,45 @@ fn metadata<'t>(members: &[Entry<'t>], out: &mut Normalised<'t>) -> Vec<Entry<'t
     kept
 }
 
-/// The member of `metadata` that a label or annotation with a prefix stands for, if any.
-fn read_prefixed<'t>(map: &str, pair: &Entry<'t>, out: &mut Normalised<'t>) -> Option<Entry<'t>> {
-    let (directive, annotated) = if map == "labels" { (CLASS, &[][..]) } else { (ADOPT, &ANNOTATED[..]) };
-    if let Some((_, name)) = annotated.iter().find(|(annotation, _)| pair.key == *annotation) {
-        let value = match scalar::scalar(&pair.value) {
-            Some(Scalar::Text(tags)) if *name == "tags" => comma_separated(pair.at, tags),
-            _ => pair.value.clone(),
+/// The members of `metadata` that the labels or annotations stand for.
+fn read_map<'t>(map: Map, member: &Entry<'t>, pairs: &[Entry<'t>], out: &mut Normalised<'t>) -> Vec<Entry<'t>> {
+    let text = |pair: &Entry<'_>| match scalar::scalar(&pair.value)? {
+        Scalar::Text(text) => Some((pair.key.to_string(), text.to_owned())),
+        Scalar::Null => Some((pair.key.to_string(), String::new())),
+        _ => None,
+    };
+    let mut valid: BTreeMap<_, _> = pairs.iter().filter_map(text).collect();
+    let mut warnings = metadata::retain_valid(map, &mut valid);
+    let (mut plain, mut members) = (Vec::new(), Vec::new());
+    for pair in pairs {
+        let node = |text: &str| Rc::new(Node::scalar(pair.value.at, Content::Text(text.to_owned().into())));
+        let annotated = ANNOTATED.iter().find(|(key, _)| map == Map::Annotations && pair.key == *key);
+        let warning = warnings.remove(&*pair.key);
+        let value = match (valid.get(&*pair.key), annotated) {
+            (Some(list), Some((_, "tags"))) => {
+                Some(Rc::new(Node::list(pair.at, metadata::tags(list).map(node).collect())))
+            }
+            (Some(text), _) => Some(node(text)),
+            (None, _) if warning.is_some() => None,
+            (None, None) if pair.key.contains('/') => {
+                out.notes.push((
+                    pair.at,
+                    format!("{} has a prefix, so it is Kubernetes' and is left out", quote(&pair.key)),
+                ));
+                None
+            }
+            // It isn't text. The reader reports that, as Kubernetes does.
+            (None, _) => Some(pair.value.clone()),
         };
-        return Some(Entry { key: Cow::Borrowed(name), at: pair.at, value });
+        out.notes.extend(warning.map(|warning| (pair.at, warning)));
+        match (value, annotated) {
+            (Some(value), Some((_, name))) => members.push(Entry { key: Cow::Borrowed(name), at: pair.at, value }),
+            (Some(value), None) => plain.push(Entry { value, ..pair.clone() }),
+            (None, _) => {}
+        }
     }
-    if pair.key != directive && pair.key.split('/').next() == Some(GROUP) {
-        let known = annotated.iter().map(|(annotation, _)| *annotation).chain([directive]);
-        let message = format!("unknown key{}", did_you_mean(&pair.key, known));
-        out.errors.push(Error { at: pair.at, path: format!("metadata.{map}.{}", shorten(&pair.key)), message });
-    } else {
-        out.notes.push((pair.at, format!("{} has a prefix, so it is Kubernetes' and is left out", quote(&pair.key))));
-    }
-    None
-}
-
-fn comma_separated<'t>(at: Mark, text: &str) -> Rc<Node<'t>> {
-    let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
-    let items = items.map(|item| Rc::new(Node::scalar(at, Content::Text(item.to_owned().into()))));
-    Rc::new(Node::list(at, items.take(TAGS_READ_MAX).collect()))
+    members.push(with_members(member, plain));
+    members
 }
 
 fn with_members<'t>(entry: &Entry<'t>, members: Vec<Entry<'t>>) -> Entry<'t> {

@@ -7,7 +7,10 @@ use uuid::{Uuid, Version};
 use super::Report;
 use crate::{Kind, Object, name};
 
-const ENTRIES_MAX: usize = 64;
+/// The most labels, annotations or tags.
+pub(crate) const ENTRIES_MAX: usize = 64;
+pub(crate) const DISPLAY_NAME_BYTES_MAX: usize = 100;
+pub(crate) const DESCRIPTION_BYTES_MAX: usize = 1024;
 
 pub(super) fn check(object: &Object, report: &mut Report) {
     let Some(metadata) = object.metadata() else {
@@ -18,18 +21,10 @@ pub(super) fn check(object: &Object, report: &mut Report) {
     if !metadata.uid.is_empty() && !is_uid(&metadata.uid) {
         report.add("metadata.uid", "not a UUID of version 4; leave it out, the server sets it");
     }
-    report.length("metadata.displayName", &metadata.display_name, 100);
-    report.length("metadata.description", &metadata.description, 1024);
-    map("metadata.labels", &metadata.labels, report, |value| {
-        let form = !value.is_empty()
-            && value.len() <= 32
-            && !value.starts_with('-')
-            && value.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
-        (!form).then_some("not a label: 1 to 32 lower-case letters, digits and hyphens, no hyphen first")
-    });
-    map("metadata.annotations", &metadata.annotations, report, |value| {
-        (value.len() > 63).then_some("longer than 63 bytes")
-    });
+    report.length("metadata.displayName", &metadata.display_name, DISPLAY_NAME_BYTES_MAX);
+    report.length("metadata.description", &metadata.description, DESCRIPTION_BYTES_MAX);
+    map("metadata.labels", &metadata.labels, report, label_fault);
+    map("metadata.annotations", &metadata.annotations, report, annotation_fault);
     if report.count("metadata.tags", metadata.tags.len(), ENTRIES_MAX) {
         let mut seen = HashSet::new();
         for (index, tag) in metadata.tags.iter().enumerate() {
@@ -40,6 +35,20 @@ pub(super) fn check(object: &Object, report: &mut Report) {
             }
         }
     }
+}
+
+/// What is wrong with the value of a label.
+pub(crate) fn label_fault(value: &str) -> Option<&'static str> {
+    let form = !value.is_empty()
+        && value.len() <= 32
+        && !value.starts_with('-')
+        && value.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
+    (!form).then_some("not a label: 1 to 32 lower-case letters, digits and hyphens, no hyphen first")
+}
+
+/// What is wrong with the value of an annotation.
+pub(crate) fn annotation_fault(value: &str) -> Option<&'static str> {
+    (value.len() > 63).then_some("longer than 63 bytes")
 }
 
 /// Whether this is a UUID of version 4 in its usual spelling.

@@ -4,7 +4,12 @@
 //! them. A Policy with `rulez` would arrive as one without rules. So every object here preserves unknown members and every
 //! member is nullable: the operator sees what was written, and refuses it as `octeliumctl` would.
 
-use octelium_api::{Kind, kubernetes::SECRET_REF, manifest::HTTP_MEMBERS, validate};
+use octelium_api::{
+    Kind,
+    kubernetes::{DATA_FROM, SECRET_REF},
+    manifest::HTTP_MEMBERS,
+    validate,
+};
 use prost_reflect::{FieldDescriptor, Kind as Type, MessageDescriptor};
 use serde_json::{Value, json};
 
@@ -23,9 +28,12 @@ pub fn root(kind: Kind, describe: Describe) -> Value {
     if kind == Kind::Secret {
         members["spec"]["properties"]["data"]["properties"][SECRET_REF] = secret_reference();
         // The API server refuses a value here, which it would store without the protection of a Kubernetes Secret.
-        members["data"] = described(object(json!({ SECRET_REF: secret_reference() })), "Where the secret half is.");
-        members["data"]["required"] = json!([SECRET_REF]);
-        members["data"]["maxProperties"] = json!(1);
+        let older = "The same as `dataFrom`, but `kubectl diff` fails on it.";
+        for (name, about) in [(DATA_FROM, "Where the secret half is."), ("data", older)] {
+            members[name] = described(object(json!({ SECRET_REF: secret_reference() })), about);
+            members[name]["required"] = json!([SECRET_REF]);
+            members[name]["maxProperties"] = json!(1);
+        }
     }
     described(object(members), &describe(kind.name()))
 }

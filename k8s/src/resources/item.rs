@@ -5,7 +5,10 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use kube::api::DynamicObject;
 use octelium_api::{
     Kind, Object,
-    kubernetes::{ADOPT, API_VERSION, SECRET_REF},
+    kubernetes::{
+        ADOPT, API_VERSION, DATA_FROM, SECRET_REF,
+        metadata::{Map, retain_valid},
+    },
     manifest, name,
 };
 use octelium_control::owned::{Key, Refusal};
@@ -17,8 +20,8 @@ use crate::secrets::Secrets;
 
 /// Where a Secret may refer to a Kubernetes Secret, as JSON pointers.
 const SECRET_HALVES: [&str; 2] = ["/data", "/spec/data"];
-/// kubectl's copy of the whole object.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// The status names at most this many labels and annotations.
+const WARNINGS_MAX: usize = 20;
 
 /// See the module.
 #[derive(PartialEq)]
@@ -33,6 +36,8 @@ pub struct Item {
     pub digest: u128,
     pub adopt: Option<String>,
     pub status: Status,
+    /// About the labels and annotations that are left out.
+    pub warnings: Vec<String>,
     /// JSON, which takes a fraction of the memory of its parsed form.
     document: Box<str>,
     secrets: Vec<(&'static str, SecretReference)>,
@@ -54,15 +59,22 @@ impl Item {
         document["status"] = json!(status.may_be_pruned(generation));
         let name = metadata.name.unwrap_or_default();
         let mut annotations = metadata.annotations.unwrap_or_default();
-        annotations.remove(LAST_APPLIED);
-        let labels = metadata.labels.unwrap_or_default();
+        let adopt = annotations.remove(ADOPT).filter(|value| !value.is_empty() && !value.eq_ignore_ascii_case("false"));
+        let mut labels = metadata.labels.unwrap_or_default();
+        let warnings = [retain_valid(Map::Labels, &mut labels), retain_valid(Map::Annotations, &mut annotations)];
+        // With both spellings, the manifest's reader refuses the object.
+        if let Some(members) = document.as_object_mut().filter(|all| kind == Kind::Secret && !all.contains_key("data"))
+            && let Some(source) = members.remove(DATA_FROM)
+        {
+            members.insert("data".to_owned(), source);
+        }
         document["apiVersion"] = json!(API_VERSION);
         document["metadata"] =
             json!({ "name": name, "uid": metadata.uid, "labels": labels, "annotations": annotations });
         let reference = |half| Some((half, SecretReference::deserialize(&document.pointer(half)?[SECRET_REF]).ok()?));
         let secrets = SECRET_HALVES.into_iter().filter(|_| kind == Kind::Secret).filter_map(reference).collect();
         let document = document.to_string();
-        let hash = digest(&SHA256, document.as_bytes());
+        let hash = digest(&SHA256, format!("{document}{adopt:?}").as_bytes());
         Self {
             key: (kind, if kind == Kind::Service { name::canonical_service(&name) } else { name.clone() }),
             name,
@@ -70,8 +82,9 @@ impl Item {
             resource_version: metadata.resource_version.unwrap_or_default(),
             generation,
             digest: u128::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")),
-            adopt: annotations.remove(ADOPT).filter(|value| !value.is_empty() && !value.eq_ignore_ascii_case("false")),
+            adopt,
             status,
+            warnings: warnings.into_iter().flat_map(|of_map| of_map.into_values()).take(WARNINGS_MAX).collect(),
             document: document.into(),
             secrets,
         }
@@ -92,7 +105,9 @@ impl Item {
         let invalid = |message: String| Report::from(&Refusal::Invalid(message));
         let mut document: Value = serde_json::from_str(&self.document).map_err(|error| invalid(error.to_string()))?;
         if self.key.0 == Kind::Secret && !self.secrets.iter().any(|(half, _)| *half == SECRET_HALVES[0]) {
-            return Err(invalid(format!("data: expected `{SECRET_REF}` with `name` and `key`, and nothing else")));
+            return Err(invalid(format!(
+                "{DATA_FROM}: expected `{SECRET_REF}` with `name` and `key`, and nothing else"
+            )));
         }
         for (half, SecretReference { name, key }) in &self.secrets {
             let Some(bytes) = secrets.get(name, key).transpose().map_err(|error| Report::from(&error))? else {

@@ -38,6 +38,8 @@ pub struct Reconciler {
     should_retry: bool,
     /// For refusals that end without an event that is followed: a full disk, a Session that names a deleted Policy.
     retry: Retry,
+    /// For objects that may have been checked while this node's clock was wrong.
+    recheck: Retry,
 }
 
 /// The object that describes a resource.
@@ -66,6 +68,7 @@ impl Reconciler {
             secrets: Secrets::new(release),
             should_retry: false,
             retry: Retry::default(),
+            recheck: Retry::default(),
         }
     }
 
@@ -76,6 +79,7 @@ impl Reconciler {
                 self.entries.retain(|_, entry| !entry.secrets.iter().any(|name| names.contains(name)));
             }
             () = self.retry.due() => self.retry_refused(),
+            () = self.recheck.due() => self.entries.retain(|key, entry| !entry.may_depend_on_clock(key)),
         }
     }
 
@@ -175,6 +179,7 @@ impl Reconciler {
         let is_unavailable =
             |entry: &Entry| matches!(entry.progress, Progress::Checked(_, Some(Refusal::Unavailable(_))));
         self.retry.record(!self.undeleted.is_empty() || self.entries.values().any(is_unavailable));
+        self.recheck.record(self.entries.iter().any(|(key, entry)| entry.may_depend_on_clock(key)));
     }
 
     /// What the object's status should say; `None` if that isn't known.
@@ -189,7 +194,7 @@ impl Reconciler {
             Progress::Checked(_, refusal) => refusal.as_ref().map(Report::from),
             Progress::Applied { warnings, references, .. } => {
                 let report = self.report_applied(&state.by_name(*kind, name)?.object, references);
-                Some(Report { warnings: warnings.clone(), ..report })
+                Some(Report { warnings: [&warnings[..], &item.warnings].concat(), ..report })
             }
         }
     }
@@ -214,6 +219,11 @@ impl Reconciler {
 }
 
 impl Entry {
+    fn may_depend_on_clock(&self, key: &Key) -> bool {
+        key.0 == Kind::Credential
+            && matches!(&self.progress, Progress::Failed(report) if report.message.contains("spec.expiresAt"))
+    }
+
     fn is_current(&self, item: &Item, state: &State) -> bool {
         let stored = state.by_name(item.key.0, &item.key.1).map(|stored| stored.object.resource_version());
         let has_drifted =

@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .data.kubernetesSecretRef.name
+    - jsonPath: .*.kubernetesSecretRef.name
       name: Source
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
@@ -38,6 +38,28 @@ spec:
         description: A value that Services and identity providers use and that nobody can read back.
         properties:
           data:
+            description: The same as `dataFrom`, but `kubectl diff` fails on it.
+            maxProperties: 1
+            properties:
+              kubernetesSecretRef:
+                description: An entry of a Kubernetes Secret in this namespace. Its changes are followed.
+                properties:
+                  key:
+                    description: The entry of its data.
+                    type: string
+                  name:
+                    description: The Kubernetes Secret.
+                    type: string
+                required:
+                - name
+                - key
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+            required:
+            - kubernetesSecretRef
+            type: object
+            x-kubernetes-preserve-unknown-fields: true
+          dataFrom:
             description: Where the secret half is.
             maxProperties: 1
             properties:

@@ -130,7 +130,9 @@ async fn a_secret_follows_its_kubernetes_secret() {
     let gateway = Gateway::start(server.install(json!({})).await, &["--kubernetes-private-secrets", "own"]).await;
     let bearer = json!({ "config": { "http": { "auth": { "bearer": { "fromSecret": "key" } } } } });
     let mut pair = secret("pair", "keys");
-    pair["spec"]["data"] = secret("", "public")["data"].take();
+    pair["spec"]["data"] = secret("", "public")["dataFrom"].take();
+    // The older spelling.
+    pair["data"] = pair.as_object_mut().unwrap().remove("dataFrom").unwrap();
     gateway.apply(&[gateway.service("shop", bearer), secret("key", "keys"), secret("private", "own"), pair]).await;
     gateway.reports("secret/key", "SecretNotFound", "`keys`").await;
     gateway.reports("secret/private", "SecretRefused", "`own`").await;
@@ -149,10 +151,56 @@ async fn a_secret_follows_its_kubernetes_secret() {
     gateway.reports("secret/key", "SecretNotFound", "`keys`").await;
     assert!(sends("second-token").await);
 
-    let mut inline = secret("inline", "keys");
-    inline["data"] = json!({ "value": "in-the-open" });
-    let refusal = gateway.release.try_kubectl(&["create", "--filename=-"], &inline.to_string()).await.unwrap_err();
-    assert!(refusal.contains("data.kubernetesSecretRef: Required"), "{refusal}");
+    let sources = gateway.release.kubectl(&["get", "osecret", "key", "pair", "--no-headers"]).await;
+    assert!(sources.lines().all(|line| line.split_whitespace().nth(1) == Some("keys")), "{sources}");
+
+    for member in ["data", "dataFrom"] {
+        let mut inline = object("Secret", "inline", json!({}));
+        inline[member] = json!({ "value": "in-the-open" });
+        let refusal = gateway.release.try_kubectl(&["create", "--filename=-"], &inline.to_string()).await.unwrap_err();
+        assert!(refusal.contains(&format!("{member}.kubernetesSecretRef: Required")), "{refusal}");
+    }
+    let mut both = secret("both", "public");
+    both["data"] = both["dataFrom"].clone();
+    gateway.apply(&[both]).await;
+    gateway.reports("secret/both", "Invalid", "keep one").await;
+}
+
+#[tokio::test]
+async fn kubectl_diff_compares_secrets() {
+    let Some(server) = Server::shared().await else { return };
+    let release = server.install(json!({})).await;
+    release.apply(secret("key", "keys")).await;
+    // It exits with 1 if there is a difference, and with 2 if it panics.
+    let diff = async |source| release.try_kubectl(&["diff", "--filename=-"], &secret("key", source).to_string()).await;
+    assert_eq!(diff("keys").await, Ok(String::new()));
+    assert_eq!(diff("other").await, Err(String::new()));
+}
+
+#[tokio::test]
+async fn no_label_or_annotation_holds_an_object_back() {
+    let Some(gateway) = Gateway::shared().await else { return };
+    let labelled = |more: Value| {
+        let mut shop = gateway.service("shop", more);
+        shop["metadata"]["labels"] =
+            json!({ "team": "red", "version": "v1.2.3", "costCenter": "a", "canary": "", "octelium.com/x": "y" });
+        let long = "é\0\n".repeat(20_000);
+        shop["metadata"]["annotations"] =
+            json!({ "Notes": "", "note": long, "octelium.com/description": long, "octelium.com/tags": "eu,EU" });
+        for n in 0..3_000 {
+            shop["metadata"]["annotations"][format!("z{n}")] = json!("\u{202e}");
+        }
+        shop
+    };
+    gateway.apply(&[labelled(json!({}))]).await;
+    let warnings = gateway.ready("service/shop").await["warnings"].to_string();
+    assert!(["`version`", "`costCenter`", "`note`"].iter().all(|key| warnings.contains(key)), "{warnings}");
+    let stored = gateway.api.core().get_service(by_name("shop")).await.unwrap().into_inner().metadata.unwrap();
+    assert_eq!(json!([stored.labels, stored.tags]), json!([{ "team": "red" }, ["eu"]]));
+    assert_eq!(gateway.call("shop").await, 200);
+    gateway.apply(&[labelled(json!({ "isDisabled": true }))]).await;
+    gateway.ready("service/shop").await;
+    assert_ne!(gateway.call("shop").await, 200);
 }
 
 #[tokio::test]

@@ -161,6 +161,8 @@ impl Server {
     fn client(&self, name: &str, namespace: &str) -> Command {
         let mut command = Command::new(program(name));
         command.env_clear().env("HOME", self.directory.path()).env("KUBECONFIG", self.file("admin.kubeconfig"));
+        // `kubectl diff` runs `diff`.
+        command.env("PATH", "/usr/bin:/bin");
         command.args(["--namespace", namespace]);
         command
     }

@@ -114,7 +114,7 @@ pub fn object(kind: &str, name: &str, spec: Value) -> Value {
 /// A Secret whose value is in the Kubernetes Secret `source`.
 pub fn secret(name: &str, source: &str) -> Value {
     let mut secret = object("Secret", name, json!({}));
-    secret["data"] = json!({ "kubernetesSecretRef": { "name": source, "key": "token" } });
+    secret["dataFrom"] = json!({ "kubernetesSecretRef": { "name": source, "key": "token" } });
     secret
 }
 
