@@ -53,6 +53,12 @@ containers:
   enabled: true
   # Private networks (CIDRs) that they may reach, beside public addresses and DNS.
   egress: []
+  # For containers that don't set these fields: resourceRequest, resourceLimit, nodeSelector, tolerations,
+  # serviceAccountName and imagePullSecrets. For example {resourceRequest: {memory: {megabytes: 64}}}.
+  # A change replaces the pods that it affects.
+  defaults: {}
+  # ServiceAccounts that a Service may name. Whoever may write a Service gets their rights.
+  serviceAccounts: []
 
 # Resources as Kubernetes objects in the release's namespace.
 gitops:

@@ -109,6 +109,7 @@ rules:
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch, create, patch, delete]}
 - {apiGroups: [""], resources: [secrets], verbs: [create, patch, delete]}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
+- {apiGroups: [""], resources: [limitranges], verbs: [list, watch]}
 # Custom resources.
 - apiGroups: [octelium.com]
   resources: [clusterconfigs, configs, credentials, groups, identityproviders, namespaces, policies, secrets, services, users]
@@ -201,6 +202,7 @@ metadata:
     app.kubernetes.io/instance: gateway
     app.kubernetes.io/name: octelium
   annotations:
+    octelium.com/containers: '{"defaults":{},"serviceAccounts":[]}'
     octelium.com/volume-size: 10Gi
 spec:
   serviceName: gateway-nodes

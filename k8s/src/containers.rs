@@ -4,7 +4,9 @@
 //! API server doesn't delay the news that a pod is leaving.
 
 mod observed;
+mod pod;
 mod render;
+mod resources;
 mod status;
 mod write;
 
@@ -17,7 +19,7 @@ use std::{
 use octelium_api::container::env::{self, KubernetesSecretRef};
 use octelium_control::{
     Control, Rejection,
-    containers::{Workload, Workloads},
+    containers::{SecretValues, Workload, Workloads},
 };
 use tokio::{
     task::JoinSet,
@@ -86,7 +88,7 @@ struct Controller {
 struct Entry {
     /// `None`: no Service asks for it any more.
     workload: Option<Arc<Workload>>,
-    /// `None` until its Kubernetes Secrets are read.
+    /// `None` until its Kubernetes Secrets, the chart's defaults and the LimitRanges are read.
     wanted: Option<Arc<Wanted>>,
     /// Its objects as the last write left them.
     written: Fingerprints,
@@ -149,12 +151,16 @@ impl Controller {
             () = self.workloads.changed() => return,
             names = self.observed.owner.changed() => {
                 for entry in self.entries.values_mut().filter(|_| !names.is_empty()) {
-                    (entry.written, entry.is_due) = (Fingerprints::default(), true);
+                    entry.written = Fingerprints::default();
+                    entry.start_over();
                 }
                 return;
             }
+            names = self.observed.limit_ranges.changed() => {
+                return self.entries.values_mut().filter(|_| !names.is_empty()).for_each(Entry::start_over);
+            }
             names = self.secrets.changed() => {
-                let uses = |workload: &Workload| references(workload).any(|(_, entry)| names.contains(&entry.name));
+                let uses = |workload: &Workload| secret_names(workload).any(|name| names.contains(name));
                 let users = self.entries.values_mut().filter(|entry| entry.workload.as_deref().is_some_and(uses));
                 return users.for_each(Entry::start_over);
             }
@@ -203,9 +209,10 @@ impl Controller {
             has_changed = true;
         }
         if has_changed {
-            let all = self.workloads.iter().flat_map(|workload| references(workload));
-            self.secrets.want(all.map(|(_, entry)| entry.name.clone()).collect());
+            let all = self.workloads.iter().flat_map(|workload| secret_names(workload));
+            self.secrets.want(all.cloned().collect());
         }
+        let Some((rules, ranges)) = self.observed.rules() else { return };
         for (name, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.wanted.is_none()) {
             let Some(workload) = &entry.workload else { continue };
             let values: Option<Result<BTreeMap<_, _>, _>> = references(workload)
@@ -215,13 +222,27 @@ impl Controller {
                 .collect();
             let Some(values) = values else { continue };
             let invalid = |text| Error::new(400, "InvalidSecret", text);
-            let secrets = values.and_then(|values| workload.secret_values(&values).map_err(invalid));
+            let own = &workload.container;
+            let checked = match rules {
+                Ok(rules) => {
+                    rules.check(own, &self.secrets).map(|allowed| allowed.map(|()| rules.settings(own, &ranges)))
+                }
+                Err(error) => Some(Err(error.clone())),
+            };
+            let Some(pod) = checked else { continue };
+            let made = pod.and_then(|pod| {
+                let secrets = workload.secret_values(&values?).map_err(invalid)?;
+                Ok((SecretValues { revision: pod.revision(own, &secrets.revision), ..secrets }, pod))
+            });
+            let error = made.as_ref().err().cloned();
+            let (secrets, pod) = made.unwrap_or_default();
             entry.wanted = Some(Arc::new(Wanted {
                 name: name.clone(),
                 release: self.release.name.clone(),
                 workload: workload.clone(),
-                error: secrets.as_ref().err().cloned(),
-                secrets: secrets.unwrap_or_default(),
+                secrets,
+                pod,
+                error,
                 egress: self.egress.clone(),
             }));
         }
@@ -282,6 +303,12 @@ impl Controller {
         }
         statuses
     }
+}
+
+/// The Kubernetes Secrets that a container names.
+fn secret_names(workload: &Workload) -> impl Iterator<Item = &String> {
+    let for_pulling = workload.container.image_pull_secrets.iter().map(|secret| &secret.name);
+    references(workload).map(|(_, entry)| &entry.name).chain(for_pulling)
 }
 
 /// The variables that come from Kubernetes Secrets.

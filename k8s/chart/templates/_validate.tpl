@@ -46,6 +46,9 @@
 {{- end -}}
 {{- end -}}
 {{- end -}}
+{{- if has (include "octelium.name" .) (append ($values.containers.serviceAccounts | default list) ($values.containers.defaults).serviceAccountName) -}}
+{{- fail "containers: managed containers can't use the gateway's own ServiceAccount: create another one" -}}
+{{- end -}}
 {{- if and $values.gitops.administrators (not (and $values.gitops.enabled $values.rbac.create)) -}}
 {{- fail "gitops.administrators needs gitops.enabled and rbac.create" -}}
 {{- end -}}

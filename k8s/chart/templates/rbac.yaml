@@ -29,6 +29,7 @@ rules:
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch, create, patch, delete]}
 - {apiGroups: [""], resources: [secrets], verbs: [create, patch, delete]}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
+- {apiGroups: [""], resources: [limitranges], verbs: [list, watch]}
 {{- end }}
 {{- if .Values.gitops.enabled }}
 # Custom resources.

@@ -6,7 +6,10 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- /* The leading node enlarges the claims to this size. */}}
-  {{- include "octelium.metadata" (dict "root" . "annotations" (dict "octelium.com/volume-size" .Values.persistence.size)) | nindent 2 }}
+  {{- $own := dict "octelium.com/volume-size" .Values.persistence.size }}
+  {{- /* It also reads these values here, so that a change of them restarts no gateway. */}}
+  {{- $_ := set $own "octelium.com/containers" (pick .Values.containers "defaults" "serviceAccounts" | toJson) }}
+  {{- include "octelium.metadata" (dict "root" . "annotations" $own) | nindent 2 }}
 spec:
   {{- if not (kindIs "invalid" .Values.replicas) }}
   replicas: {{ .Values.replicas }}

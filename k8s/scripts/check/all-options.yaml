@@ -6,7 +6,10 @@ persistence: {size: 20Gi, initialSize: 5Gi, storageClass: "", annotations: {back
 tls:
   certManager: {enabled: true, issuerRef: {kind: ClusterIssuer, name: public}, extraDnsNames: ["*.prod.example.com"]}
 join: {existingSecret: secret-join, key: token}
-containers: {egress: [10.1.0.0/16, "fd00::/8"]}
+containers:
+  egress: [10.1.0.0/16, "fd00::/8"]
+  defaults: {resourceRequest: {memory: {megabytes: 64}}, nodeSelector: {pool: apps}, imagePullSecrets: [{name: registry}]}
+  serviceAccounts: [apps]
 gitops:
   class: blue
   administrators: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: alice}]

@@ -9,7 +9,11 @@ use std::{
 use kube::{ResourceExt, api::DynamicObject};
 use serde_json::Value;
 
-use super::render::{CONTAINER, CONTAINER_LABEL, RELEASE_LABEL, RENDERED, REPLICAS, REVISION, SECRETS};
+use super::{
+    pod::Rules,
+    render::{CONTAINER, CONTAINER_LABEL, RELEASE_LABEL, RENDERED, REPLICAS, REVISION, SECRETS},
+    resources::{self, Ranges},
+};
 use crate::{
     APP, Error, MANAGED_BY_LABEL, Release, Resource,
     watch::{Reflector, Selector},
@@ -36,19 +40,36 @@ pub struct Observed {
     /// In the order of [`KINDS`].
     pub objects: [Reflector<Object>; 3],
     pub pods: Reflector<Pod>,
-    /// The uid of the release's StatefulSet, unless that is being deleted.
-    pub owner: Reflector<Option<String>>,
+    /// The release's StatefulSet, unless that is being deleted.
+    pub owner: Reflector<Option<Owner>>,
+    pub limit_ranges: Reflector<Ranges>,
+}
+
+#[derive(PartialEq)]
+pub struct Owner {
+    uid: String,
+    rules: Result<Rules, Error>,
 }
 
 impl Observed {
     pub fn new(release: &Release) -> Self {
         let ours = Selector::default().labels(&format!("{MANAGED_BY_LABEL}={APP},{RELEASE_LABEL}={}", release.name));
         let by_name = Selector::default().fields(&format!("metadata.name={}", release.name));
-        let uid = |set: DynamicObject| set.metadata.uid.filter(|_| set.metadata.deletion_timestamp.is_none());
+        let owner = |set: DynamicObject| {
+            let uid = set.uid().filter(|_| set.metadata.deletion_timestamp.is_none())?;
+            Some(Owner { uid, rules: Rules::read(&set) })
+        };
+        let ranges = |object| resources::ranges(&object);
         Self {
             objects: KINDS.map(|kind| Reflector::new(release, kind, ours.clone(), Object::from)),
             pods: Reflector::new(release, Resource::PODS, ours.timeout(POD_WATCH_SECONDS), Pod::from),
-            owner: Reflector::new(release, Resource::namespaced("apps/v1", "statefulsets"), by_name, uid),
+            owner: Reflector::new(release, Resource::namespaced("apps/v1", "statefulsets"), by_name, owner),
+            limit_ranges: Reflector::new(
+                release,
+                Resource::namespaced("v1", "limitranges"),
+                Selector::default(),
+                ranges,
+            ),
         }
     }
 
@@ -73,7 +94,19 @@ impl Observed {
         let is_complete =
             self.objects.iter().all(Reflector::is_complete) && self.pods.is_complete() && self.owner.is_complete();
         let gone = || Error::new(404, "NotFound", "the StatefulSet that `kubernetesRelease` names doesn't exist");
-        is_complete.then(|| self.owner.objects().values().flatten().next().cloned().ok_or_else(gone))
+        is_complete.then(|| self.owner().map(|owner| owner.uid.clone()).ok_or_else(gone))
+    }
+
+    /// What pods are made by; `None` until it is known. A Role that doesn't allow reading LimitRanges holds nothing up.
+    pub fn rules(&self) -> Option<(&Result<Rules, Error>, Ranges)> {
+        let ranges = &self.limit_ranges;
+        let is_known = ranges.is_complete() || ranges.error().is_some_and(|error| !error.is_transient());
+        let owner = self.owner().filter(|_| is_known)?;
+        Some((&owner.rules, ranges.objects().values().flatten().copied().collect()))
+    }
+
+    fn owner(&self) -> Option<&Owner> {
+        self.owner.objects().values().flatten().next()
     }
 }
 

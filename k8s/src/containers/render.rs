@@ -7,6 +7,7 @@ use octelium_api::container::{Probe, Volume, VolumeMount, env, probe, volume};
 use octelium_control::containers::{Login, SecretValues, Workload, digest};
 use serde_json::{Value, json};
 
+use super::pod;
 use crate::{APP, Error, INSTANCE_LABEL, MANAGED_BY_LABEL, NAME_LABEL};
 
 /// Not `app.kubernetes.io/instance`, by which Argo CD may take an object for its own.
@@ -37,7 +38,8 @@ pub struct Wanted {
     pub release: String,
     pub workload: Arc<Workload>,
     pub secrets: SecretValues,
-    /// Why `secrets` is empty. Only the NetworkPolicy is written then.
+    pub pod: pod::Settings,
+    /// Why `secrets` and `pod` are empty. Only the NetworkPolicy is written then.
     pub error: Option<Error>,
     pub egress: Arc<[String]>,
 }
@@ -115,11 +117,17 @@ impl Wanted {
 
     fn pod(&self) -> Value {
         let user = self.workload.user();
+        let own_secret = self.secrets.login.as_ref().map(|_| self.pull_secret());
+        let pull_secrets = own_secret.iter().chain(&self.pod.pull_secrets).map(|name| json!({ "name": name }));
         json!({
-            "automountServiceAccountToken": false,
+            "serviceAccountName": self.pod.service_account,
+            // A ServiceAccount that was chosen decides this itself.
+            "automountServiceAccountToken": self.pod.service_account.is_empty().then_some(false),
+            "nodeSelector": self.pod.node_selector,
+            "tolerations": self.pod.tolerations,
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": DRAIN_SECONDS + 30,
-            "imagePullSecrets": self.secrets.login.as_ref().map(|_| json!([{ "name": self.pull_secret() }])),
+            "imagePullSecrets": pull_secrets.collect::<Value>(),
             "securityContext": {
                 "runAsNonRoot": user.and(Some(true)),
                 "runAsUser": user,
@@ -153,7 +161,7 @@ impl Wanted {
             "args": container.args.iter().map(|word| literal(word)).collect::<Value>(),
             "env": variables.collect::<Value>(),
             "ports": [{ "containerPort": container.port, "protocol": "TCP" }],
-            "resources": self.resources(),
+            "resources": self.pod.resources,
             "volumeMounts": mounts.collect::<Value>(),
             "readinessProbe": probe(&workload.readiness_probe()),
             "livenessProbe": container.liveness_probe.as_ref().map(probe),
@@ -164,19 +172,6 @@ impl Wanted {
                 "capabilities": { "drop": ["ALL"], "add": workload.capabilities() },
             },
         })
-    }
-
-    fn resources(&self) -> Value {
-        let amounts = |millicores: u32, megabytes: u32, disk: u32| {
-            let [memory, disk] = [megabytes, disk].map(|amount| format!("{amount}Mi"));
-            json!({ "cpu": format!("{millicores}m"), "memory": memory, "ephemeral-storage": disk })
-        };
-        let (millicores, megabytes) = self.workload.limits();
-        let mut limits = amounts(millicores, megabytes, 5000);
-        for (name, quantity) in self.workload.container.resource_limit.iter().flat_map(|limit| &limit.ext) {
-            limits[name] = quantity.as_str().into();
-        }
-        json!({ "limits": limits, "requests": amounts(millicores.min(10), megabytes.min(5), 50) })
     }
 
     fn object(&self, api_version: &str, kind: &str, mut spec: Value) -> Value {
@@ -256,7 +251,8 @@ fn prune(value: &mut Value) {
     match value {
         Value::Object(members) => {
             members.retain(|_, member| !member.is_null() && member != "" && *member != json!([]));
-            members.values_mut().for_each(prune);
+            // The label that a selector asks for may be empty.
+            members.iter_mut().filter(|(name, _)| *name != "nodeSelector").for_each(|(_, member)| prune(member));
         }
         Value::Array(items) => items.iter_mut().for_each(prune),
         _ => {}

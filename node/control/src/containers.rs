@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 
 pub use self::{
     admission::Runtime,
-    workload::{Login, SecretValues, Workload, digest},
+    workload::{DEFAULT_MEGABYTES, DEFAULT_MILLICORES, Login, SecretValues, Workload, digest},
 };
 use crate::{Control, Error, Rejection, plan::Actor, random, seal};
 

@@ -56,6 +56,17 @@ async fn apply_says_what_is_missing() {
         assert_eq!(found[0].0, format!("changes[0].spec.config.upstream.container{member}"));
         assert!(found[0].1.contains(hint), "{found:?}");
     }
+    for (member, value) in [
+        ("resourceRequest", json!({ "memory": { "megabytes": 64 } })),
+        ("nodeSelector", json!({ "pool": "apps" })),
+        ("tolerations", json!([{ "operator": "Exists" }])),
+        ("serviceAccountName", json!("apps")),
+        ("imagePullSecrets", json!([{ "name": "registry" }])),
+    ] {
+        let service = managed("api", json!({ "image": "web", "port": 80, member: value }));
+        let found = violations(&with_socket.api.try_apply(&text(&[service])).await.unwrap_err());
+        assert!(found[0].0.ends_with(member) && found[0].1.contains("needs Kubernetes"), "{found:?}");
+    }
     with_socket.api.apply(&[managed("api", json!({ "image": "web", "port": 80 }))]).await;
     shows(&with_socket.api, "Unreachable: containerSocket", "absent.sock").await;
     assert_eq!(with_socket.call(&get("api", "/")).await.short(), (503, "UPSTREAM_NOT_READY"));

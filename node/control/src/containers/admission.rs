@@ -42,7 +42,15 @@ pub fn violations(runtime: Option<Runtime>, draft: &Draft) -> Vec<Violation> {
             mount.map(|at| format!("volumeMounts[{at}].subPath")),
             container.resource_limit.filter(|limit| !limit.ext.is_empty()).map(|_| "resourceLimit.ext".to_owned()),
         ];
-        for member in members.into_iter().flatten() {
+        let of_pods = [
+            ("resourceRequest", container.resource_request.is_some()),
+            ("nodeSelector", !container.node_selector.is_empty()),
+            ("tolerations", !container.tolerations.is_empty()),
+            ("serviceAccountName", !container.service_account_name.is_empty()),
+            ("imagePullSecrets", !container.image_pull_secrets.is_empty()),
+        ];
+        let of_pods = of_pods.map(|(member, is_set)| is_set.then(|| member.to_owned()));
+        for member in members.into_iter().chain(of_pods).flatten() {
             let message = "needs Kubernetes; this node runs containers with Docker or Podman";
             found.push(Violation::at(draft.path_of(&format!("{path}.{member}")), message));
         }

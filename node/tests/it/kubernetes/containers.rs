@@ -1,6 +1,7 @@
 //! Managed containers. The tests play the kubelet: they give pods an address on loopback, and a state.
 
 mod failures;
+mod pods;
 
 use octelium_api::container;
 use octelium_node::config::Settings;

@@ -1,0 +1,107 @@
+//! Where, as whom and with which resources pods run.
+
+use serde_json::{Value, json};
+
+use super::{Stage, values, web, web_with};
+use crate::support::{
+    kubernetes::{Server, eventually},
+    manifest::{managed, merge},
+};
+
+fn built_in(kind: &str, name: &str, more: Value) -> Value {
+    let mut object = json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name } });
+    merge(&mut object, more);
+    object
+}
+
+fn pull_secret(name: &str) -> Value {
+    let data = json!({ ".dockerconfigjson": r#"{"auths": {}}"# });
+    built_in("Secret", name, json!({ "type": "kubernetes.io/dockerconfigjson", "stringData": data }))
+}
+
+impl Stage {
+    /// Waits until Kubernetes has admitted a pod of the Service for which `holds`, and returns its `spec`.
+    async fn pod_of(&self, service: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        eventually(&format!("a pod of {service}"), async || {
+            let is_it = |pod: &Value| pod["metadata"]["labels"]["octelium.com/svc"] == service && holds(&pod["spec"]);
+            Some(self.release.list("pods").await.into_iter().find(is_it)?["spec"].take())
+        })
+        .await
+    }
+}
+
+#[tokio::test]
+async fn pods_are_admitted_under_a_limit_range() {
+    let Some(stage) = Stage::new().await else { return };
+    stage.cluster.api.apply(&[managed("early", web())]).await;
+    stage.pod_of("early", |pod| pod["containers"][0]["resources"]["requests"]["memory"] == "5Mi").await;
+    let range = json!({
+        "type": "Container",
+        "min": { "memory": "32Mi", "cpu": "50m" },
+        "max": { "memory": "300M", "ephemeral-storage": "1Gi" },
+        "maxLimitRequestRatio": { "cpu": "4" },
+    });
+    stage.release.apply(built_in("LimitRange", "range", json!({ "spec": { "limits": [range] } }))).await;
+    let request = json!({ "cpu": { "millicores": 100 }, "memory": { "megabytes": 64 } });
+    stage.cluster.api.apply(&[managed("own", web_with(json!({ "resourceRequest": request })))]).await;
+    for (service, memory, cpu, cpu_limit) in [("early", "32Mi", "250m", "1"), ("own", "64Mi", "100m", "400m")] {
+        let expected = json!({
+            "requests": { "cpu": cpu, "memory": memory, "ephemeral-storage": "50Mi" },
+            "limits": { "cpu": cpu_limit, "memory": "300M", "ephemeral-storage": "1Gi" },
+        });
+        stage.pod_of(service, |pod| pod["containers"][0]["resources"] == expected).await;
+    }
+}
+
+#[tokio::test]
+async fn a_service_overrides_the_defaults_of_the_chart_and_gains_nothing_of_the_gateway() {
+    let Some(server) = Server::shared().await else { return };
+    let with = |pool: &str| {
+        let defaults = json!({
+            "resourceRequest": { "memory": { "megabytes": 64 } },
+            "nodeSelector": { "pool": pool },
+            "tolerations": [{ "key": "apps", "operator": "Exists" }],
+            "serviceAccountName": "apps",
+            "imagePullSecrets": [{ "name": "shared" }],
+        });
+        let mut values = values();
+        values["containers"] = json!({ "defaults": defaults, "serviceAccounts": ["billing"] });
+        values
+    };
+    let stage = Stage::of(server.install(with("blue")).await).await;
+    let (release, api) = (&stage.release, &stage.cluster.api);
+    let accounts = ["apps", "billing", "admin"].map(|name| built_in("ServiceAccount", name, json!({})));
+    let items = [&accounts[..], &["theirs", "gateway-tls"].map(pull_secret)].concat();
+    release.apply(json!({ "apiVersion": "v1", "kind": "List", "items": items })).await;
+    let own = json!({
+        "nodeSelector": { "node-role.kubernetes.io/edge": "" },
+        "tolerations": [{ "key": "gpu", "value": "a", "effect": "NoExecute", "tolerationSeconds": 0 }],
+        "serviceAccountName": "billing",
+        "imagePullSecrets": [{ "name": "theirs" }],
+    });
+    api.apply(&[managed("plain", web()), managed("own", web_with(own.clone()))]).await;
+    for (service, expected) in [("plain", &with("blue")["containers"]["defaults"]), ("own", &own)] {
+        let pod = stage.pod_of(service, |_| true).await;
+        for member in ["nodeSelector", "serviceAccountName", "imagePullSecrets"] {
+            assert_eq!(pod[member], expected[member], "{service}");
+        }
+        assert_eq!(pod["tolerations"][0], expected["tolerations"][0]);
+        assert_eq!(pod["containers"][0]["resources"]["requests"]["memory"], "64Mi");
+    }
+    server.install_as(&release.namespace, &release.name, with("green")).await;
+    stage.pod_of("plain", |pod| pod["nodeSelector"]["pool"] == "green").await;
+
+    for (more, text) in [
+        (
+            json!({ "serviceAccountName": "gateway" }),
+            "ServiceAccountRefused: ServiceAccount `gateway` is the gateway's",
+        ),
+        (json!({ "serviceAccountName": "admin" }), "ServiceAccountRefused: ServiceAccount `admin` is not allowed"),
+        (json!({ "imagePullSecrets": [{ "name": "gateway-tls" }] }), "SecretRefused"),
+        (json!({ "imagePullSecrets": [{ "name": "absent" }] }), "SecretNotFound"),
+    ] {
+        api.apply(&[managed("greedy", web_with(more))]).await;
+        stage.shows("greedy", text).await;
+    }
+    stage.objects("deployments", 2).await;
+}
