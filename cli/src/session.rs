@@ -53,6 +53,8 @@ pub const NO_ASSERTIONS: &str = "the server has no log-in by assertion; use an a
 
 /// The metadata for the refresh token, in calls about the Session itself.
 const REFRESH_TOKEN: &str = "x-octelium-refresh-token";
+/// The metadata of a refusal that may be due to the node's clock.
+const CLOCK_SKEW: &str = "x-octelium-clock-skew";
 /// Pauses between attempts at an unavailable server.
 const PAUSES: [Duration; 5] = [
     Duration::from_millis(200),
@@ -398,6 +400,12 @@ impl Cluster {
                     Ok(token) => return self.keep(locked, token),
                     // It may be too early to renew, or the server is busy. The old token is still valid.
                     Err(_) if age == TokenAge::Stale => return Ok(entry.access_token().to_owned()),
+                    // The Session works again when the node's clock is corrected, so only a new one replaces it.
+                    Err(status) if status.metadata().contains_key(CLOCK_SKEW) => {
+                        if self.configured_token()?.is_none() {
+                            return Err(exit::Error::new(Exit::Unauthenticated, output::plain(status.message())).into());
+                        }
+                    }
                     Err(status) if status.code() == Code::Unauthenticated => self.store(locked, None)?,
                     Err(status) => return Err(rpc::Error::from(status)).context("cannot renew the Session"),
                 }

@@ -64,7 +64,7 @@ pub struct Member {
 }
 
 /// How a node is, in its own words.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
     /// Of its program.
     pub version: String,
@@ -74,6 +74,8 @@ pub struct Status {
     pub decided: u64,
     /// How long it has been running.
     pub up: Duration,
+    /// How far its wall clock is ahead of that of the node that asked, if it tells the time.
+    pub clock_offset_millis: Option<i64>,
 }
 
 /// The name of the key in the state that says that this node is drained.
@@ -128,9 +130,14 @@ impl Replica {
         futures_util::future::join_all(asking).await
     }
 
-    async fn status_of(&self, member: &Member) -> Result<Status, String> {
-        let wire::Status { version, applied, decided, up_seconds, .. } = self.ask_status(member).await?;
-        Ok(Status { version, applied, decided, up: Duration::from_secs(up_seconds) })
+    pub(crate) async fn status_of(&self, member: &Member) -> Result<Status, String> {
+        let before = self.inner.wall_clock.unix_millis();
+        let wire::Status { version, applied, decided, up_seconds, unix_millis, .. } = self.ask_status(member).await?;
+        // It read its clock at some moment of the call. Only a reading outside of that span proves an offset.
+        let span = before.zip(self.inner.wall_clock.unix_millis());
+        let clock_offset_millis =
+            unix_millis.zip(span).map(|(told, (from, to))| told.saturating_sub(told.max(from).min(to)));
+        Ok(Status { version, applied, decided, up: Duration::from_secs(up_seconds), clock_offset_millis })
     }
 
     /// Of the members that answer, the one whose log is the most up to date (Raft §5.4.1); this node among equals.
@@ -165,6 +172,7 @@ impl Replica {
             up_seconds: self.inner.started.elapsed().as_secs(),
             last_term: last.map_or(0, |last| last.leader_id.term),
             last_index: last.map_or(0, |last| last.index),
+            unix_millis: self.inner.wall_clock.unix_millis(),
         }
     }
 

@@ -35,6 +35,7 @@ mod state_machine;
 mod testing;
 mod vote;
 mod voters;
+mod wall_clocks;
 
 pub use command::{Command, Expected, LeaseDemand, LeaseReport, LeaseRequest, Outcome, RESETS_MAX, Requirement, Write};
 pub use directory::{has_begun, peek};

@@ -33,6 +33,7 @@ use crate::{
     state::State,
     state_machine::StateMachine,
     transport::{Link, Network},
+    wall_clocks::WallClock,
 };
 
 /// So many proposals are under way at once; further ones wait.
@@ -129,6 +130,7 @@ pub(crate) struct Inner {
     /// What other nodes may ask of this one; see [`Replica::inspected_by`].
     pub inspected: OnceLock<InspectHandler>,
     pub started: tokio::time::Instant,
+    pub wall_clock: WallClock,
     pub metrics: Metrics,
     /// The leader says that this node lacks what it had acknowledged.
     pub is_reverted: watch::Sender<bool>,
@@ -222,6 +224,7 @@ impl Replica {
                 decided: OnceLock::new(),
                 inspected: OnceLock::new(),
                 started: tokio::time::Instant::now(),
+                wall_clock: WallClock::default(),
                 metrics,
                 is_reverted: watch::Sender::new(false),
                 start: options.start,

@@ -171,6 +171,16 @@ impl ClusterStart {
     pub fn open(&mut self, replica: &Replica, sealing: &SealingKey, served: &Arc<Served>) -> Result<Option<Server>> {
         // The certificate on disk may be lost, or have expired while the whole cluster was off.
         let state = replica.state();
+        let recorded = octelium_control::recorded_unix(|name| nodes::open_key(&state, sealing, name));
+        let skew_seconds = recorded.map_or(0, |at| crate::identity::now_unix().saturating_sub(at));
+        // Such a start may never get as far as comparing clocks with the others.
+        if skew_seconds > RENEW_EVERY.as_secs().cast_signed() {
+            tracing::warn!(
+                skew_seconds,
+                "clock skew: this clock is far ahead of the time that the cluster last recorded. Correct it, unless this node \
+                 was stopped for that long: it may take the certificates of the other nodes for expired"
+            );
+        }
         match join::renew(|name| nodes::open_key(&state, sealing, name), replica.node_id()) {
             Ok(Some(fresh)) => {
                 let is_one_of_several = || replica.known_members().len() > 1;

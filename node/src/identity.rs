@@ -8,12 +8,12 @@ pub mod configured;
 pub(crate) mod pem;
 pub mod secrets;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, ops::Range, sync::Arc};
 
 use anyhow::{Context, Result};
 use arc_swap::ArcSwap;
 use octelium_actors::{router::Routes, view::View};
-use octelium_consensus::boot_time_ns;
+use octelium_control::Control;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
@@ -33,6 +33,7 @@ pub const CA_KEY: &str = "ca/key";
 /// See [`CA_KEY`].
 pub const CA_CERTIFICATE: &str = "ca/certificate";
 
+const DAY_SECONDS: i64 = 24 * 60 * 60;
 const CA_DAYS: i64 = 3650;
 const LEAF_DAYS: i64 = 30;
 /// Certificates kept at most; names come from the routes, so there are no more than Namespaces.
@@ -48,7 +49,7 @@ pub fn generate(domain: &str) -> Result<Vec<(String, Zeroizing<Vec<u8>>)>> {
     params.distinguished_name = name(&format!("Octelium CA of {domain}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-    valid_for(&mut params, CA_DAYS);
+    valid_until(&mut params, now_unix(), CA_DAYS);
     let certificate = params.self_signed(&key).context("signing the cluster's CA")?;
     Ok(vec![
         (CA_KEY.to_owned(), Zeroizing::new(key.serialize_pem().into_bytes())),
@@ -62,11 +63,18 @@ pub(crate) fn name(common: &str) -> DistinguishedName {
     name
 }
 
-#[allow(clippy::disallowed_methods, reason = "certificates are dated by the wall clock")]
-pub(crate) fn valid_for(params: &mut CertificateParams, days: i64) {
-    let now = time::OffsetDateTime::now_utc();
-    params.not_before = now - time::Duration::hours(1);
-    params.not_after = now + time::Duration::days(days);
+pub(crate) fn now_unix() -> i64 {
+    certificate::now().unix_timestamp()
+}
+
+fn date(unix: i64) -> time::OffsetDateTime {
+    time::OffsetDateTime::from_unix_timestamp(unix).unwrap_or_else(|_| certificate::now())
+}
+
+/// Ends `days` after `from_unix`. It begins long ago, so that one made by a clock that is ahead is valid at once.
+pub(crate) fn valid_until(params: &mut CertificateParams, from_unix: i64, days: i64) {
+    params.not_before = rcgen::date_time_ymd(2000, 1, 1);
+    params.not_after = date(from_unix + days * DAY_SECONDS);
 }
 
 /// Makes and finds certificates.
@@ -75,7 +83,15 @@ pub struct Certificates {
     ca: CertificateDer<'static>,
     routes: Arc<View<Routes>>,
     configured: Arc<ConfiguredCertificates>,
-    leaves: ArcSwap<HashMap<String, (u64, Arc<CertifiedKey>)>>,
+    control: Control,
+    leaves: ArcSwap<HashMap<String, Leaf>>,
+}
+
+#[derive(Clone)]
+struct Leaf {
+    key: Arc<CertifiedKey>,
+    /// While the wall clock is in this span of Unix time, it needn't be made anew.
+    fresh: Range<i64>,
 }
 
 impl std::fmt::Debug for Certificates {
@@ -94,11 +110,12 @@ impl Certificates {
         certificate: &[u8],
         configured: Arc<ConfiguredCertificates>,
         routes: Arc<View<Routes>>,
+        control: Control,
     ) -> Result<Self> {
         let key = KeyPair::from_pem(std::str::from_utf8(key)?).context("reading the key of the cluster's CA")?;
         let ca = CertificateDer::from_pem_slice(certificate).context("reading the cluster's CA")?;
         let issuer = Issuer::from_ca_cert_der(&ca, key).context("reading the cluster's CA")?;
-        Ok(Self { issuer, ca, routes, configured, leaves: ArcSwap::default() })
+        Ok(Self { issuer, ca, routes, configured, control, leaves: ArcSwap::default() })
     }
 
     fn leaf(&self, host: &str) -> Option<Arc<CertifiedKey>> {
@@ -109,11 +126,8 @@ impl Certificates {
             return None;
         }
         let parent = if host == &**domain { host } else { host.split_once('.')?.1 };
-        let fresh = Duration::from_secs(LEAF_DAYS.unsigned_abs() * 86_400 / 2);
-        if let Some((made, leaf)) = self.leaves.load().get(parent)
-            && Duration::from_nanos(boot_time_ns().saturating_sub(*made)) < fresh
-        {
-            return Some(leaf.clone());
+        if let Some(leaf) = self.leaves.load().get(parent).filter(|leaf| leaf.fresh.contains(&now_unix())) {
+            return Some(leaf.key.clone());
         }
         match self.sign(parent) {
             Ok(leaf) => {
@@ -125,10 +139,10 @@ impl Certificates {
                     if leaves.len() >= LEAVES_MAX {
                         leaves.clear();
                     }
-                    leaves.insert(parent.to_owned(), (boot_time_ns(), leaf.clone()));
+                    leaves.insert(parent.to_owned(), leaf.clone());
                     leaves
                 });
-                Some(leaf)
+                Some(leaf.key)
             }
             Err(error) => {
                 tracing::error!(%error, parent, "a certificate can't be made");
@@ -138,18 +152,22 @@ impl Certificates {
     }
 
     /// For `parent` and all names one label below it.
-    fn sign(&self, parent: &str) -> Result<Arc<CertifiedKey>> {
+    fn sign(&self, parent: &str) -> Result<Leaf> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::new(vec![parent.to_owned(), format!("*.{parent}")])?;
         params.distinguished_name = name(parent);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        valid_for(&mut params, LEAF_DAYS);
+        // Callers accept it whether this node's clock is right or the cluster's counted time is.
+        let (now, (earliest, latest)) = (now_unix(), self.control.time_span_unix());
+        params.not_before = date(earliest - 60 * 60);
+        params.not_after = date(latest + LEAF_DAYS * DAY_SECONDS);
         let leaf = params.signed_by(&key, &self.issuer)?;
         let key = PrivateKeyDer::try_from(key.serialize_der()).map_err(anyhow::Error::msg)?;
         let signing = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key)?;
-        Ok(Arc::new(CertifiedKey::new(vec![leaf.der().clone(), self.ca.clone()], signing)))
+        let key = Arc::new(CertifiedKey::new(vec![leaf.der().clone(), self.ca.clone()], signing));
+        Ok(Leaf { key, fresh: now - 60..now + LEAF_DAYS * DAY_SECONDS / 2 })
     }
 }
 

@@ -310,7 +310,9 @@ impl Node {
         let certificate = control.open_key(identity::CA_CERTIFICATE).ok_or_else(|| keys_lost(&key_file))?;
         let ca_file = config.data_dir.join(CA);
         write(&ca_file, &certificate, 0o644)?;
-        let certificates = Certificates::open(&key, &certificate, given.clone(), views.routes.clone())?;
+        let certificates =
+            Certificates::open(&key, &certificate, given.clone(), views.routes.clone(), control.clone())?;
+        cluster_tasks.spawn(control.clone().watch_clocks());
         cluster_tasks.spawn(identity::secrets::follow(given.clone(), control.clone()));
         control.set_linter(given.clone());
 

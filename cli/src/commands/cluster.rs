@@ -22,7 +22,8 @@ use crate::{
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// So many characters of an id can name a node.
 const PREFIX_MIN: usize = 4;
-const COLUMNS: [&str; 10] = ["Node", "Address", "Role", "Health", "Gossip", "Log", "Lag", "Applied", "Version", "Up"];
+const COLUMNS: [&str; 11] =
+    ["Node", "Address", "Role", "Health", "Gossip", "Log", "Lag", "Applied", "Version", "Up", "Skew"];
 
 /// The subcommand.
 #[derive(Debug, clap::Args)]
@@ -184,10 +185,9 @@ async fn follow(cluster: &mut Cluster, out: Option<Format>) -> anyhow::Result<()
 
 /// What is worth telling again when it changes: not the time, and not each log entry.
 fn essence(nodes: &Nodes) -> String {
-    let parts = nodes
-        .nodes
-        .iter()
-        .map(|node| format!("{} {} {} {} {}\n", node.id, node.address, role(node), health(node), gossip(node)));
+    let parts = nodes.nodes.iter().map(|node| {
+        format!("{} {} {} {} {} {}\n", node.id, node.address, role(node), health(node), gossip(node), skew(node))
+    });
     nodes.warning.clone() + &parts.collect::<String>()
 }
 
@@ -214,6 +214,7 @@ fn cells(node: &Node) -> Vec<String> {
         of_reachable(node.applied_index.to_string()),
         node.version.clone(),
         of_reachable(time::span(Duration::from_secs(node.up_seconds))),
+        skew(node),
     ]
 }
 
@@ -240,6 +241,21 @@ fn health(node: &Node) -> String {
             }
         }
     }
+}
+
+/// How far its clock is ahead or behind, in whole seconds.
+fn skew(node: &Node) -> String {
+    let Some(seconds) =
+        node.clock_skew_milliseconds.map(|milliseconds| milliseconds.saturating_add(500).div_euclid(1_000))
+    else {
+        return String::new();
+    };
+    let sign = match seconds {
+        ..0 => "-",
+        0 => "",
+        1.. => "+",
+    };
+    format!("{sign}{}", time::span(Duration::from_secs(seconds.unsigned_abs())))
 }
 
 /// What gossip says; nothing of the node that was asked.
@@ -270,6 +286,7 @@ fn document(cluster: &Nodes) -> Value {
             "isHeard": node.is_heard,
             "isReady": node.is_ready,
             "load": node.load,
+            "clockSkewMilliseconds": node.clock_skew_milliseconds,
         })
     });
     json!({ "nodes": nodes.collect::<Vec<_>>(), "warning": cluster.warning })

@@ -15,6 +15,7 @@ fn server() -> Server {
         version: "0.1.0".to_owned(),
         applied_index: 41,
         up_seconds: 90,
+        clock_skew_milliseconds: Some(if role == Role::Leader { 8_639_999_990 } else { -400 }),
         ..Node::default()
     };
     server.put_node(node("00000000000000a1", Role::Leader));
@@ -37,9 +38,21 @@ fn server() -> Server {
 fn the_nodes_are_shown_to_people_and_programs() {
     let server = server();
     let text = server.run(&["cluster", "status"]).out;
-    for part in
-        ["NODE", "00000000000000a1", "leader", "ok", "silent for 65s", "learner", "90s", "GOSSIP", "ready", "silent "]
-    {
+    for part in [
+        "NODE",
+        "00000000000000a1",
+        "leader",
+        "ok",
+        "silent for 65s",
+        "learner",
+        "90s",
+        "GOSSIP",
+        "ready",
+        "silent ",
+        "SKEW",
+        "+100d",
+        " 0s",
+    ] {
         assert!(text.contains(part), "{part}: {text}");
     }
     let json: Value = serde_json::from_str(&server.run(&["cluster", "status", "-o", "json"]).out).unwrap();

@@ -200,6 +200,9 @@ pub struct Status {
     pub last_term: u64,
     #[prost(uint64, tag = "6")]
     pub last_index: u64,
+    /// Its wall clock. Older versions don't tell it.
+    #[prost(int64, optional, tag = "7")]
+    pub unix_millis: Option<i64>,
 }
 
 fn read<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {

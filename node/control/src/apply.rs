@@ -157,7 +157,11 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
                     result.after.clear();
                 });
             }
-            let kept = StoredAnswer { at_unix_nanos: now.unix_nanos(), digest: digest.clone(), answer: Some(answer) };
+            let kept = StoredAnswer {
+                at_unix_nanos: now.counted().unix_nanos(),
+                digest: digest.clone(),
+                answer: Some(answer),
+            };
             let sealed = seal::seal_key(&sealing, &key, &kept.encode_to_vec());
             proposal.writes.push(Write::PutKey { name: key.clone(), sealed });
             proposal.writes.extend(obsolete.iter().map(|name| Write::DeleteKey { name: name.clone() }));

@@ -35,6 +35,8 @@ use crate::{ClientInfo, Inner, plan::Actor, rejection::Rejection, serve::serve};
 
 const SERVICE: &str = "octelium.api.main.auth.v1.MainService";
 const REFRESH_HEADER: &str = "x-octelium-refresh-token";
+/// Marks a refusal after which a client should keep its tokens.
+const CLOCK_SKEW_HEADER: &str = "x-octelium-clock-skew";
 const REFRESH_COOKIE: &str = "octelium_rt";
 
 /// Why a log-in failed, in words for the access log.
@@ -43,6 +45,11 @@ pub enum LoginError {
     /// The token or secret is wrong, or isn't valid any more.
     #[error("{0}")]
     InvalidCredentials(String),
+    /// The refresh token, its Session or its Credential has expired by the wall clock alone.
+    #[error(
+        "the Session has expired by the node's clock, which may be wrong: check that clock and try again, or log in again"
+    )]
+    ClockInDoubt,
     /// The User is gone.
     #[error("the User is gone")]
     UserNotFound,
@@ -95,6 +102,11 @@ impl From<LoginError> for Status {
         let mut status = match error {
             LoginError::InvalidCredentials(_) | LoginError::UserNotFound | LoginError::SessionBlocked => {
                 Self::unauthenticated("")
+            }
+            LoginError::ClockInDoubt => {
+                let mut status = Self::unauthenticated(error.to_string());
+                status.metadata_mut().insert(CLOCK_SKEW_HEADER, 1.into());
+                status
             }
             LoginError::TooManySessions { ref user, .. } => Self::permission_denied(format!(
                 "{error}: end some of those that `octeliumctl get session --user {user}` lists, by `octeliumctl delete session NAME`, or \

@@ -87,7 +87,7 @@ pub fn create(
 ) -> Result<(), Rejection> {
     check(passphrase)?;
     let (state, now) = (inner.store.state(), inner.store.now());
-    check_size(bytes(&state, now))?;
+    check_size(bytes(&state, now.confirmed()))?;
     let sealer = file::Sealer::new(passphrase).map_err(unavailable)?;
     sink(sealer.header().to_vec())?;
     let mut records = Records { sealer, sink, count: 0 };
@@ -157,7 +157,7 @@ fn write(
         |what: String| Rejection::new(Code::FailedPrecondition, format!("{what} can't be opened: it is damaged"));
     records.add(Content::Head(Head { created_at: Some(now.timestamp()), domain: inner.store.domain.to_string() }))?;
     for kind in KINDS {
-        for stored in state.list(kind).filter(|stored| is_kept(&stored.object, now)) {
+        for stored in state.list(kind).filter(|stored| is_kept(&stored.object, now.confirmed())) {
             let data = match &stored.sealed {
                 None => None,
                 Some(_) => {

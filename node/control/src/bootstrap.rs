@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 use crate::{
     Control, Error,
     auth::generate,
-    clock::Now,
+    clock::{Now, counted},
     plan::{Actor, MANAGED_PORT, Plan, lasting_reference},
     rejection::Rejection,
     seal, token,
@@ -70,6 +70,7 @@ impl Control {
             }
             let root_init = built_ins(plan, &store.domain)?;
             plan.key(Write::PutKey { name: key_name.clone(), sealed: sealed.clone() });
+            counted::record(plan, &store.sealing);
             for (name, key) in &keys {
                 plan.key(Write::PutKey { name: name.clone(), sealed: seal::seal_key(&store.sealing, name, key) });
             }

@@ -1,5 +1,8 @@
 //! The time of a call: read once, so that everything a call writes agrees.
 
+pub mod counted;
+mod skew;
+
 use std::{
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -8,47 +11,74 @@ use std::{
 use prost_types::Timestamp;
 
 /// Where the time comes from; tests bring their own.
-pub type Clock = Arc<dyn Fn() -> SystemTime + Send + Sync>;
-
-/// The system's clock.
-#[allow(clippy::disallowed_methods, reason = "this is the edge: all else is told the time")]
-pub fn system() -> Clock {
-    Arc::new(SystemTime::now)
+#[derive(Clone)]
+pub struct Clock {
+    /// The time of day, which may be set, also to a wrong value.
+    pub wall: Arc<dyn Fn() -> SystemTime + Send + Sync>,
+    /// The time since some moment in the past, which nobody can set.
+    pub monotonic: Arc<dyn Fn() -> Duration + Send + Sync>,
 }
 
-/// A moment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Now(Duration);
+impl Clock {
+    /// The system's clocks.
+    #[allow(clippy::disallowed_methods, reason = "this is the edge: all else is told the time")]
+    pub fn system() -> Self {
+        let monotonic = Arc::new(|| Duration::from_nanos(octelium_consensus::boot_time_ns()));
+        Self { wall: Arc::new(SystemTime::now), monotonic }
+    }
+
+    /// The wall clock as Unix time; a time before 1970 counts as 1970.
+    pub(crate) fn unix(&self) -> Duration {
+        (self.wall)().duration_since(UNIX_EPOCH).unwrap_or_default()
+    }
+}
+
+pub(crate) fn millis(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// A moment, by the wall clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    wall: Duration,
+    counted: Duration,
+}
 
 impl Now {
-    /// What `clock` says; a clock before 1970 counts as 1970.
-    pub fn read(clock: &Clock) -> Self {
-        Self(clock().duration_since(UNIX_EPOCH).unwrap_or_default())
+    /// The same moment by the [`counted`] time.
+    pub fn counted(self) -> Self {
+        Self { wall: self.counted, ..self }
+    }
+
+    /// The latest moment that has passed by both the wall clock and the [`counted`] time. The wall clock decides what
+    /// is refused, and this decides what is deleted.
+    pub fn confirmed(self) -> Self {
+        Self { wall: self.wall.min(self.counted), ..self }
     }
 
     /// In seconds of Unix time.
     pub fn unix(self) -> i64 {
-        i64::try_from(self.0.as_secs()).unwrap_or(i64::MAX)
+        i64::try_from(self.wall.as_secs()).unwrap_or(i64::MAX)
     }
 
     /// In nanoseconds of Unix time.
     pub fn unix_nanos(self) -> i64 {
-        i64::try_from(self.0.as_nanos()).unwrap_or(i64::MAX)
+        i64::try_from(self.wall.as_nanos()).unwrap_or(i64::MAX)
     }
 
     /// As resources hold it.
     pub fn timestamp(self) -> Timestamp {
-        let nanos = i32::try_from(self.0.subsec_nanos()).unwrap_or_default();
+        let nanos = i32::try_from(self.wall.subsec_nanos()).unwrap_or_default();
         Timestamp { seconds: self.unix(), nanos }
     }
 
     /// As resources hold it, later by `by`.
     pub fn later(self, by: Duration) -> Timestamp {
-        Self(self.0.saturating_add(by)).timestamp()
+        Self { wall: self.wall.saturating_add(by), ..self }.timestamp()
     }
 
     /// As the system has it.
     pub fn system_time(self) -> SystemTime {
-        UNIX_EPOCH + self.0
+        UNIX_EPOCH + self.wall
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use octelium_api::{Kind, Object};
 use octelium_consensus::State;
 
-use crate::{Control, bootstrap::ROOT, clock::Now};
+use crate::{Control, bootstrap::ROOT};
 
 /// From so long before its end on, a Credential is warned of.
 const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
@@ -35,7 +35,7 @@ impl Control {
     pub fn root_ends_soon(&self) -> Option<(Ending, Duration)> {
         let store = &self.inner.store;
         let ending = of_root(&store.state())?;
-        let left = Duration::from_secs(u64::try_from(ending.at_unix - Now::read(&store.clock).unix()).unwrap_or(0));
+        let left = Duration::from_secs(u64::try_from(ending.at_unix - store.now().unix()).unwrap_or(0));
         (left < SOON).then_some((ending, left))
     }
 }

@@ -50,7 +50,7 @@ use zeroize::Zeroizing;
 
 pub use auth::PrivateCause;
 use auth::throttle::Throttle;
-pub use clock::Clock;
+pub use clock::{Clock, counted::recorded_unix};
 pub use grpc::{Grpc, prepare};
 pub use rejection::{Rejection, Violation};
 pub use rescue::Rescued;
@@ -134,7 +134,7 @@ impl Control {
     /// `domain`: the cluster's domain; `public_url`: scheme, host and port under which it is reached from outside, without
     /// a slash at the end.
     pub fn new(replica: Replica, views: Views, sealing: Arc<SealingKey>, domain: &str, public_url: &str) -> Self {
-        Self::with_clock(replica, views, sealing, domain, public_url, clock::system())
+        Self::with_clock(replica, views, sealing, domain, public_url, Clock::system())
     }
 
     /// The same with a clock of the caller's.
@@ -150,11 +150,15 @@ impl Control {
             let views = views.clone();
             move || views.index()
         });
+        replica.set_wall_clock({
+            let clock = clock.clone();
+            move || clock::millis(clock.unix())
+        });
         let recent = Arc::new(OnceLock::<Box<dyn access_log::Source>>::new());
         replica.inspected_by({
             let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
             move |question| {
-                access_log::answer(recent.get().map(Box::as_ref), question, clock())
+                access_log::answer(recent.get().map(Box::as_ref), question, (clock.wall)())
                     .or_else(|| cache::answer(&views, question))
                     .unwrap_or_else(|| rate_limits::answer(&views, question))
             }
@@ -191,6 +195,12 @@ impl Control {
     /// The secret data of a Secret or Config. `None` if it has none, or if it can't be opened.
     pub fn open_data(&self, stored: &octelium_consensus::Stored) -> Option<Zeroizing<Vec<u8>>> {
         seal::open_data(&self.inner.store.sealing, stored)
+    }
+
+    /// The earliest and the latest that it may be now, in seconds of Unix time. They differ while the clock is in doubt.
+    pub fn time_span_unix(&self) -> (i64, i64) {
+        let now = self.inner.store.now();
+        (now.confirmed().unix(), now.unix().max(now.counted().unix()))
     }
 
     /// The replicated state as it moves on.

@@ -82,7 +82,7 @@ impl Control {
             for (name, sealed) in state.keys().filter(|(name, _)| name.starts_with(JOIN_PREFIX)) {
                 let opened = seal::open_key(&store.sealing, name, sealed);
                 match opened.as_deref().and_then(|opened| parse(opened)) {
-                    Some((until, _)) if until > now => waiting += 1,
+                    Some((until, _)) if until > plan.now().confirmed().unix() => waiting += 1,
                     _ => plan.key(Write::DeleteKey { name: name.to_owned() }),
                 }
             }
@@ -161,7 +161,13 @@ impl Control {
 
 /// The nodes of the cluster.
 pub(crate) async fn cluster(inner: &Inner) -> Cluster {
-    look(&inner.store.replica, &inner.store.views.peers.all()).await
+    let (store, peers) = (&inner.store, inner.store.views.peers.all());
+    let (mut cluster, skews) = tokio::join!(look(&store.replica, &peers), store.measure_skews());
+    for node in &mut cluster.nodes {
+        let id = u64::from_str_radix(&node.id, 16).ok();
+        node.clock_skew_milliseconds = id.and_then(|id| skews.of_nodes.get(&id).copied());
+    }
+    cluster
 }
 
 /// The nodes of the cluster, as far as this one can tell: it needs neither a leader nor a majority. `peers`: what gossip says.
@@ -217,7 +223,7 @@ fn node(member: Member, status: Result<Status, String>, peer: Option<&Peer>) -> 
     };
     let is_reachable = status.is_ok();
     let unreachable_reason = status.as_ref().err().cloned().unwrap_or_default();
-    let status = status.unwrap_or(Status { version: String::new(), applied: 0, decided: 0, up: Duration::ZERO });
+    let status = status.unwrap_or_default();
     Node {
         id: format!("{:016x}", member.id),
         address: member.address,
@@ -234,6 +240,7 @@ fn node(member: Member, status: Result<Status, String>, peer: Option<&Peer>) -> 
         is_ready: peer.is_some_and(|peer| peer.is_live && peer.is_ready),
         load: peer.map_or(0, |peer| peer.load),
         unreachable_reason,
+        clock_skew_milliseconds: None,
     }
 }
 

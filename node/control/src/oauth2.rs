@@ -170,7 +170,7 @@ impl From<LoginError> for ErrorResponse {
     fn from(error: LoginError) -> Self {
         let cause = Some(PrivateCause(error.to_string()));
         let response = match error {
-            LoginError::InvalidCredentials(_) => invalid_client(),
+            LoginError::InvalidCredentials(_) | LoginError::ClockInDoubt => invalid_client(),
             LoginError::UserNotFound | LoginError::SessionBlocked => {
                 error_response(StatusCode::BAD_REQUEST, "invalid_client")
             }

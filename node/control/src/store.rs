@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tonic::Code;
 
 use crate::{
-    clock::{Clock, Now},
+    clock::{Clock, Now, counted::Counted},
     containers::Runtime,
     plan::{Actor, Id, Plan, Proposal},
     rejection::Rejection,
@@ -29,7 +29,7 @@ pub struct Store {
     pub views: Views,
     pub sealing: Arc<SealingKey>,
     pub domain: Arc<str>,
-    pub clock: Clock,
+    pub counted: Counted,
     pub container_runtime: OnceLock<Runtime>,
     /// Changes are planned one after another, so that they seldom conflict.
     one_by_one: Mutex<()>,
@@ -62,11 +62,11 @@ pub async fn catch_up(replica: &Replica) -> Result<(), octelium_consensus::Error
 impl Store {
     pub fn new(replica: Replica, views: Views, sealing: Arc<SealingKey>, domain: &str, clock: Clock) -> Self {
         Self {
+            counted: Counted::new(clock, &replica.state(), &sealing),
             replica,
             views,
             sealing,
             domain: domain.into(),
-            clock,
             container_runtime: OnceLock::new(),
             one_by_one: Mutex::new(()),
         }
@@ -77,7 +77,7 @@ impl Store {
     }
 
     pub fn now(&self) -> Now {
-        Now::read(&self.clock)
+        self.counted.now()
     }
 
     /// Waits until this node has every change that any node acknowledged before this call.

@@ -1,5 +1,5 @@
 //! Upkeep: removes Sessions and Credentials whose time is over, which admit nobody anyway, and renews the keys that sign
-//! tokens.
+//! tokens. Both go by the [confirmed](Now::confirmed) time.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,9 @@ impl Control {
     /// If a change can't be committed now; what was removed before stays so.
     pub async fn sweep(&self) -> Result<usize, Error> {
         let store = &self.inner.store;
-        let now = store.now();
+        store.measure_skews().await;
+        store.renew_time_record().await.map_err(|rejection| Error::Rejected(rejection.to_string()))?;
+        let now = store.now().confirmed();
         let state = store.state();
         let kinds = [Kind::Session, Kind::Credential];
         let over = kinds.iter().flat_map(|kind| state.list(*kind)).filter(|stored| is_over(&stored.object, now));
@@ -66,7 +68,7 @@ fn is_over(object: &Object, now: Now) -> bool {
 
 /// Removes those of `over` that still are over. Returns how many resources that were.
 fn remove(plan: &mut Plan, over: &[(Kind, String)]) -> usize {
-    let (state, now) = (plan.state().clone(), plan.now());
+    let (state, now) = (plan.state().clone(), plan.now().confirmed());
     let mut gone = BTreeMap::new();
     for stored in over.iter().filter_map(|(kind, uid)| state.get(*kind, uid)) {
         if !is_over(&stored.object, now) {

@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, Serve
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
-use crate::identity::{name, valid_for};
+use crate::identity::{name, now_unix, valid_until};
 
 const CA_DAYS: i64 = 3650;
 const NODE_DAYS: i64 = 30;
@@ -29,7 +29,7 @@ pub fn generate() -> Result<[Named; 3]> {
     params.distinguished_name = name(&format!("Octelium nodes of {id}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
-    valid_for(&mut params, CA_DAYS);
+    valid_until(&mut params, now_unix(), CA_DAYS);
     let certificate = params.self_signed(&key).context("signing the nodes' CA")?;
     Ok([
         (CLUSTER_ID, Zeroizing::new(id.into_bytes())),
@@ -55,11 +55,18 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// A new certificate for a node, from the opened keys of the cluster.
+    /// A new certificate for a node, from the opened keys of the cluster. The cluster's recorded time keeps a clock that
+    /// is behind from making one that has expired.
     ///
     /// # Errors
     /// If they can't be read.
-    pub fn issue(cluster_id: &[u8], ca_key: &[u8], ca_certificate: &[u8], node: u64) -> Result<Self> {
+    pub fn issue(
+        cluster_id: &[u8],
+        ca_key: &[u8],
+        ca_certificate: &[u8],
+        node: u64,
+        recorded_unix: Option<i64>,
+    ) -> Result<Self> {
         let cluster = std::str::from_utf8(cluster_id)?.parse().context("reading the cluster's id")?;
         let ca_key = KeyPair::from_pem(std::str::from_utf8(ca_key)?).context("reading the key of the nodes' CA")?;
         let ca = CertificateDer::from_pem_slice(ca_certificate).context("reading the nodes' CA")?;
@@ -71,7 +78,7 @@ impl Identity {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        valid_for(&mut params, NODE_DAYS);
+        valid_until(&mut params, now_unix().max(recorded_unix.unwrap_or(0)), NODE_DAYS);
         let certificate = params.signed_by(&key, &issuer)?.der().clone();
         Ok(Self { cluster, node, ca, certificate, key: Zeroizing::new(key.serialize_der()), has_joined: false })
     }

@@ -137,7 +137,7 @@ impl Joined {
         let given: JoinResponse =
             serde_json::from_slice(answer).context("reading the answer to the request to join")?;
         let (key, certificate) = (given.ca_key.as_bytes(), given.ca_certificate.as_bytes());
-        let identity = Identity::issue(cluster.to_string().as_bytes(), key, certificate, node)?;
+        let identity = Identity::issue(cluster.to_string().as_bytes(), key, certificate, node, None)?;
         if tls::digest_of(&identity.ca) != ca_digest {
             bail!("the cluster gave another authority than the one that it was known by");
         }
@@ -198,7 +198,7 @@ pub(crate) async fn call(
 pub fn renew(open: impl Fn(&str) -> Option<Zeroizing<Vec<u8>>>, node: u64) -> Result<Option<Identity>> {
     let keys = (open(CLUSTER_ID), open(CA_KEY), open(CA_CERTIFICATE));
     let (Some(id), Some(key), Some(certificate)) = keys else { return Ok(None) };
-    Identity::issue(&id, &key, &certificate, node).map(Some)
+    Identity::issue(&id, &key, &certificate, node, octelium_control::recorded_unix(open)).map(Some)
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

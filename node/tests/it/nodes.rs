@@ -1,5 +1,7 @@
 //! Several nodes as processes: they find each other by tokens, agree, lose one, and take in nobody else.
 
+mod clocks;
+
 use std::{fs, path::PathBuf, sync::Arc};
 
 use octelium_api::control::{

@@ -130,6 +130,12 @@ fn access_session(plan: &mut Plan, credential: &Credential) -> Result<Id, Reject
         status.last_authentications.iter_mut().for_each(|earlier| earlier.token_id.clear());
         return plan.edit(&stored, session).ok_or_else(gone);
     }
+    // If they only seem expired because the clock is wrong, the replaced token would work again.
+    for stored in state.owned_by(Kind::Session, uid) {
+        if plan.get(Kind::Session, stored.object.uid()).is_some() {
+            plan.drop(stored);
+        }
+    }
     let spec = credential.spec.clone().unwrap_or_default();
     let user: User = match plan.by_name(Kind::User, &spec.user) {
         Some(Object::User(user)) => user.clone(),

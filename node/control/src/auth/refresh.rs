@@ -46,19 +46,26 @@ pub async fn refresh(
 ) -> Result<Option<session::Tokens>, LoginError> {
     let keys = inner.token_keys();
     let token = verify(inner, text)?;
+    if token.expires_unix <= inner.store.now().unix() {
+        return Err(LoginError::ClockInDoubt);
+    }
     let done = inner.store.change(actor, |plan| {
         let Some((stored, mut session)) = owner(plan, &token)? else { return Ok(RefreshOutcome::Revoked) };
         let now = plan.now();
         let status = session.status.clone().unwrap_or_default();
-        if !session::is_live(&session, now) {
+        if !session::is_live(&session, now.confirmed()) {
             return Err(LoginError::invalid_credentials("the Session has expired"));
         }
         if session::is_blocked(&session) {
             return Err(LoginError::SessionBlocked);
         }
         let made_by = status.credential_ref.as_ref().and_then(|by| plan.state().get(Kind::Credential, &by.uid));
-        if made_by.is_some_and(|by| credential::is_withdrawn(&by.object, now)) {
+        let is_withdrawn = |now| made_by.is_some_and(|by| credential::is_withdrawn(&by.object, now));
+        if is_withdrawn(now.confirmed()) {
             return Err(LoginError::invalid_credentials("the Session's Credential is disabled, locked or expired"));
+        }
+        if !session::is_live(&session, now) || is_withdrawn(now) {
+            return Err(LoginError::ClockInDoubt);
         }
         if status.is_browser || status.required_authenticator_ref.is_some() {
             return Err(LoginError::WrongFlow);
@@ -92,7 +99,7 @@ pub async fn log_out(inner: &Inner, actor: &Actor, text: &str) -> Result<(), Log
     let token = verify(inner, text)?;
     let done = inner.store.change(actor, |plan| {
         let Some((stored, session)) = owner(plan, &token)? else { return Ok(RefreshOutcome::Revoked) };
-        if !session::is_unexpired(&session, plan.now()) {
+        if !session::is_unexpired(&session, plan.now().confirmed()) {
             return Err(LoginError::invalid_credentials("the Session has expired"));
         }
         plan.drop(&stored);
@@ -104,8 +111,9 @@ pub async fn log_out(inner: &Inner, actor: &Actor, text: &str) -> Result<(), Log
     }
 }
 
+/// Accepts a token that only the wall clock calls expired: it works again if that clock is set back.
 fn verify(inner: &Inner, text: &str) -> Result<Token, LoginError> {
-    inner.token_keys().verify(text, TokenKind::Refresh, inner.store.now().unix()).map_err(|error| {
+    inner.token_keys().verify(text, TokenKind::Refresh, inner.store.now().confirmed().unix()).map_err(|error| {
         tracing::info!(%error, "a refresh token is refused");
         LoginError::invalid_credentials(error)
     })
@@ -151,8 +159,9 @@ fn is_too_soon(session: &Session, now: Now) -> bool {
         return false;
     }
     let all = std::iter::once(current).chain(&status.last_authentications);
-    let recent = all.filter(|authentication| set_at(authentication) > now.unix() - HOUR_SECONDS).count();
+    let last_hour = now.unix() - HOUR_SECONDS + 1..=now.unix() + session::SKEW_SECONDS_MAX;
+    let recent = all.filter(|authentication| last_hour.contains(&set_at(authentication))).count();
     // The first one was a log-in.
-    let first = status.initial_authentication.as_ref().is_some_and(|first| set_at(first) > now.unix() - HOUR_SECONDS);
+    let first = status.initial_authentication.as_ref().is_some_and(|first| last_hour.contains(&set_at(first)));
     recent.saturating_sub(usize::from(first)) >= EARLY_MAX
 }

@@ -22,6 +22,7 @@ use octelium_api::{
     meta::{self, Metadata, ObjectReference},
 };
 use octelium_consensus::{State, Stored};
+use prost_types::Timestamp;
 use uuid::Uuid;
 
 use super::LoginError;
@@ -43,6 +44,8 @@ pub const LIFE_MIN: Duration = Duration::from_secs(60);
 const SESSIONS_PER_USER_MAX: u32 = 10_000;
 const EARLIER_MAX: usize = 100;
 const USER_AGENT_BYTES_MAX: usize = 220;
+/// A Session whose last authentication is further ahead was dated by a wrong clock.
+pub const SKEW_SECONDS_MAX: i64 = 15 * 60;
 const CLI: &str = "octelium-cli";
 
 /// What a new Session is made from.
@@ -149,12 +152,15 @@ pub fn make(plan: &Plan, new: New) -> Result<Session, LoginError> {
     })
 }
 
-/// The Sessions of a User that can still be used, without those that this change ends.
+/// The Sessions that count towards a User's limit: those that can still be used, without those that this change ends.
+/// One from the future would hold its place until then.
 fn live<'a>(plan: &'a Plan, user_uid: &'a str) -> impl Iterator<Item = (&'a Arc<Stored>, &'a Session)> {
     plan.state().owned_by(Kind::Session, user_uid).filter_map(move |stored| match &stored.object {
         Object::Session(session) => {
             let is_there = plan.get(Kind::Session, stored.object.uid()).is_some();
-            (is_there && belongs_to(session, user_uid) && is_live(session, plan.now())).then_some((stored, session))
+            let counts =
+                is_live(session, plan.now()) && authenticated_unix(session) <= plan.now().unix() + SKEW_SECONDS_MAX;
+            (is_there && belongs_to(session, user_uid) && counts).then_some((stored, session))
         }
         _ => None,
     })
@@ -172,8 +178,10 @@ pub fn end_unused(plan: &mut Plan, user: &User, credential: &Credential) -> bool
     let user_uid = user.metadata.as_ref().map_or("", |metadata| &metadata.uid);
     let ran_out = |session: &Session| {
         let authentication = session.status.as_ref()?.authentication.as_ref()?;
-        let end = authentication.set_at.as_ref()?.seconds.saturating_add(lives(authentication).0);
-        (end <= plan.now().unix()).then_some(end)
+        let (set_at, confirmed) = (authenticated_unix(session), plan.now().confirmed().unix());
+        let end = set_at.saturating_add(lives(authentication).0);
+        // A clock that is in doubt may still measure the age of a token that it has dated itself.
+        (end <= if set_at > confirmed { plan.now().unix() } else { confirmed }).then_some(end)
     };
     let unused = live(plan, user_uid)
         // A locked or rejected Session stays: it keeps its client from making another.
@@ -215,11 +223,14 @@ pub fn info_of_refresh(state: &State, client: &ClientInfo) -> Info {
 
 /// Gives the Session a new authentication, whose tokens live as long as those of its first one.
 pub fn reauthenticate(session: &mut Session, info: Info, now: Now) {
+    // A clock that is behind must not date the Session back: it would be over as soon as the clock is right.
+    let earliest = authenticated_unix(session).min(now.counted().unix());
+    let set_at = if earliest > now.unix() { Timestamp { seconds: earliest, nanos: 0 } } else { now.timestamp() };
     let status = session.status.get_or_insert_default();
     let initial = status.initial_authentication.clone().unwrap_or_default();
     let next = Authentication {
         info: Some(info),
-        set_at: Some(now.timestamp()),
+        set_at: Some(set_at),
         token_id: Uuid::new_v4().to_string(),
         access_token_duration: initial.access_token_duration,
         refresh_token_duration: initial.refresh_token_duration,
@@ -253,7 +264,8 @@ pub fn tokens(session: &Session, keys: &TokenKeys) -> Option<Tokens> {
     let id = Uuid::parse_str(&authentication.token_id).ok()?.as_u128();
     let set_at = authentication.set_at.as_ref()?.seconds;
     let (access_life, refresh_life) = lives(authentication);
-    let mint = |kind, life: i64| keys.mint(&Token { kind, subject, id, expires_unix: set_at.saturating_add(life) });
+    let mint =
+        |kind, life: i64| keys.mint_at(&Token { kind, subject, id, expires_unix: set_at.saturating_add(life) }, set_at);
     Some(Tokens {
         access: mint(TokenKind::Access, access_life),
         refresh: mint(TokenKind::Refresh, refresh_life),
@@ -269,6 +281,12 @@ pub fn lives(authentication: &Authentication) -> (i64, i64) {
         i64::try_from(life.as_secs()).unwrap_or(i64::MAX)
     };
     (seconds(&authentication.access_token_duration), seconds(&authentication.refresh_token_duration))
+}
+
+/// When the Session was last authenticated, in seconds of Unix time.
+fn authenticated_unix(session: &Session) -> i64 {
+    let authentication = session.status.as_ref().and_then(|status| status.authentication.as_ref());
+    authentication.and_then(|authentication| authentication.set_at).map_or(0, |at| at.seconds)
 }
 
 /// Whether the Session hasn't expired.

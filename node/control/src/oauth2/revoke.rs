@@ -26,7 +26,8 @@ pub async fn revoke(inner: &Inner, mut call: Call<'_>) -> Result<(), ErrorRespon
     };
     let text = call.form.remove("token").ok_or_else(|| invalid_request("`token` is missing"))?;
     let keys = inner.token_keys();
-    let now = inner.store.now().unix();
+    // What only a wrong clock calls expired would come back.
+    let now = inner.store.now().confirmed().unix();
     let verify = |kind| keys.verify(&text, kind, now).ok();
     let Some(token) = verify(TokenKind::Access).or_else(|| verify(TokenKind::Refresh)) else { return Ok(()) };
 

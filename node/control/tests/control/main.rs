@@ -9,6 +9,7 @@
 mod apply;
 mod backup;
 mod bootstrap;
+mod clocks;
 mod credentials;
 mod introspection;
 mod kinds;

@@ -37,7 +37,7 @@ use octelium_api::{
     status::{self, BadRequest},
 };
 use octelium_consensus::{Options, Replica, SealingKey};
-use octelium_control::{Caller, ClientInfo, Control, Grpc};
+use octelium_control::{Caller, ClientInfo, Clock, Control, Grpc};
 use octelium_tokens::TokenKind;
 use tempfile::TempDir;
 use tonic::{Code, Request, Status, body::Body};
@@ -57,6 +57,8 @@ pub struct Cluster {
     sealing: Arc<SealingKey>,
     /// Seconds that the clock is ahead of the system's.
     ahead: Arc<AtomicI64>,
+    /// So many of those are an error of the wall clock, not time that has passed.
+    error: Arc<AtomicI64>,
     directory: TempDir,
 }
 
@@ -95,13 +97,17 @@ impl Cluster {
         let views = Views::new(DOMAIN);
         let supervisor = Supervisor::start(views.clone(), &replica).await.unwrap();
         let offset = ahead.clone();
-        let clock = Arc::new(move || SystemTime::UNIX_EPOCH + Duration::from_secs(now_unix(&offset).unsigned_abs()));
+        let wall = Arc::new(move || SystemTime::UNIX_EPOCH + Duration::from_secs(now_unix(&offset).unsigned_abs()));
+        let error = Arc::new(AtomicI64::new(0));
+        let (offset, wrong) = (ahead.clone(), error.clone());
+        let monotonic = move || Duration::from_secs((now_unix(&offset) - wrong.load(Ordering::Relaxed)).unsigned_abs());
+        let clock = Clock { wall, monotonic: Arc::new(monotonic) };
         let control = Control::with_clock(replica.clone(), views.clone(), sealing.clone(), DOMAIN, PUBLIC_URL, clock);
         let root_token = control
             .bootstrap(vec![("ca/key".to_owned(), format!("a key {}", Uuid::new_v4()).into_bytes().into())])
             .await
             .unwrap();
-        Self { control, replica, views, root_token, supervisor, sealing, ahead, directory }
+        Self { control, replica, views, root_token, supervisor, sealing, ahead, error, directory }
     }
 
     pub fn sealing(&self) -> &SealingKey {
@@ -119,6 +125,12 @@ impl Cluster {
     /// Lets time pass.
     pub fn later(&self, by: Duration) {
         self.ahead.fetch_add(i64::try_from(by.as_secs()).unwrap(), Ordering::Relaxed);
+    }
+
+    /// Moves the wall clock by so many seconds while no time passes.
+    pub fn set_clock(&self, by: i64) {
+        self.ahead.fetch_add(by, Ordering::Relaxed);
+        self.error.fetch_add(by, Ordering::Relaxed);
     }
 
     pub fn now_unix(&self) -> i64 {

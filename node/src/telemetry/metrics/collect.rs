@@ -178,6 +178,11 @@ impl Sources {
             "1 if the data directory's disk has no room for changes, which are refused; requests go on",
             f64::from(u8::from(self.replica.check_disk_space(0).is_err())),
         );
+        out.gauge(
+            "octelium.clock_skew_seconds",
+            "How far this node's clock is ahead of the cluster's time; negative: behind",
+            self.replica.clock_skew_millis() as f64 / 1_000.0,
+        );
         out.gauge("octelium.raft_log_index", "The last entry of this node's log", status.last_log as f64);
         out.gauge("octelium.raft_applied_index", "The last entry that this node applied", status.applied as f64);
         out.gauge("octelium.view_index", "The entry whose state requests are decided by", self.views.index() as f64);
