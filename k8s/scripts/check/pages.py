@@ -9,7 +9,7 @@ RUNNER = "k8s/check"
 
 
 def every_page_that_names_this_check_is_followed(_):
-    book.expect_all_pages(RUNNER, ["kubernetes.md", "gitops.md"])
+    book.expect_all_pages(RUNNER, ["kubernetes.md", "gitops.md", "containers.md"])
 
 
 def the_page_on_installing_works(cluster):
@@ -33,4 +33,15 @@ def the_page_on_gitops_works(cluster):
         reader.run_through("kubectl patch", printing="my-api")
 
 
-CHECKS = [every_page_that_names_this_check_is_followed, the_page_on_installing_works, the_page_on_gitops_works]
+def the_defaults_for_containers_are_accepted(cluster):
+    namespace(cluster, "containers")
+    with book.follow("containers.md", RUNNER, cluster, "containers") as reader:
+        reader.run_through("serviceAccounts", printing="statefulset")
+
+
+CHECKS = [
+    every_page_that_names_this_check_is_followed,
+    the_page_on_installing_works,
+    the_page_on_gitops_works,
+    the_defaults_for_containers_are_accepted,
+]
