@@ -9,6 +9,7 @@ pub mod counter;
 pub mod counters;
 pub mod leases;
 pub mod local;
+mod shares;
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,6 +19,7 @@ use smallvec::SmallVec;
 
 use counter::LocalCounter;
 use counters::{Bounds, LocalCounters, WaitOutcome};
+pub use shares::Owner;
 
 /// The longest wait of a request whose limit isn't known to be reached, while the cluster answers. Most of these are the first of their key.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -62,6 +64,8 @@ pub struct CounterName {
     pub plugin: Arc<str>,
     /// The key, cut off if it is long.
     pub key: Box<str>,
+    /// Whose share of the counters it takes.
+    pub owner: Owner,
 }
 
 impl CounterName {
@@ -71,7 +75,12 @@ impl CounterName {
     /// The name of a counter.
     pub fn new(service_uid: &Arc<str>, plugin: &Arc<str>, key: &str) -> Self {
         let end = key.floor_char_boundary(Self::KEY_BYTES_MAX);
-        Self { service_uid: service_uid.clone(), plugin: plugin.clone(), key: key[..end].into() }
+        Self {
+            service_uid: service_uid.clone(),
+            plugin: plugin.clone(),
+            key: key[..end].into(),
+            owner: Owner::default(),
+        }
     }
 }
 

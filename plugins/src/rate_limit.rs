@@ -1,6 +1,6 @@
 //! Rate limits: whose requests are counted together, whether this one may go on, and what its caller is told.
 
-use std::{collections::HashMap, fmt::Write, net::IpAddr, sync::Arc, time::Duration};
+use std::{borrow::Cow, collections::HashMap, fmt::Write, net::IpAddr, sync::Arc, time::Duration};
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use octelium_api::{
@@ -15,7 +15,7 @@ use octelium_http::{Code, FixedResponse, Rejection};
 use octelium_policy::{EvalError, Expression, Reads, Value};
 
 use crate::{
-    Answer, Call, Host, Plugin, RequestView, Responding, ResponseStep, Source, Spent, Verdict,
+    Answer, Call, Caller, Host, Plugin, RequestView, Responding, ResponseStep, Source, Spent, Verdict,
     compile::{fixed_response, violations},
     step::{InDoubt, PluginType, Step},
 };
@@ -200,6 +200,11 @@ impl ResponseStep for RateLimitHeaders {
 /// Rounded up: whoever waits as long is not too early.
 pub fn whole_seconds(time: Duration) -> u64 {
     time.as_secs() + u64::from(time.subsec_nanos() > 0)
+}
+
+/// Whose share of a node's pools a request uses: its User's, or else that of its address.
+pub fn sharer<'a>(caller: Option<Caller<'a>>, ip: &str) -> Cow<'a, str> {
+    caller.map_or_else(|| network(ip).into(), |caller| caller.user.into())
 }
 
 /// An IPv4 address, or the /64 of an IPv6 address, of which one subscriber has all.

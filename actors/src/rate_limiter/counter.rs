@@ -7,7 +7,7 @@ use std::sync::{
 
 use arc_swap::ArcSwapOption;
 
-use super::{CounterId, CounterName, Rule};
+use super::{CounterId, CounterName, Owner, Rule};
 
 /// A lease as its holder has it: tokens that this node may spend until a moment of its own clock.
 pub struct LocalLease {
@@ -56,14 +56,18 @@ impl LocalLease {
 struct Link {
     lease: Arc<LocalLease>,
     next: Option<Arc<Link>>,
+    /// What remains of the limit beside these leases, as far as this node knows. It is replaced together with them, so that no
+    /// request counts a new lease twice or not at all.
+    unleased: u32,
 }
 
 fn listed(first: Option<&Arc<Link>>) -> impl Iterator<Item = &Arc<LocalLease>> {
     std::iter::successors(first, |link| link.next.as_ref()).map(|link| &link.lease)
 }
 
-fn linked(leases: Vec<Arc<LocalLease>>) -> Option<Arc<Link>> {
-    leases.into_iter().rev().fold(None, |next, lease| Some(Arc::new(Link { lease, next })))
+fn linked(leases: Vec<Arc<LocalLease>>, unleased: u64) -> Option<Arc<Link>> {
+    let unleased = u32::try_from(unleased).unwrap_or(u32::MAX);
+    leases.into_iter().rev().fold(None, |next, lease| Some(Arc::new(Link { lease, next, unleased })))
 }
 
 /// A flag in [`LocalCounter::waiting`], beside the number of waiting requests: the counter is in the queue of the holder of leases.
@@ -72,7 +76,7 @@ const QUEUED: u32 = 1 << 31;
 /// What a request learns when it takes a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Taken {
-    /// The tokens that this node still holds.
+    /// The tokens that this node still holds, and those that the cluster can still grant.
     pub left: u64,
     /// The holder of leases should ask for more.
     pub is_low: bool,
@@ -171,7 +175,8 @@ impl LocalCounter {
     /// Takes a token. `waited`: the request is one of those that wait. Other requests leave enough tokens for these.
     pub(super) fn take(&self, clock: &impl Fn() -> u64, waited: bool) -> Option<Taken> {
         let leases = self.leases.load();
-        let leases = Some(leases.as_ref()?);
+        let first = leases.as_ref()?;
+        let leases = Some(first);
         let now = clock();
         if !waited {
             let waiting = u64::from(self.waiting());
@@ -184,7 +189,7 @@ impl LocalCounter {
             return None;
         }
         let soon = now.saturating_add(u64::from(self.renew_us.load(Relaxed)) * 1_000);
-        let (mut left, mut lasting) = (0, 0);
+        let (mut left, mut lasting) = (u64::from(first.unleased), 0);
         for lease in listed(leases) {
             let its = u64::from(lease.left.load(Relaxed));
             left += its;
@@ -243,6 +248,18 @@ impl LocalCounter {
     /// Notes what the cluster can grant.
     pub(super) fn set_free(&self, tokens: u64) {
         self.free.store(u32::try_from(tokens).unwrap_or(u32::MAX), Relaxed);
+        if self.is_leased() && self.unleased() != self.free() {
+            self.leases.store(linked(self.leases(), tokens));
+        }
+    }
+
+    fn unleased(&self) -> u64 {
+        self.leases.load().as_ref().map_or(0, |first| first.unleased.into())
+    }
+
+    /// Whose share it takes.
+    pub(super) fn owner(&self) -> Owner {
+        self.name.as_ref().map(|name| name.owner).unwrap_or_default()
     }
 
     /// Sets when more is requested: once no more than `tokens` are left in leases that last longer than `renew_ns`.
@@ -283,9 +300,14 @@ impl LocalCounter {
 
     /// Adds a lease.
     pub fn add(&self, lease: Arc<LocalLease>) {
+        self.add_granted(lease, self.free());
+    }
+
+    /// Adds a lease after which the cluster has `free` tokens left.
+    pub(super) fn add_granted(&self, lease: Arc<LocalLease>, free: u64) {
         let mut leases = self.leases();
         leases.push(lease);
-        self.leases.store(linked(leases));
+        self.leases.store(linked(leases, free));
     }
 
     /// Ends the lease `id`; returns it, and how many of its tokens were spent.
@@ -294,7 +316,8 @@ impl LocalCounter {
         let place = leases.iter().position(|lease| lease.id == id)?;
         let lease = leases.remove(place);
         let spent = lease.stop();
-        self.leases.store(linked(leases));
+        // Its unspent tokens go back to the cluster.
+        self.leases.store(linked(leases, self.unleased() + u64::from(lease.granted - spent)));
         self.past_demand.fetch_add(spent, Relaxed);
         Some((lease, spent))
     }

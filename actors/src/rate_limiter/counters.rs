@@ -15,7 +15,7 @@ use hashbrown::{DefaultHashBuilder, HashMap};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
-use super::{Admission, CounterId, CounterName, Rule, SpendError, counter::LocalCounter};
+use super::{Admission, CounterId, CounterName, Rule, SpendError, counter::LocalCounter, shares::Shares};
 
 /// The length of the queue of counters that need tokens. If it is full, a later request of the counter queues it.
 const QUEUE_MAX: usize = 65_536;
@@ -55,6 +55,8 @@ pub struct LocalCounters {
     counters_max: usize,
     waiters_max: usize,
     waiters: AtomicUsize,
+    counter_shares: Shares,
+    waiter_shares: Shares,
     /// One for each counter with waiting requests, by the counter's address. The requests keep the counter alive, so that the address isn't
     /// reused.
     notifiers: Mutex<HashMap<usize, Arc<Notify>>>,
@@ -149,6 +151,8 @@ impl LocalCounters {
             counters_max: bounds.counters_max.get(),
             waiters_max: bounds.waiters_max.get(),
             waiters: AtomicUsize::new(0),
+            counter_shares: Shares::new(bounds.counters_max.get()),
+            waiter_shares: Shares::new(bounds.waiters_max.get()),
             notifiers: Mutex::default(),
             queue,
             queued: Mutex::new(queued),
@@ -196,7 +200,7 @@ impl LocalCounters {
         self.take_held(&counter.0, rule, clock, false)
     }
 
-    /// The counter with this id, which is created if it is new; `None` if there are too many.
+    /// The counter with this id, which is created if it is new; `None` if there are too many, or its owner has.
     pub fn counter(
         &self,
         id: CounterId,
@@ -208,14 +212,18 @@ impl LocalCounters {
         if let Some((counter, ())) = map.get_key_value(&id) {
             return Some(Arc::clone(&counter.0));
         }
+        let counter = LocalCounter::new(id, rule, clock(), name());
+        let owner = counter.owner();
         // Each concurrent request may exceed this bound by one.
-        if self.map.len() >= self.counters_max {
+        if !self.counter_shares.admits(owner, self.map.len(), self.counters_max) {
             self.rejected_at_capacity.fetch_add(1, Relaxed);
             // The holder of leases drops counters out of use.
             self.wake.notify_one();
             return None;
         }
-        map.get_or_insert(Named(Arc::new(LocalCounter::new(id, rule, clock(), name()))), ());
+        if map.try_insert(Named(Arc::new(counter)), ()).is_ok() {
+            self.counter_shares.add(owner);
+        }
         // Another request may have inserted it first, or it was dropped meanwhile.
         map.get_key_value(&id).map(|(counter, ())| Arc::clone(&counter.0))
     }
@@ -252,7 +260,7 @@ impl LocalCounters {
         if taken.is_low {
             self.want(counter);
         }
-        let remaining = taken.left.saturating_add(counter.free()).min(counter.limit().saturating_sub(1));
+        let remaining = taken.left.min(counter.limit().saturating_sub(1));
         let empty_for = if remaining == 0 { counter.empty_for(clock()) } else { None };
         Some(Admission { remaining, reset: Duration::from_nanos(empty_for.unwrap_or(counter.window)) })
     }
@@ -282,11 +290,12 @@ impl LocalCounters {
 
     /// Counts one more waiting request; returns `false` if there are too many. [`Self::end_wait`] reverts it.
     pub fn begin_wait(&self, counter: &LocalCounter) -> bool {
-        if self.waiters.fetch_add(1, Relaxed) >= self.waiters_max {
+        if !self.waiter_shares.admits(counter.owner(), self.waiters.fetch_add(1, Relaxed), self.waiters_max) {
             self.waiters.fetch_sub(1, Relaxed);
             self.rejected_at_capacity.fetch_add(1, Relaxed);
             return false;
         }
+        self.waiter_shares.add(counter.owner());
         let _notifiers = self.notifiers.lock();
         counter.begin_wait();
         true
@@ -298,6 +307,7 @@ impl LocalCounters {
         if counter.end_wait() {
             notifiers.remove(&address(counter));
         }
+        self.waiter_shares.remove(counter.owner());
         self.waiters.fetch_sub(1, Relaxed);
     }
 
@@ -373,12 +383,15 @@ impl LocalCounters {
     /// Drops counters out of use. If there are many, they are dropped before their window has passed: the log still has them.
     pub fn sweep(&self, now: u64) {
         let is_half_full = self.map.len() >= self.counters_max / 2;
-        self.map.pin().retain(|Named(counter), ()| {
+        let map = self.map.pin();
+        for Named(counter) in map.keys() {
             let idle_since = counter.answered_at.load(Relaxed).max(counter.counted_at.load(Relaxed));
             let kept_for = if is_half_full { IDLE_NS } else { counter.window.max(IDLE_NS) };
             let idle = idle_since.saturating_add(kept_for) < now;
             let used = counter.is_queued() || counter.waiting() > 0 || counter.is_leased();
-            !idle || used
-        });
+            if idle && !used && map.remove(&counter.id).is_some() {
+                self.counter_shares.remove(counter.owner());
+            }
+        }
     }
 }

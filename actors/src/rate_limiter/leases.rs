@@ -321,16 +321,17 @@ impl Leases {
 
     /// Takes in the new leases of a counter.
     fn take_in_all(&mut self, id: CounterId, grants: &Grants, now: u64) {
+        let free = grants.availability(&id.0, grants.log_time()).map_or(0, |availability| availability.free);
         for lease in grants.leases(&id.0) {
             // Leases of a former start of this node are never spent.
             let is_ours = lease.node == self.node && grants.is_current(lease);
             if is_ours && lease.id > self.seen {
-                self.take_in(id, lease, now);
+                self.take_in(id, lease, free, now);
             }
         }
     }
 
-    fn take_in(&mut self, id: CounterId, granted: &Lease, now: u64) {
+    fn take_in(&mut self, id: CounterId, granted: &Lease, free: u64, now: u64) {
         let sent = self.sent.iter().find(|(sequence, _)| *sequence as u32 == granted.sequence).map(|(_, at)| *at);
         let counter = self.counters.get(&id);
         let (Some(sent), Some(counter)) = (sent, counter) else {
@@ -345,7 +346,7 @@ impl Leases {
         if self.held.contains_key(&(until, granted.id)) {
             return; // its counter was in two requests
         }
-        counter.add(Arc::new(LocalLease::new(granted.id, until, granted.granted)));
+        counter.add_granted(Arc::new(LocalLease::new(granted.id, until, granted.granted)), free);
         self.counters.wake_some(&counter, granted.granted);
         if granted.class == LeaseClass::Short {
             self.report_at.insert((now + report_every(counter.window), granted.id), Arc::clone(&counter));

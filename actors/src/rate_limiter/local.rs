@@ -8,7 +8,7 @@ use std::{
 use octelium_consensus::boot_time_ns;
 use parking_lot::Mutex;
 
-use super::{Admission, CounterId, SpendError};
+use super::{Admission, CounterId, Owner, SpendError, shares::Shares};
 
 /// Shards, each with a lock of its own, so that workers seldom wait for each other.
 const SHARDS: usize = 64;
@@ -22,6 +22,7 @@ const PARTS: u64 = 64;
 /// Counters of one process.
 pub struct LocalLimits {
     shards: [Mutex<Shard>; SHARDS],
+    shares: Shares,
 }
 
 #[derive(Default)]
@@ -32,7 +33,7 @@ struct Shard {
 
 impl Default for LocalLimits {
     fn default() -> Self {
-        Self { shards: std::array::from_fn(|_| Mutex::default()) }
+        Self { shards: std::array::from_fn(|_| Mutex::default()), shares: Shares::new(COUNTERS_MAX) }
     }
 }
 
@@ -42,6 +43,7 @@ struct Ring {
     parts: VecDeque<Part>,
     admitted: u64,
     window_ns: u64,
+    owner: Owner,
 }
 
 /// Admissions close together, kept as one entry. All count until a window after the last.
@@ -52,32 +54,49 @@ struct Part {
 }
 
 impl LocalLimits {
-    /// Takes one of `limit` admissions in `window`.
+    /// Takes one of `limit` admissions in `window`. `owner` is called if the counter is new.
     ///
     /// # Errors
     /// If there is none, or no room to count.
-    pub fn spend(&self, counter: CounterId, limit: u64, window: Duration) -> Result<Admission, SpendError> {
-        self.spend_at(counter, limit, window, boot_time_ns())
+    pub fn spend(
+        &self,
+        counter: CounterId,
+        limit: u64,
+        window: Duration,
+        owner: impl FnOnce() -> Owner,
+    ) -> Result<Admission, SpendError> {
+        self.spend_at(counter, limit, window, owner, boot_time_ns())
     }
 
-    fn spend_at(&self, counter: CounterId, limit: u64, window: Duration, now: u64) -> Result<Admission, SpendError> {
+    fn spend_at(
+        &self,
+        counter: CounterId,
+        limit: u64,
+        window: Duration,
+        owner: impl FnOnce() -> Owner,
+        now: u64,
+    ) -> Result<Admission, SpendError> {
         let window_ns = u64::try_from(window.as_nanos()).unwrap_or(u64::MAX);
         // The ids are digests: any byte will do.
         let shard = usize::from(counter.digest()[0]) % SHARDS;
         let Some(shard) = self.shards.get(shard) else { return Err(SpendError::Unavailable) };
         let mut shard = shard.lock();
         let Shard { counters, swept_ns } = &mut *shard;
-        if counters.len() >= COUNTERS_MAX / SHARDS && !counters.contains_key(&counter) {
-            // A flood of new keys must not sweep each time.
-            if swept_ns.saturating_add(SWEEP_EVERY_NS) <= now {
-                *swept_ns = now;
-                counters.retain(|_, ring| ring.counts(now));
-            }
-            if counters.len() >= COUNTERS_MAX / SHARDS {
-                return Err(SpendError::Unavailable);
-            }
+        if let Some(ring) = counters.get_mut(&counter) {
+            return ring.spend(limit, window_ns, now);
         }
-        counters.entry(counter).or_default().spend(limit, window_ns, now)
+        let owner = owner();
+        let has_room = |used| self.shares.admits(owner, used, COUNTERS_MAX / SHARDS);
+        // A flood of new keys must not sweep each time.
+        if !has_room(counters.len()) && swept_ns.saturating_add(SWEEP_EVERY_NS) <= now {
+            *swept_ns = now;
+            counters.extract_if(|_, ring| !ring.counts(now)).for_each(|(_, ring)| self.shares.remove(ring.owner));
+        }
+        if !has_room(counters.len()) {
+            return Err(SpendError::Unavailable);
+        }
+        self.shares.add(owner);
+        counters.entry(counter).or_insert(Ring { owner, ..Ring::default() }).spend(limit, window_ns, now)
     }
 }
 
@@ -129,7 +148,7 @@ mod tests {
     #[test]
     fn two_in_three_seconds() {
         let limits = LocalLimits::default();
-        let at = |milliseconds: u64| limits.spend_at(counter(), 2, WINDOW, milliseconds * 1_000_000);
+        let at = |milliseconds: u64| limits.spend_at(counter(), 2, WINDOW, Owner::default, milliseconds * 1_000_000);
         assert_eq!(at(1_000).unwrap().remaining, 1);
         assert_eq!(at(2_000).unwrap().remaining, 0);
         assert_eq!(at(2_500), Err(SpendError::Exceeded { retry_after: Duration::from_millis(1_500) }));
@@ -137,6 +156,22 @@ mod tests {
         assert!(at(4_000).is_ok());
         assert!(at(4_999).is_err());
         assert!(at(5_000).is_ok());
+    }
+
+    #[test]
+    fn a_flood_of_keys_leaves_room_for_other_callers_and_services() {
+        let limits = LocalLimits::default();
+        // All in one shard.
+        let mut keys = (0..).map(|key: u128| CounterId::from_digest(key.to_be_bytes()));
+        let mut fill = |service, caller, now| {
+            let has_room =
+                |key: &CounterId| limits.spend_at(*key, 1, WINDOW, || Owner::numbered(service, caller), now).is_ok();
+            keys.by_ref().take_while(has_room).count()
+        };
+        // As if the other shards had been filled too.
+        (0..COUNTERS_MAX / 2).for_each(|_| limits.shares.add(Owner::numbered(1, 1)));
+        assert_eq!([fill(1, 1, 1), fill(1, 2, 1), fill(2, 3, 1)], [3072, 512, 512]);
+        assert_eq!(fill(1, 1, 4_000_000_000), 3072, "a window later");
     }
 
     proptest! {
@@ -150,7 +185,7 @@ mod tests {
             let mut admitted = Vec::new();
             for gap in gaps {
                 now += gap;
-                if limits.spend_at(counter(), limit, WINDOW, now).is_ok() {
+                if limits.spend_at(counter(), limit, WINDOW, Owner::default, now).is_ok() {
                     admitted.push(now);
                 }
             }

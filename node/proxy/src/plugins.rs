@@ -12,7 +12,7 @@ use std::{pin::pin, rc::Rc, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use octelium_actors::{
-    rate_limiter::{CounterId, CounterName, Rule, SpendError},
+    rate_limiter::{CounterId, CounterName, Owner, Rule, SpendError},
     router::{EffectiveConfig, Route, Routes},
     sessions::SessionEntry,
 };
@@ -21,7 +21,7 @@ use octelium_plugins::{
     Answer, Call, Caller, Host, Origin, Plugin, RequestEdits, RequestHead, Reservation, Selected, Snapshot, Spent,
     Timer, Verdict,
     cache::{Environment, Revalidation},
-    rate_limit::{RateLimit, whole_seconds},
+    rate_limit::{RateLimit, sharer, whole_seconds},
 };
 use octelium_policy::Context;
 use tokio::time::{Instant, timeout_at};
@@ -211,17 +211,18 @@ impl Host for Gateway<'_> {
     }
 
     async fn spend(&mut self, limit: &RateLimit, key: &str) -> Spent {
-        let Self { proxy, route, request, .. } = self;
+        let Self { proxy, route, request, session, .. } = self;
+        let owner = || Owner::new(&route.uid, &sharer(session.map(|session| caller(session)), &request.peer.ip));
         let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
         let result = if limit.is_local {
-            proxy.local_limits.spend(counter, limit.limit, limit.window)
+            proxy.local_limits.spend(counter, limit.limit, limit.window, owner)
         } else {
             let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
             match proxy.views.limiter.try_spend(counter, rule) {
                 Some(admission) => Ok(admission),
                 // Boxed: few requests wait, and none of the others needs the room.
                 None => {
-                    let name = || CounterName::new(&route.uid, &limit.counter, key);
+                    let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
                     request.timeline.begin(|| Operation::LimitWait);
                     let spent = Box::pin(proxy.views.limiter.spend(counter, rule, proxy.rate_limit_wait, name)).await;
                     let is_unanswered = matches!(spent, Err(SpendError::Unavailable));

@@ -87,6 +87,22 @@ async fn callers_are_told_what_is_left_and_when_to_come_back() {
 }
 
 #[tokio::test]
+async fn the_remainder_counts_down() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let limit =
+        plugin("all", json!({ "limit": 100, "window": { "hours": 1 }, "key": { "eval": "ctx.request.http.path" } }));
+    cluster.api.apply(&[service("svc", &upstream.url(), with(json!([limit])))]).await;
+    let (mut connection, token) = (cluster.connect().await, cluster.api.caller("alice").await);
+    for key in 0..30 {
+        for remaining in (if key == 0 { 0 } else { 90 }..100).rev() {
+            let answer = connection.call(&get("svc", &format!("/{key}")).token(&token)).await;
+            let told = answer.header("ratelimit").unwrap();
+            assert!(told.contains(&format!(";r={remaining};")), "{key}: {told}, not {remaining}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn p_g05_a_constant_key_counts_all_callers_together() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let limit = plugin("all", json!({ "window": { "hours": 1 }, "key": { "eval": "'all'" }, "statusCode": 407 }));

@@ -3,7 +3,7 @@ use std::time::Duration;
 use octelium_consensus::{Command, State, state::apply};
 
 use super::*;
-use crate::rate_limiter::{Admission, Rule, SpendError, counters::Bounds};
+use crate::rate_limiter::{Admission, CounterName, Owner, Rule, SpendError, counters::Bounds};
 
 const MS: u64 = 1_000_000;
 
@@ -267,6 +267,37 @@ fn there_is_a_bound_to_counters_and_to_those_who_wait() {
     assert_eq!(counters.len(), 2);
     counters.sweep(70_000 * MS);
     assert_eq!(counters.len(), 1);
+}
+
+#[test]
+fn a_flood_of_keys_leaves_counters_and_places_to_other_callers_and_services() {
+    let most = std::num::NonZeroUsize::new(640).unwrap();
+    let counters = LocalCounters::new(Bounds { counters_max: most, waiters_max: most });
+    let make = |service: u16, caller: u16, key: usize| {
+        let owner = Owner::numbered(service, caller);
+        let name = CounterName { owner, ..CounterName::new(&"uid".into(), &"plugin".into(), "") };
+        counters.counter(id(&format!("{caller} {key}")), rule(1), &|| 0, || Some(Box::new(name)))
+    };
+    let fill = |service, caller| (0..).map_while(|key| make(service, caller, key)).count();
+    assert_eq!([fill(1, 1), fill(1, 2)], [480, 10]);
+    assert_eq!((3..20).map(|caller| fill(1, caller)).sum::<usize>(), 70);
+    assert_eq!(fill(2, 20), 10);
+    counters.sweep(70_000 * MS);
+    assert_eq!(fill(1, 2), 480, "the shares were given back");
+
+    let wait = |counter: Arc<LocalCounter>| (0..).take_while(|_| counters.begin_wait(&counter)).count();
+    assert_eq!([wait(make(1, 2, 0).unwrap()), wait(make(2, 20, 0).unwrap())], [480, 10]);
+}
+
+#[test]
+fn a_request_that_is_woken_by_a_lease_knows_what_is_left_beside_it() {
+    let mut cluster = Cluster::of(1);
+    assert_eq!(cluster.spend(0, "a", rule(100)), None);
+    let request = cluster.request(0).unwrap();
+    cluster.apply(request);
+    // The first half of `absorb`, which wakes the requests on other threads.
+    cluster.nodes[0].leases.take_in_all(id("a"), cluster.state.grants(), cluster.now);
+    assert_eq!(cluster.spend(0, "a", rule(100)).unwrap().remaining, 99);
 }
 
 #[test]
