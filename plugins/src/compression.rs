@@ -3,12 +3,13 @@
 mod coding;
 mod decode;
 mod encode;
+mod etag;
 
 use http::{HeaderValue, StatusCode, header};
 use octelium_api::core::service::spec::config::http::{Compression as Block, compression::Algorithm};
 use octelium_http::{Body, Headers, Response};
 
-pub use self::{coding::Coding, decode::decode};
+pub use self::{coding::Coding, decode::decode, etag::KnownTags};
 use self::{coding::items, encode::Encoding};
 use crate::{Reservation, edits::OF_ENCODED_BODY};
 
@@ -88,11 +89,7 @@ impl Compression {
             headers.remove(name);
         }
         headers.append(&header::CONTENT_ENCODING, &HeaderValue::from_static(coding.name()));
-        // A strong validator promises the same bytes (RFC 9110 §8.8.3.3).
-        if let Some(weak) = headers.get("etag").filter(|tag| !tag.starts_with(b"W/")).map(|tag| [b"W/", tag].concat()) {
-            headers.remove(header::ETAG);
-            headers.try_append(&header::ETAG, &weak);
-        }
+        etag::encode(headers, coding);
     }
 
     fn fits(&self, Response { status, headers, .. }: &Response) -> bool {

@@ -11,7 +11,7 @@ use octelium_api::origin;
 use octelium_http::{Body, FixedResponse, Headers, Interims};
 use octelium_plugins::{
     Effects, RequestHead,
-    compression::{Coding, Compression},
+    compression::{Coding, Compression, KnownTags},
     path::{self, PathRewrite},
 };
 use octelium_policy::Value;
@@ -161,6 +161,8 @@ pub struct Outcome {
     pub effects: Effects,
     /// The coding that the caller accepts, if the configuration compresses responses.
     pub coding: Option<Coding>,
+    /// The tags of compressed responses that the caller has.
+    pub known_tags: KnownTags,
     /// The configured response with which a plugin answered or refused.
     pub fixed_response: Option<Arc<FixedResponse>>,
     /// Why it was refused, if it was.

@@ -67,6 +67,7 @@ impl Handler for Connection {
         // After the plugins, which read and store plain bodies.
         if let Some(compression) = exchange.outcome.compression() {
             compression.apply(exchange.outcome.coding, &mut response, || body::reserve(&exchange.request));
+            exchange.outcome.known_tags.confirm(&mut response);
         }
         // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
         let is_own = exchange.outcome.rejection.is_some() || exchange.request.route.is_none();
@@ -200,6 +201,8 @@ async fn run(
     if let Some(compression) = exchange.outcome.compression() {
         exchange.outcome.coding = compression.negotiate(&exchange.request.headers);
     }
+    let exchange::Request { method, headers, .. } = &mut exchange.request;
+    exchange.outcome.known_tags.decode(method, exchange.outcome.coding, headers);
     let selected = selected?;
     if let Some(config) = config.as_ref().filter(|_| !selected.is_empty())
         && let Some(response) =
@@ -228,6 +231,12 @@ async fn pre_auth(
 ) -> Result<Option<Response>, Rejection> {
     // Plugins may wait. Until the User is known, the caller's address stands for it.
     exchange.charge()?;
+    // A cache in this phase compares tags too. It works only where there is one configuration.
+    let config = route.config.as_ref().filter(|_| route.rules.is_empty());
+    if let Some(compression) = config.and_then(|config| config.compression.as_ref()) {
+        let exchange::Request { method, headers, .. } = &mut exchange.request;
+        exchange.outcome.known_tags.decode(method, compression.negotiate(headers), headers);
+    }
     // Plugins don't see credentials. Authentication still needs the headers as received, so they are put back.
     let reads_headers = route.pre_auth.iter().any(octelium_plugins::Plugin::sees_headers);
     let received = reads_headers.then(|| exchange.request.headers.clone());

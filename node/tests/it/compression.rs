@@ -10,7 +10,7 @@ use tokio::{
 
 use crate::support::{
     cluster::Cluster,
-    http::{get, post},
+    http::{Call, get, post},
     manifest::{only, rule, service},
     soon,
     upstream::{Upstream, answer},
@@ -91,9 +91,54 @@ async fn a_response_is_compressed_as_its_caller_accepts() {
             "{accepted}"
         );
         assert!(all(decoder(coding, &got.body)) == text().as_bytes(), "{accepted}");
-        if coding.is_some() {
+        if let Some(coding) = coding {
             assert!(got.body.len() < text().len() / 3);
-            assert_eq!((got.header("etag"), got.header("accept-ranges")), (Some("W/\"v1\""), None));
+            let tag = format!("\"v1-octelium-{coding}\"");
+            assert_eq!((got.header("etag"), got.header("accept-ranges")), (Some(&*tag), None));
+        }
+    }
+}
+
+#[tokio::test]
+async fn conditional_requests_work_as_they_do_without_compression() {
+    // The last is Apache's, which must get its own suffix back.
+    const TAGS: [&str; 4] = ["\"v1\"", "v1", "W/\"v1\"", "\"v1-gzip\""];
+    let upstream = Upstream::start(|seen| {
+        let tag = TAGS[seen.target[1..].parse::<usize>().unwrap()];
+        let lists = |name| seen.header(name).map(|list| list.split(',').any(|listed| listed.trim() == tag));
+        let (status, body) = match (lists("if-match"), lists("if-none-match"), lists("if-range")) {
+            (Some(false), ..) => ("412 Failed", String::new()),
+            (_, Some(true), _) if seen.method == "PUT" => ("412 Failed", String::new()),
+            (_, Some(true), _) => ("304 Not Modified", String::new()),
+            (.., Some(true)) => ("206 Partial Content", String::new()),
+            _ => ("200 OK", text()),
+        };
+        answer(status, &[("Content-Type", "text/plain"), ("ETag", tag)], body)
+    })
+    .await;
+    let cluster = Cluster::start().await;
+    cluster.api.apply(&[compressing("on", &upstream.url(), json!({}))]).await;
+    for (index, plain) in TAGS.into_iter().enumerate() {
+        let ask = async |method: &str, coding: &str, name: &str, value: &str| {
+            let call = Call::new(method, "on", &format!("/{index}")).header("Accept-Encoding", coding);
+            let got = cluster.call(&call.header(name, value)).await;
+            (got.status, got.header("etag").unwrap().to_owned())
+        };
+        let (_, tag) = ask("GET", "gzip", "Accept", "*/*").await;
+        let is_weak = plain.starts_with("W/");
+        assert_eq!((tag == plain, tag.starts_with("W/")), (is_weak, is_weak));
+        for coding in ["gzip", "identity"] {
+            assert_eq!(ask("PUT", coding, "If-Match", &format!("\"v0\", {tag}")).await.0, 200, "{tag}");
+            assert_eq!(ask("PUT", coding, "If-Match", &tag.replace("v1", "v0")).await.0, 412, "{tag}");
+            assert_eq!(ask("PUT", coding, "If-None-Match", &tag).await.0, 412, "{tag}");
+        }
+        for held in [&*tag, plain] {
+            assert_eq!(ask("GET", "gzip", "If-None-Match", held).await, (304, held.to_owned()));
+        }
+        if !is_weak {
+            assert_eq!(ask("GET", "br", "If-None-Match", &tag).await.0, 200, "another coding");
+            assert_eq!(ask("GET", "gzip", "If-Range", plain).await.0, 206);
+            assert_eq!(ask("GET", "gzip", "If-Range", &tag).await.0, 200, "plain bytes don't continue compressed ones");
         }
     }
 }
