@@ -6,6 +6,8 @@
 mod bypass;
 mod capture;
 mod entry;
+mod eviction;
+mod failure;
 mod fetch;
 pub mod fields;
 mod flight;
@@ -14,6 +16,7 @@ mod invalidation;
 mod key;
 mod lookup;
 mod scope;
+mod share;
 mod stats;
 mod status;
 mod store;
@@ -26,7 +29,6 @@ use std::{
 use octelium_api::{core::service::spec::config::http::plugin, duration, validate::Violation};
 use octelium_http::{Headers, Rejection};
 use octelium_policy::{Expression, Reads, Value};
-use tokio::sync::OwnedSemaphorePermit;
 
 use self::{
     bypass::Bypass,
@@ -37,6 +39,7 @@ use self::{
 pub use self::{
     fetch::is_upstream_failure,
     scope::{Scope, may_cache},
+    share::Permit,
     store::Store,
 };
 use crate::{
@@ -95,7 +98,9 @@ pub struct Environment<'a> {
     pub plugins: [&'a [Plugin]; 2],
     /// The headers that expressions of header rules made for the upstream, `Host` included.
     pub evaluated: Headers,
-    /// The caller's address, if the upstream is told it.
+    /// The caller's address.
+    pub ip: &'a str,
+    /// The same, if the upstream is told it.
     pub forwarded_for: Option<&'a str>,
     /// Whether the upstream gets the caller's own `Forwarded` and `X-Forwarded-*`.
     pub keeps_forwarded: bool,
@@ -117,7 +122,7 @@ pub struct Revalidation {
     /// No more of the body is of use.
     pub body_bytes_max: usize,
     /// Counts it among those of the node.
-    pub permit: OwnedSemaphorePermit,
+    pub permit: Permit,
 }
 
 /// The plugins of a phase that come after a cache of this rank.
@@ -223,7 +228,8 @@ impl Cache {
         hasher.add(self.digest).add(body);
         key::add_request(&mut hasher, custom_key.as_deref(), call, &headers, &environment);
         let has_plugins_behind = key::add_plugins_behind(&mut hasher, call, &environment).ok_or("order")?;
-        Ok(Lookup { key: hasher.finish(), custom_key, control, options: self.options, has_plugins_behind, waits: 0 })
+        let (key, options) = (hasher.finish(), self.options);
+        Ok(Lookup { key, custom_key, control, options, has_plugins_behind, waited: None })
     }
 
     /// Why a request bypasses the cache, as far as its head tells.

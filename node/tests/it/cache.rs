@@ -4,8 +4,10 @@ mod isolation;
 mod purge;
 #[cfg(feature = "lua")]
 mod scripts;
+mod shares;
 mod stale;
 mod suite;
+mod waiting;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -199,6 +201,31 @@ async fn ranges_conditions_and_head_are_answered_from_the_whole_response() {
     assert_eq!((told(&head), head.header("content-length")), ("hit", Some("10")));
     assert_eq!(cluster.call(&get("svc", "/other").header("Cache-Control", "only-if-cached")).await.status, 504);
     upstream.only();
+}
+
+#[tokio::test]
+async fn an_encoded_response_varies_by_accept_encoding_without_saying_so() {
+    let (cluster, _upstream) = start(json!({})).await;
+    for (target, vary) in [("/silent", "x-other"), ("/other", "vary")] {
+        let gzip = asking(target, &[("content-encoding", "gzip"), (vary, "Origin")]).header("Accept-Encoding", "gzip");
+        assert_eq!([told(&cluster.call(&gzip).await), told(&cluster.call(&gzip).await)], [STORED, "hit"]);
+        let plain = cluster.call(&get("svc", target)).await;
+        assert_eq!((told(&plain), plain.header("content-encoding")), ("fwd=vary-miss; stored", None));
+    }
+}
+
+#[tokio::test]
+async fn the_tag_of_a_compressed_response_is_confirmed_from_the_cache() {
+    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    for phase in ["PRE_AUTH", "POST_AUTH"] {
+        let plugins = [plugin("cache", json!({ "phase": phase, "cache": {} }))];
+        let http = json!({ "plugins": plugins, "compression": { "minSize": 1 } });
+        cluster.api.apply(&[anonymous(with_http(&upstream.url(), http))]).await;
+        let call = asking("/", &[("etag", "\"a\""), ("content-type", "text/plain")]).header("Accept-Encoding", "br");
+        let first = cluster.call(&call).await;
+        let again = cluster.call(&call.header("If-None-Match", first.header("etag").unwrap())).await;
+        assert_eq!((again.status, told(&again), again.header("etag")), (304, "hit", first.header("etag")), "{phase}");
+    }
 }
 
 #[tokio::test]

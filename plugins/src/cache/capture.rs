@@ -8,32 +8,31 @@ use std::{
 use bytes::Bytes;
 use http::HeaderMap;
 use octelium_http::{Body, BodyError, Source};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::share::{Holder, Permit, Pool};
 
 /// The part of a body that has arrived.
 pub(super) struct Buffer {
     bytes: Vec<u8>,
     bytes_max: usize,
     /// The capacity of `bytes`, taken from the node's budget.
-    reserved: OwnedSemaphorePermit,
+    reserved: Permit,
 }
 
 impl Buffer {
-    /// `None` if a body of this length is too large, or the budget is used up.
-    pub fn new(length: Option<u64>, bytes_max: usize, budget: &Arc<Semaphore>) -> Option<Self> {
-        let mut buffer =
-            Self { bytes: Vec::new(), bytes_max, reserved: budget.clone().try_acquire_many_owned(0).ok()? };
+    /// `None` if a body of this length is too large, or the holder's share of the budget is used up.
+    pub fn new(length: Option<u64>, bytes_max: usize, budget: &Arc<Pool>, holder: Holder) -> Option<Self> {
+        let mut buffer = Self { bytes: Vec::new(), bytes_max, reserved: budget.take(holder, 0)? };
         buffer.reserve(usize::try_from(length.unwrap_or(0)).ok()?)?;
         Some(buffer)
     }
 
     fn reserve(&mut self, more: usize) -> Option<()> {
         let needed = self.bytes.len().checked_add(more).filter(|needed| *needed <= self.bytes_max)?;
-        let held = self.reserved.num_permits();
+        let held = self.reserved.count();
         if needed > held {
             let capacity = needed.max(2 * held).min(self.bytes_max);
-            let budget = self.reserved.semaphore().clone();
-            self.reserved.merge(budget.try_acquire_many_owned(u32::try_from(capacity - held).ok()?).ok()?);
+            self.reserved.resize(capacity).then_some(())?;
             self.bytes.reserve_exact(capacity - self.bytes.len());
         }
         Some(())
@@ -42,7 +41,7 @@ impl Buffer {
     /// The body keeps its share of the budget until its last reader is done, also after it has left the store.
     fn freeze(mut self) -> Bytes {
         self.bytes.shrink_to_fit();
-        drop(self.reserved.split(self.reserved.num_permits() - self.bytes.len()));
+        self.reserved.resize(self.bytes.len());
         Bytes::from_owner(self)
     }
 }

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use http::{StatusCode, header};
 use octelium_http::{Body, Headers, Response};
 
-use super::{fields, freshness::Freshness, invalidation::Generation, key::Variant, status::push_decimal};
+use super::{
+    fields, freshness::Freshness, invalidation::Generation, key::Variant, share::Holder, status::push_decimal,
+};
 
 /// About what an entry takes apart from its texts, with its place in the store.
 pub(super) const OVERHEAD_BYTES: usize = 1024;
@@ -40,6 +42,7 @@ pub(super) struct Provenance {
     pub purges_passed: AtomicU64,
     pub generation: Generation,
     pub sent: Instant,
+    pub holder: Holder,
 }
 
 /// The headers that are stored of a response that arrived at `now`.

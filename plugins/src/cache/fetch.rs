@@ -1,5 +1,5 @@
 //! Handles the response to a request that the store couldn't answer: stores it, renews an entry by a 304, or puts a
-//! stale entry in place of an error.
+//! stale entry in place of an error. The requests that wait for it learn what became of it.
 
 use std::{
     sync::{Arc, atomic::AtomicU64},
@@ -8,21 +8,25 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, StatusCode, header};
-use octelium_http::{Code, Headers};
+use octelium_http::{Body, Code, Headers};
 
 use super::{
     Environment, Options, Scope, Store,
     bypass::Invalidation,
     capture::{Buffer, capture},
     entry::{self, Entry, Provenance},
-    fields,
-    flight::Leader,
+    failure::{Failure, Page},
+    fields::{self, CacheControl},
+    flight::{Leader, Outcome},
     freshness::{Freshness, Terms},
     key::{self, Digest, Selectors, Variant},
-    lookup::{Lookup, request_headers},
+    lookup::{Lookup, holder, request_headers},
     status::CacheStatus,
 };
 use crate::{Answer, Call, EditError, Host, Origin, RequestEdits, Responding, ResponseStep, response::Degraded};
+
+/// The largest body of an error that is passed on to the requests that wait.
+const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// A request on its way to the upstream.
 pub(super) struct Fetch {
@@ -73,7 +77,7 @@ impl Fetch {
         environment: Environment<'_>,
     ) -> Self {
         let invalidation = Invalidation::of(call, &environment);
-        let headers = request_headers(call, &environment).into_owned();
+        let (headers, holder) = (request_headers(call, &environment).into_owned(), holder(call, &environment));
         let Environment { store, scope, evaluated, forwarded_for, path, started, .. } = environment;
         let (sent, is_read) = (Instant::now(), key::is_read(call.method()));
         let has_authorization = headers.contains_key("authorization") || evaluated.contains_key("authorization");
@@ -103,6 +107,7 @@ impl Fetch {
                 purges_passed: AtomicU64::new(scope.purges.count),
                 generation: store.generations.current(url),
                 sent,
+                holder,
             },
             invalidation,
         }
@@ -128,6 +133,15 @@ impl Fetch {
         if let Some(invalidation) = self.invalidation.take() {
             invalidation.apply(answer);
         }
+        if let Some(leader) = &mut self.leader {
+            leader.outcome = match answer.origin {
+                // Policies decide for each caller which Sessions may serve it.
+                Origin::Refusal(Code::UpstreamDisconnected) => Outcome::Answered,
+                Origin::Refusal(code) if has_failed => Outcome::Failed(Arc::new(Failure::Refusal(code))),
+                _ if has_failed => Outcome::Failed(Arc::new(Failure::error(status, &answer.response.headers, None))),
+                _ => Outcome::Answered,
+            };
+        }
         let counters = self.store.counters(&self.scope);
         let mut told = CacheStatus { forward: Some(self.reason), ..CacheStatus::default() };
         match self.stale.clone() {
@@ -142,6 +156,10 @@ impl Fetch {
                 (told.detail, told.ttl) = (Some("stale-if-error"), Some(stale.freshness.ttl(now)));
                 *answer.response = stale.response(&self.method, &self.headers, now);
                 answer.origin = Origin::Plugin;
+            }
+            _ if has_failed && is_upstreams => {
+                counters.misses.add(1);
+                self.share_error(answer, now);
             }
             _ => {
                 counters.misses.add(1);
@@ -161,6 +179,12 @@ impl Fetch {
         edits: &RequestEdits,
         now: Instant,
     ) -> Option<(Freshness, Variant)> {
+        let (terms, variant) = self.terms_and_variant(headers, edits)?;
+        Some((Freshness::of(status, headers, &terms, now)?, variant))
+    }
+
+    /// `None` if no other request can match a response with these headers.
+    fn terms_and_variant(&self, headers: &Headers, edits: &RequestEdits) -> Option<(Terms, Variant)> {
         let forwarded_for = self.forwarded_for.as_deref();
         let request = Selectors { headers: &self.headers, evaluated: &self.evaluated, forwarded_for };
         let variant = Variant::of(headers, request)?;
@@ -172,7 +196,33 @@ impl Fetch {
             }
             terms.has_authorization |= name == header::AUTHORIZATION && value.is_some();
         }
-        Some((Freshness::of(status, headers, &terms, now)?, variant))
+        Some((terms, variant))
+    }
+
+    /// Lets the followers have the headers and the body of an error too, unless these may be this caller's own.
+    fn share_error(mut self, answer: &mut Answer<'_>, now: Instant) {
+        let response = &mut *answer.response;
+        let Some(mut leader) = self.leader.take().filter(Leader::has_followers) else { return };
+        let Some((terms, variant)) = self.terms_and_variant(&response.headers, answer.edits) else { return };
+        let control = CacheControl::of(&response.headers);
+        // Only the default key keeps callers apart. Under another, `Vary` would have to, and errors often lack it.
+        let is_for_all = self.provenance.custom_key.is_empty() || control.public;
+        let has_cookie = ["set-cookie", "set-cookie2"].iter().any(|name| response.headers.contains_key(name));
+        if control.private || control.no_store || !is_for_all || has_cookie || self.method == Method::HEAD {
+            return;
+        }
+        let Some(buffer) = self.buffer(&response.body, ERROR_BYTES_MAX) else { return };
+        let (status, headers) = (response.status, entry::stored_headers(&response.headers, terms.date_at(now)));
+        response.body = capture(std::mem::take(&mut response.body), buffer, move |body| {
+            let page =
+                body.filter(|_| !self.degraded.get()).map(|body| Page { headers: headers.clone(), body, variant });
+            leader.outcome = Outcome::Failed(Arc::new(Failure::error(status, &headers, page)));
+            drop(leader);
+        });
+    }
+
+    fn buffer(&self, body: &Body, bytes_max: usize) -> Option<Buffer> {
+        Buffer::new(body.length(), bytes_max, &self.store.body_bytes, self.provenance.holder)
     }
 
     fn remove_stale(&self) {
@@ -215,7 +265,7 @@ impl Fetch {
     fn store_response(self, answer: &mut Answer<'_>, now: Instant) -> bool {
         let response = &mut *answer.response;
         let (status, declared) = (response.status, response.headers.get("content-length").and_then(fields::number));
-        let buffer = || Buffer::new(response.body.length(), self.options.body_bytes_max, &self.store.body_bytes);
+        let buffer = || self.buffer(&response.body, self.options.body_bytes_max);
         let judged = self.judge(status, &response.headers, answer.edits, now);
         let Some((judged, buffer)) = judged.and_then(|judged| Some((judged, buffer()?))) else {
             self.give_up();

@@ -42,7 +42,7 @@ pub struct Freshness {
     initial_age: Duration,
     /// The age at which it becomes stale.
     lifetime: Duration,
-    /// Whether a directive forbids serving it stale.
+    /// Whether a directive forbids serving it stale at the caller's request.
     must_revalidate: bool,
     stale_while_revalidate: Duration,
     stale_if_error: Duration,
@@ -88,10 +88,11 @@ impl Freshness {
             200 | 203 | 204 => initial_age + terms.ttl,
             _ => return None,
         };
-        let must_revalidate =
-            control.no_cache || control.must_revalidate || control.proxy_revalidate || control.s_maxage.is_some();
+        let is_never_stale = control.no_cache || control.must_revalidate || control.proxy_revalidate;
+        // `s-maxage` only implies `proxy-revalidate` (RFC 9111 §5.2.2.10): what the response allows explicitly wins.
+        let must_revalidate = is_never_stale || control.s_maxage.is_some();
         let [stale_while_revalidate, stale_if_error] = [control.stale_while_revalidate, control.stale_if_error]
-            .map(|seconds| Duration::from_secs(seconds.filter(|_| !must_revalidate).unwrap_or(0)).min(STALE_MAX));
+            .map(|seconds| Duration::from_secs(seconds.filter(|_| !is_never_stale).unwrap_or(0)).min(STALE_MAX));
         let usable = (lifetime + stale_while_revalidate.max(stale_if_error)).saturating_sub(initial_age);
         (fields::has_validator(headers) || !usable.is_zero()).then(|| Self {
             received,
@@ -126,11 +127,11 @@ impl Freshness {
         let Some(staleness) = age.checked_sub(self.lifetime) else {
             return if is_declined { Reuse::Declined } else { Reuse::Serve };
         };
-        if is_declined || self.must_revalidate {
+        if is_declined {
             Reuse::Stale
         } else if staleness < self.stale_while_revalidate {
             Reuse::ServeAndRevalidate
-        } else if request.max_stale.is_some_and(|most| staleness < Duration::from_secs(most)) {
+        } else if !self.must_revalidate && request.max_stale.is_some_and(|most| staleness < Duration::from_secs(most)) {
             Reuse::Serve
         } else {
             Reuse::Stale

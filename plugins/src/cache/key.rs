@@ -147,6 +147,12 @@ pub(super) struct Selectors<'a> {
     pub forwarded_for: Option<&'a str>,
 }
 
+impl<'a> Selectors<'a> {
+    pub fn of(headers: &'a Headers, environment: &'a Environment<'_>) -> Self {
+        Self { headers, evaluated: &environment.evaluated, forwarded_for: environment.forwarded_for }
+    }
+}
+
 /// The headers that a response varies by, and a digest of their values in its request (RFC 9111 §4.1).
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Variant {
@@ -164,6 +170,10 @@ impl Variant {
             (!matches!(name.as_str(), "*" | "x-request-id" | "traceparent")).then(|| normalized(name.as_ref()))
         });
         let mut names = names.collect::<Option<Vec<_>>>().filter(|names| names.len() <= VARY_NAMES_MAX)?;
+        // Upstreams that compress on request often fail to say so.
+        if fields::list(response, "content-encoding").any(|coding| !coding.eq_ignore_ascii_case(b"identity")) {
+            names.push(b"accept-encoding".to_vec());
+        }
         names.sort();
         names.dedup();
         let variant = Self { names, values: Digest::default() };

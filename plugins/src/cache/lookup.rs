@@ -12,19 +12,21 @@ use octelium_http::{Headers, Rejection, Response};
 use super::{
     Environment, Options, Revalidation,
     entry::Entry,
+    failure::Failure,
     fetch::Fetch,
     fields::CacheControl,
-    flight::Follower,
+    flight::{Follower, Outcome},
     freshness::Reuse,
     key::{Digest, Hasher, Selectors},
+    share::Holder,
     status::CacheStatus,
 };
-use crate::{Call, Effects, Host, Plugin, Verdict, step::Step};
+use crate::{Call, Effects, Host, Plugin, Verdict, rate_limit::sharer, step::Step};
 
 /// How long a request waits for others before it asks the upstream itself.
-const WAIT_MAX: Duration = Duration::from_secs(5);
-/// How often it waits. The first response may turn out to be another variant, or its caller may go away.
-const WAITS_MAX: u8 = 2;
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// How many responses it waits for. The first may turn out to be another variant, or only a part.
+const RESPONSES_MAX: u8 = 2;
 
 /// A request that may be answered from the store.
 pub(super) struct Lookup {
@@ -33,8 +35,16 @@ pub(super) struct Lookup {
     pub control: CacheControl,
     pub options: Options,
     pub has_plugins_behind: bool,
-    /// How often it has waited.
-    pub waits: u8,
+    /// `None` until it has waited for another request.
+    pub waited: Option<Waited>,
+}
+
+/// What came of waiting.
+#[derive(Default)]
+pub(super) struct Waited {
+    responses: u8,
+    is_late: bool,
+    failure: Option<Arc<Failure>>,
 }
 
 /// What the store has for a request.
@@ -63,6 +73,11 @@ pub(super) fn request_headers<'c, H: Host>(call: &'c Call<'_, H>, environment: &
     headers
 }
 
+/// Whose share of the cache a request uses.
+pub(super) fn holder<H: Host>(call: &Call<'_, H>, environment: &Environment<'_>) -> Holder {
+    environment.store.holder(environment.scope, &sharer(call.host.caller(), environment.ip))
+}
+
 impl Lookup {
     /// The verdict, or the request to wait for.
     pub fn attempt<H: Host>(&self, call: &mut Call<'_, H>) -> Result<Result<Verdict, Follower>, Rejection> {
@@ -77,7 +92,7 @@ impl Lookup {
             counters.hits.add(1);
             let mut response = entry.response(call.method(), &headers, now);
             let mut status = CacheStatus { ttl: Some(entry.freshness.ttl(now)), ..CacheStatus::default() };
-            if self.waits > 0 {
+            if self.waited.is_some() {
                 (status.forward, status.is_collapsed) = (Some("miss"), true);
             }
             status.write(&mut response.headers, self.options.uses_x_cache);
@@ -93,8 +108,25 @@ impl Lookup {
             status.write(&mut response.headers, self.options.uses_x_cache);
             return Ok(Ok(Verdict::Respond(response)));
         }
+        if let Some(failure) = self.waited.as_ref().and_then(|waited| waited.failure.as_ref()) {
+            let mut status = CacheStatus { forward: Some("miss"), is_collapsed: true, ..CacheStatus::default() };
+            let mut response = match found.entry.filter(|stale| stale.freshness.covers_error(now)) {
+                Some(stale) => {
+                    counters.hits.add(1);
+                    (status.detail, status.ttl) = (Some("stale-if-error"), Some(stale.freshness.ttl(now)));
+                    stale.response(call.method(), &headers, now)
+                }
+                None => {
+                    counters.misses.add(1);
+                    failure.response(call.method(), Selectors::of(&headers, &environment))?
+                }
+            };
+            status.write(&mut response.headers, self.options.uses_x_cache);
+            return Ok(Ok(Verdict::Respond(response)));
+        }
         let wants_own = self.control.no_cache || self.control.max_age == Some(0);
-        let collapses = found.is_worth_waiting && !wants_own && self.waits < WAITS_MAX;
+        let may_wait = self.waited.as_ref().is_none_or(|waited| !waited.is_late && waited.responses < RESPONSES_MAX);
+        let collapses = found.is_worth_waiting && !wants_own && may_wait;
         let leader = match collapses.then(|| environment.store.flights.join(self.flight(&found))).transpose() {
             Ok(leader) => leader,
             Err(follower) => return Ok(Err(follower)),
@@ -129,8 +161,14 @@ impl Lookup {
     ) -> Result<Verdict, Rejection> {
         let deadline = tokio::time::Instant::now() + WAIT_MAX;
         loop {
-            let is_late = tokio::time::timeout_at(deadline, follower.wait()).await.is_err();
-            self.waits = if is_late { WAITS_MAX } else { self.waits + 1 };
+            let outcome = tokio::time::timeout_at(deadline, follower.wait()).await;
+            let waited = self.waited.get_or_insert_default();
+            match outcome {
+                Ok(Outcome::Unanswered) => {}
+                Ok(Outcome::Answered) => waited.responses += 1,
+                Ok(Outcome::Failed(failure)) => waited.failure = Some(failure),
+                Err(_) => waited.is_late = true,
+            }
             match self.attempt(call)? {
                 Ok(verdict) => return Ok(verdict),
                 Err(next) => follower = next,
@@ -140,13 +178,13 @@ impl Lookup {
 
     fn find(&self, headers: &Headers, environment: &Environment<'_>) -> Found {
         let slot = environment.store.get(&self.key);
+        slot.iter().for_each(|slot| slot.charge.hit());
         let entries = slot.as_ref().map_or(&[][..], |slot| &slot.entries);
         let Some(newest) = entries.first() else {
             return Found { entry: None, variant: Digest::default(), is_worth_waiting: slot.is_none() };
         };
-        let Environment { evaluated, forwarded_for, scope, .. } = environment;
-        let variant = newest.variant.values_in(Selectors { headers, evaluated, forwarded_for: *forwarded_for });
-        let entry = entries.iter().find(|entry| entry.variant.values == variant && scope.is_valid(entry));
+        let variant = newest.variant.values_in(Selectors::of(headers, environment));
+        let entry = entries.iter().find(|entry| entry.variant.values == variant && environment.scope.is_valid(entry));
         Found { entry: entry.cloned(), variant, is_worth_waiting: newest.freshness.was_reusable() }
     }
 
@@ -154,15 +192,19 @@ impl Lookup {
         Hasher::new().add(self.key).add(found.variant).finish()
     }
 
-    /// The request that renews a stale entry; `None` if one is under way, or the node has too many.
+    /// The request that renews a stale entry; `None` if one is under way, or there are too many.
     fn revalidation<H: Host>(
         &self,
         found: Found,
         call: &Call<'_, H>,
         environment: Environment<'_>,
     ) -> Option<Revalidation> {
-        let permit = environment.store.background.clone().try_acquire_owned().ok()?;
-        let leader = environment.store.flights.join(self.flight(&found)).ok()?;
+        let (store, flight) = (environment.store, self.flight(&found));
+        if store.flights.is_fetched(&flight) {
+            return None;
+        }
+        let permit = store.background.take(holder(call, &environment), 1)?;
+        let leader = store.flights.join(flight).ok()?;
         let mut effects = Effects { edits: call.effects.edits.clone(), has_cache: true, ..Effects::default() };
         for name in [header::RANGE, header::IF_RANGE, header::IF_NONE_MATCH, header::IF_MODIFIED_SINCE] {
             effects.edits.remove(name).ok()?;

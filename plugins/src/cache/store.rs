@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    hash::{BuildHasher, RandomState},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -9,37 +10,41 @@ use std::{
 use moka::{Expiry, ops::compute::Op, sync::Cache};
 use octelium_api::control::CacheStats;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use super::{
     entry::{Entry, OVERHEAD_BYTES},
+    eviction::{Charge, Ledger},
     flight::Flights,
     invalidation::Generations,
     key::Digest,
     scope::Scope,
+    share::{Holder, Limits, Pool},
     stats::Counters,
 };
 
 /// The most responses of one key that `Vary` tells apart. The oldest gives way.
 const VARIANTS_MAX: usize = 16;
 /// The most revalidations in the background.
-const BACKGROUND_MAX: usize = 256;
+const BACKGROUND_MAX: Limits = Limits { total: 256, service: 128, caller: 64 };
 /// How long requests don't wait for each other after a response that couldn't be stored.
 const UNCACHEABLE_FOR: Duration = Duration::from_secs(30);
-/// The store evicts after many writes. After an entry of this size it does so at once, to stay within its bound.
+/// What was evicted is freed after many writes, or at once after an entry of this size.
 const LARGE_BYTES: usize = 16 << 10;
 
 /// See the module.
 pub struct Store {
     slots: Cache<Digest, Arc<Slot>, hashbrown::DefaultHashBuilder>,
     bytes_max: usize,
+    /// Never locked while `slots` is called, whose listener locks it.
+    ledger: Arc<Mutex<Ledger>>,
+    holders: RandomState,
     /// By the Service's uid.
     services: Mutex<HashMap<Arc<str>, Partition>>,
     pub(super) flights: Flights,
     pub(super) generations: Generations,
-    /// A permit for each byte of all bodies: arriving, stored, or evicted and still being sent.
-    pub(super) body_bytes: Arc<Semaphore>,
-    pub(super) background: Arc<Semaphore>,
+    /// The bytes of all bodies: arriving, stored, or evicted and still being sent.
+    pub(super) body_bytes: Arc<Pool>,
+    pub(super) background: Arc<Pool>,
 }
 
 /// What the store knows of a Service.
@@ -52,7 +57,7 @@ struct Partition {
 /// The entries of one key, the newest first. Without any, it says that the last response couldn't be stored.
 pub(super) struct Slot {
     pub entries: Vec<Arc<Entry>>,
-    bytes: usize,
+    pub charge: Arc<Charge>,
     counters: Arc<Counters>,
     /// Of the [`Scope`] that it was written in.
     digest: Digest,
@@ -65,22 +70,27 @@ impl Store {
 
     /// An empty store for `bytes_max`. With the bodies in transit it takes up to half as much again.
     pub fn new(bytes_max: usize) -> Self {
-        let slots = Cache::builder()
-            .max_capacity(bytes_max as u64)
-            .weigher(|_, slot: &Arc<Slot>| u32::try_from(slot.bytes).unwrap_or(u32::MAX))
-            .expire_after(Retention)
-            .eviction_listener(|_, slot: Arc<Slot>, _| {
+        let ledger = Arc::<Mutex<Ledger>>::default();
+        let slots = Cache::builder().expire_after(Retention).eviction_listener({
+            let ledger = ledger.clone();
+            move |_, slot: Arc<Slot>, _| {
                 slot.counters.entries.subtract(slot.entries.len());
-                slot.counters.bytes.subtract(slot.bytes);
-            });
+                slot.counters.bytes.subtract(slot.charge.bytes);
+                ledger.lock().remove(&slot.charge);
+            }
+        });
+        // Each limit is above `bytes_max`, so that one caller alone can fill the store and go on replacing entries.
+        let [total, service, caller] = [4, 3, 2].map(|eighths| bytes_max.saturating_add(bytes_max / 8 * eighths));
         Self {
             slots: slots.build_with_hasher(hashbrown::DefaultHashBuilder::default()),
             bytes_max,
+            ledger,
+            holders: RandomState::new(),
             services: Mutex::default(),
             flights: Flights::default(),
             generations: Generations::default(),
-            body_bytes: Arc::new(Semaphore::new(bytes_max + bytes_max / 2)),
-            background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
+            body_bytes: Pool::new(Limits { total, service, caller }),
+            background: Pool::new(BACKGROUND_MAX),
         }
     }
 
@@ -101,13 +111,20 @@ impl Store {
         })
     }
 
+    pub(super) fn holder(&self, scope: &Scope, caller: &str) -> Holder {
+        Holder { service: self.holders.hash_one(&scope.uid), caller: self.holders.hash_one((&scope.uid, caller)) }
+    }
+
     pub(super) fn get(&self, key: &Digest) -> Option<Arc<Slot>> {
         self.slots.get(key)
     }
 
     /// Stores an entry in place of its variant, unless that was fetched later.
     pub(super) fn insert(&self, key: Digest, scope: &Arc<Scope>, entry: Arc<Entry>) {
-        let is_large = entry.bytes() >= LARGE_BYTES;
+        let bytes = entry.bytes();
+        if !self.make_room(entry.provenance.holder, bytes) {
+            return self.slots.invalidate(&key);
+        }
         self.update(key, scope, false, |entries| {
             if entries.iter().any(|old| old.variant == entry.variant && old.provenance.sent > entry.provenance.sent) {
                 return;
@@ -117,7 +134,7 @@ impl Store {
             entries.insert(0, entry);
             entries.truncate(VARIANTS_MAX);
         });
-        if is_large {
+        if bytes >= LARGE_BYTES {
             self.slots.run_pending_tasks();
         }
     }
@@ -128,14 +145,27 @@ impl Store {
 
     /// Notes that waiting for another request of this key is in vain, unless it has entries.
     pub(super) fn mark_uncacheable(&self, key: Digest, scope: &Arc<Scope>) {
-        self.update(key, scope, true, |_| {});
+        if self.make_room(self.holder(scope, ""), OVERHEAD_BYTES) {
+            self.update(key, scope, true, |_| {});
+        }
+    }
+
+    /// Evicts until so many bytes are free. Returns false if the store is too small for them.
+    fn make_room(&self, holder: Holder, bytes: usize) -> bool {
+        let Some(others_max) = self.bytes_max.checked_sub(bytes) else { return false };
+        let evict = || self.ledger.lock().evict(holder, others_max);
+        while let Some(key) = evict() {
+            self.slots.invalidate(&key);
+        }
+        true
     }
 
     /// Edits the valid entries of a key, atomically.
     fn update(&self, key: Digest, scope: &Arc<Scope>, keeps_empty: bool, edit: impl FnOnce(&mut Vec<Arc<Entry>>)) {
         let counters = self.counters(scope).clone();
         self.slots.entry(key).and_compute_with(|old| {
-            let mut entries = old.map(|old| old.value().entries.clone()).unwrap_or_default();
+            let old = old.as_ref().map(|old| old.value());
+            let mut entries = old.map(|old| old.entries.clone()).unwrap_or_default();
             entries.retain(|entry| scope.is_valid(entry));
             edit(&mut entries);
             if entries.is_empty() && !keeps_empty {
@@ -144,7 +174,10 @@ impl Store {
             let bytes = entries.iter().map(|entry| entry.bytes()).sum::<usize>().max(OVERHEAD_BYTES);
             counters.entries.add(entries.len());
             counters.bytes.add(bytes);
-            Op::Put(Arc::new(Slot { entries, bytes, counters, digest: scope.digest, revision: scope.revision }))
+            let holder = entries.first().map_or_else(|| self.holder(scope, ""), |entry| entry.provenance.holder);
+            let charge = Charge::new(key, holder, bytes, old.map(|old| &*old.charge));
+            self.ledger.lock().add(charge.clone());
+            Op::Put(Arc::new(Slot { entries, charge, counters, digest: scope.digest, revision: scope.revision }))
         });
     }
 

@@ -38,6 +38,7 @@ pub(super) fn environment<'a>(gateway: &Gateway<'a>) -> Option<Environment<'a>> 
         config: &config.name,
         plugins: [&route.pre_auth, &config.plugins],
         evaluated: config.headers.as_ref().map(|rules| evaluated.of_request(rules)).unwrap_or_default(),
+        ip: &request.peer.ip,
         forwarded_for: (forwarded == Some(Forwarded::Set)).then_some(&request.peer.ip),
         keeps_forwarded: forwarded == Some(Forwarded::Transparent),
         // With a Session, authentication has checked that.

@@ -83,7 +83,9 @@ async fn no_identity_ever_gets_the_response_of_another() {
             }
             for (user, method, mut connection) in pending {
                 let answer = connection.answer_to(method).await;
-                assert_eq!(answer.header("x-for"), Some(user), "{header}: {answer:?}");
+                // Of another caller's failure it gets the status alone.
+                let is_bare = answer.status == 503 && answer.header("x-for").is_none();
+                assert!(is_bare || answer.header("x-for") == Some(user), "{header}: {user}: {answer:?}");
                 assert!(answer.body.is_empty() || answer.text() == user, "{header}: {answer:?}");
                 hits += usize::from(told(&answer) == "hit");
             }

@@ -51,12 +51,27 @@ async fn a_stale_response_stands_in_for_an_error_where_it_says_so() {
         ("/6", "public", "reset", 502),
         ("/7", "stale-if-error=900, no-cache", "reset", 502),
         ("/8", "stale-if-error=900, proxy-revalidate", "reset", 502),
-        ("/9", "stale-if-error=900, s-maxage=100", "reset", 502),
+        ("/9", "stale-if-error=900, s-maxage=100", "reset", 200),
+        ("/10", "s-maxage=100", "reset", 502),
     ] {
         let stored = cluster.call(&aged(target, directives)).await;
         let answer = cluster.call(&asking(target, &[("status", failure)])).await;
         assert_eq!((answer.status, answer.body == stored.body), (status, status == 200), "{target}");
         assert_eq!(told(&answer).ends_with("detail=stale-if-error"), status == 200);
+    }
+}
+
+#[tokio::test]
+async fn s_maxage_forbids_only_the_staleness_that_the_response_does_not_allow() {
+    let (cluster, _upstream) = start(json!({})).await;
+    for (target, directives, is_hit) in [
+        ("/1", "s-maxage=1, stale-while-revalidate=900", true),
+        ("/2", "s-maxage=1, stale-while-revalidate=59", false),
+        ("/3", "s-maxage=1, stale-while-revalidate=900, proxy-revalidate", false),
+    ] {
+        cluster.call(&aged(target, directives)).await;
+        let answer = cluster.call(&get("svc", target).header("Cache-Control", "max-stale")).await;
+        assert_eq!(told(&answer) == "hit", is_hit, "{directives}");
     }
 }
 
