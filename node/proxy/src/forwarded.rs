@@ -7,7 +7,6 @@ use std::{
 };
 
 use http::{HeaderName, HeaderValue};
-use octelium_actors::router::Route;
 use octelium_http::Headers;
 
 use super::hex;
@@ -43,14 +42,14 @@ pub fn is_forwarded(name: &[u8]) -> bool {
 
 /// Sets the headers without telling who calls: protocol, host and port are those that callers use, addresses are
 /// placeholders. `number` differs for each request. The caller's own headers were removed before.
-pub fn obfuscate(headers: &mut Headers, route: &Route, port: Option<u16>, is_https: bool, number: u64) {
+pub fn obfuscate(headers: &mut Headers, host: &str, port: Option<u16>, is_https: bool, number: u64) {
     headers.append_with(&FORWARDED, |value| {
         value.extend_from_slice(b"for=_octelium-");
         value.extend_from_slice(&hex::digits(number)[..8]);
         value.extend_from_slice(by(is_https).as_bytes());
-        forwarded_host(value, &route.fqdn, port);
+        forwarded_host(value, host, port);
     });
-    headers.append_with(&X_FORWARDED_HOST, |value| authority(value, &route.fqdn, port));
+    headers.append_with(&X_FORWARDED_HOST, |value| authority(value, host, port));
     if let Some(port) = port {
         headers.append_with(&X_FORWARDED_PORT, |value| decimal(value, port));
     }

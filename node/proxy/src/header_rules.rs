@@ -128,7 +128,7 @@ pub fn request(rules: Option<&HeaderRules>, exchange: &Exchange, route: &Route, 
         Forwarded::Obfuscate => {
             forwarded::obfuscate(
                 headers,
-                route,
+                preserved_host(exchange, route),
                 exchange.request.port,
                 exchange.request.peer.is_https,
                 exchange.request.trace.span_id,
@@ -160,12 +160,36 @@ pub fn set_host(
     match rules.map(|rules| &rules.host) {
         None | Some(Host::Upstream) => headers.append(&header::HOST, &upstream.authority),
         Some(Host::Public) => {
-            headers.append_with(&header::HOST, |value| forwarded::authority(value, &route.fqdn, exchange.request.port));
+            let host = preserved_host(exchange, route);
+            headers.append_with(&header::HOST, |value| forwarded::authority(value, host, exchange.request.port));
         }
         Some(Host::Text(text)) => {
             headers.append(&header::HOST, written_host(text, exchange).unwrap_or(&upstream.authority));
         }
     }
+}
+
+/// The Service's name for the upstream: the public one, or inside a tunnel the one that the caller used.
+///
+/// A tunnel admits all names that no public DNS has, and policies don't see them. So only an IP address, `localhost` and
+/// the Service's own names are passed on: with any other, a caller could select another virtual host of the upstream.
+fn preserved_host<'a>(exchange: &'a Exchange, route: &'a Route) -> &'a str {
+    let (Some(tunnel), host) = (&exchange.request.peer.tunnel, exchange.request.host.as_str()) else {
+        return &route.fqdn;
+    };
+    let name = route.reference.name.as_str();
+    let short = name.strip_suffix(".default").unwrap_or(name);
+    let domain = route.fqdn.strip_prefix(short).unwrap_or_default();
+    let private_domain = tunnel.host.strip_prefix(short).unwrap_or_default();
+    let is_own = |label: &str| {
+        host.strip_prefix(label).is_some_and(|rest| ["", ".local", domain, private_domain].contains(&rest))
+    };
+    let is_passed = host == "localhost"
+        || host.ends_with(".localhost")
+        || host.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok()
+        || is_own(short)
+        || is_own(name);
+    if is_passed { host } else { &route.fqdn }
 }
 
 fn written_host<'a>(text: &'a Text, exchange: &'a Exchange) -> Option<&'a HeaderValue> {
@@ -179,7 +203,7 @@ fn written_host<'a>(text: &'a Text, exchange: &'a Exchange) -> Option<&'a Header
 pub fn chosen_host(rules: &HeaderRules, exchange: &Exchange, route: &Route) -> Option<HeaderValue> {
     match &rules.host {
         Host::Upstream => None,
-        Host::Public => HeaderValue::from_str(&exchange.request.authority_of(&route.fqdn)).ok(),
+        Host::Public => HeaderValue::from_str(&exchange.request.authority_of(preserved_host(exchange, route))).ok(),
         Host::Text(text) => written_host(text, exchange).cloned(),
     }
 }

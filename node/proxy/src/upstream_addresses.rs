@@ -111,7 +111,8 @@ impl<'a> Addresses<'a> {
     }
 
     fn is_callers(&self, host: &str) -> bool {
-        host == self.exchange.request.host || *host == *self.fqdn
+        // The public name doesn't lead through the tunnel.
+        host == self.exchange.request.host || *host == *self.fqdn && self.exchange.request.peer.tunnel.is_none()
     }
 
     /// `5; url=…`, as browsers read it.

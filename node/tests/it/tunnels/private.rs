@@ -88,6 +88,30 @@ async fn a_published_service_is_called_as_the_tunnels_user_whatever_the_request_
 }
 
 #[tokio::test]
+async fn a_preserved_host_is_the_one_that_the_caller_used() {
+    let cluster = Cluster::start().await;
+    let upstream = Upstream::start(|seen| {
+        answer("302 Found", &[("Location", &format!("http://{}/next", seen.header("host").unwrap()))], "")
+    })
+    .await;
+    let Some(machine) = Machine::of(&cluster, "alice").await else { return };
+    let local = free();
+    let header = json!({ "host": { "preserve": true }, "forwardedMode": "OBFUSCATE" });
+    cluster.api.apply(&[service("web", &upstream.url(), json!({ "config": { "http": { "header": header } } }))]).await;
+    let _client = machine.connect(&["--publish", &format!("web:{local}")]).await;
+    let mut connection = Connection::plain(local).await;
+    let own = ["localhost", "app.localhost", "127.0.0.1", "[::1]", "web", "web.default.local.octelium.test"];
+    // These could be other virtual hosts of the upstream.
+    let others = ["admin.internal", "web.internal", "admin"].map(|name| (name, "web.octelium.test"));
+    for (used, passed) in own.map(|name| (name, name)).into_iter().chain(others) {
+        let answer = connection.call(&get(&format!("{used}:8080"), "/")).await;
+        assert_eq!(answer.header("location"), Some(&*format!("http://{used}:8080/next")));
+        let seen = upstream.only();
+        assert_eq!([seen.header("host"), seen.header("x-forwarded-host")], [Some(&*format!("{passed}:8080")); 2]);
+    }
+}
+
+#[tokio::test]
 async fn one_client_reaches_what_another_serves_until_its_session_is_locked() {
     let cluster = Cluster::start().await;
     let Some(host) = Machine::of(&cluster, "host").await else { return };
