@@ -5,6 +5,7 @@ use std::{io, path::Path, sync::Arc, time::Duration};
 use anyhow::{Context, bail};
 use hyper_util::rt::TokioIo;
 use octelium_api::text;
+use octelium_tunnel::proxy::{Proxy, Traffic};
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -20,7 +21,7 @@ use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{config::Settings, output};
+use crate::{UsageError, config::Settings, output};
 
 /// For the connection and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,6 +43,15 @@ pub enum Error {
         /// `host:port`
         address: String,
         /// What the system says.
+        #[source]
+        source: io::Error,
+    },
+    /// The proxy doesn't let this program through.
+    #[error("cannot connect to {address}")]
+    Proxy {
+        /// `host:port`, and the proxy.
+        address: String,
+        /// What it says.
         #[source]
         source: io::Error,
     },
@@ -79,7 +89,7 @@ impl Error {
 /// A channel that connects with its first request, and again when the connection was lost.
 ///
 /// # Errors
-/// If the trusted certificates can't be read.
+/// If the trusted certificates can't be read, or a variable names no proxy that can be used.
 pub fn channel(settings: &Settings, request_timeout: Duration) -> anyhow::Result<Channel> {
     if let Some(path) = &settings.proxy_socket {
         return socket(settings, path, request_timeout);
@@ -89,10 +99,13 @@ pub fn channel(settings: &Settings, request_timeout: Duration) -> anyhow::Result
     let connector = TlsConnector::from(Arc::new(tls));
     let (address, host) = (settings.address.clone(), settings.host());
     let name = ServerName::try_from(host.clone()).context("the domain is no host name")?;
+    let proxy = Proxy::from_environment(Traffic::Tls, &address.0, address.1);
+    let proxy = proxy.map_err(|error| UsageError(error.to_string()))?;
     let endpoint = endpoint(format!("https://{host}"), request_timeout)?;
     Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_| {
         let (connector, address, host, name) = (connector.clone(), address.clone(), host.clone(), name.clone());
-        async move { connect(&connector, &address, host, name).await.map(TokioIo::new) }
+        let proxy = proxy.clone();
+        async move { connect(&connector, &address, proxy, host, name).await.map(TokioIo::new) }
     })))
 }
 
@@ -130,20 +143,29 @@ fn socket(_: &Settings, _: &Path, _: Duration) -> anyhow::Result<Channel> {
 async fn connect(
     connector: &TlsConnector,
     (host, port): &(String, u16),
+    proxy: Option<Proxy>,
     name: String,
     server: ServerName<'static>,
 ) -> Result<TlsStream<TcpStream>, Error> {
     let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let address = address + &proxy.as_ref().map(|proxy| format!(" through {proxy}")).unwrap_or_default();
     let attempt = async {
-        let tcp = TcpStream::connect((host.as_str(), *port))
-            .await
-            .map_err(|source| Error::Tcp { address: address.clone(), source })?;
+        let tcp = match &proxy {
+            Some(proxy) => proxy.connect_to(host, *port).await,
+            None => TcpStream::connect((host.as_str(), *port)).await,
+        };
+        let tcp = tcp.map_err(|source| match proxy.is_some() && source.kind() == io::ErrorKind::PermissionDenied {
+            true => Error::Proxy { address: address.clone(), source },
+            false => Error::Tcp { address: address.clone(), source },
+        })?;
         // Requests are small and waited for; without the option one could wait for another's acknowledgement.
         tcp.set_nodelay(true).map_err(|source| Error::Tcp { address: address.clone(), source })?;
-        let stream = connector.connect(server, tcp).await.map_err(|error| Error::Tls {
-            reason: explain(&error, &name),
-            host: name,
-            address: address.clone(),
+        let stream = connector.connect(server, tcp).await.map_err(|error| match is_cut_off(&error) {
+            true => {
+                let source = io::Error::other(format!("the connection ended during the TLS handshake ({error})"));
+                Error::Tcp { address: address.clone(), source }
+            }
+            false => Error::Tls { reason: explain(&error, &name), host: name, address: address.clone() },
         })?;
         match stream.get_ref().1.alpn_protocol() {
             Some(b"h2") => Ok(stream),
@@ -151,6 +173,15 @@ async fn connect(
         }
     };
     timeout(CONNECT_TIMEOUT, attempt).await.unwrap_or_else(|_| Err(Error::Timeout { address: address.clone() }))
+}
+
+/// Whether a handshake ended without a verdict, as it does at a load balancer that has no node behind it.
+fn is_cut_off(error: &io::Error) -> bool {
+    use rustls::{AlertDescription as Alert, Error as Tls};
+    matches!(
+        error.get_ref().and_then(|error| error.downcast_ref::<Tls>()),
+        None | Some(Tls::AlertReceived(Alert::CloseNotify | Alert::InternalError | Alert::UserCanceled))
+    )
 }
 
 /// What a failed handshake means where that is known, and what the system says where it isn't.

@@ -12,6 +12,7 @@ pub mod dns;
 mod endpoint;
 mod key;
 mod packet;
+pub mod proxy;
 mod stack;
 mod stream;
 mod tunnel;

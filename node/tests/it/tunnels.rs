@@ -7,7 +7,9 @@ mod nodes;
 mod private;
 mod program;
 mod protocol;
+mod proxy;
 mod raw;
+mod reaching;
 mod serving;
 
 use serde_json::{Value, json};

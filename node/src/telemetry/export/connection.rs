@@ -13,7 +13,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{BufMut, Bytes};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use futures_util::stream;
-use http::{HeaderValue, Request, Response, header};
+use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody, combinators::BoxBody};
 use hyper::client::conn::http1;
@@ -25,11 +25,12 @@ use octelium_actors::{
 use octelium_http1::Connect;
 use octelium_proxy::{
     forward::{
-        connect::{Dialer, UpstreamIo},
+        connect::{Connector, Dialer, UpstreamIo},
         tls,
     },
     secrets::{HeaderFormat, Secrets},
 };
+use octelium_tunnel::proxy::{InvalidProxy, Proxy, Traffic};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
@@ -73,17 +74,23 @@ impl Client {
         to: &Destination,
         message: Vec<Bytes>,
     ) -> Result<Outcome> {
-        let request = self.request(to, message)?;
+        let proxy = self.proxy(to)?;
+        let request = self.request(to, proxy.as_ref().filter(|proxy| to.is_sent_to(proxy)), message)?;
         kept.take_if(|kept| kept.opened.elapsed() >= CONNECTION_AGE_MAX || kept.driver.try_join_next().is_some());
         let mut connection = match kept.take() {
             Some(connection) => connection,
             None => self
-                .connect(to)
+                .connect(to, proxy.as_ref())
                 .await
                 .with_context(|| format!("connecting to {}:{}", to.server.host, to.server.port))?,
         };
         let outcome = match &mut connection.sender {
-            Sender::Http(sender) => response::of_http(&post(sender, request).await.context("sending OTLP/HTTP")?),
+            Sender::Http(sender) => {
+                let response = post(sender, request).await.context("sending OTLP/HTTP")?;
+                let is_refused = response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED;
+                ensure!(!is_refused, "the proxy answered 407: put a valid user and password into its URL");
+                response::of_http(&response)
+            }
             Sender::Grpc(sender) => {
                 response::of_grpc(&call(sender.clone(), request).await.context("sending OTLP/gRPC")?)
             }
@@ -92,8 +99,26 @@ impl Client {
         Ok(outcome)
     }
 
-    fn request(&self, to: &Destination, mut message: Vec<Bytes>) -> Result<Request<Vec<Bytes>>> {
-        let mut head = Request::post(&to.target);
+    /// The proxy on the way to a receiver. One whose addresses are in the setting `resolve` is reached directly.
+    pub fn proxy(&self, Destination { server, .. }: &Destination) -> Result<Option<Proxy>, InvalidProxy> {
+        let traffic = match server.scheme {
+            _ if self.dialer.overridden(server).is_some() => return Ok(None),
+            Scheme::Https => Traffic::Tls,
+            Scheme::Http if server.is_grpc => Traffic::Grpc,
+            Scheme::Http => Traffic::Http,
+        };
+        Proxy::from_environment(traffic, &server.host, server.port)
+    }
+
+    /// `proxy`: the one that reads the request, if any.
+    fn request(&self, to: &Destination, proxy: Option<&Proxy>, mut message: Vec<Bytes>) -> Result<Request<Vec<Bytes>>> {
+        let mut head = match proxy {
+            Some(_) => Request::post(format!("http://{}{}", to.server.authority.to_str()?, to.target)),
+            None => Request::post(&to.target),
+        };
+        if let Some(authorization) = proxy.and_then(Proxy::authorization) {
+            head = head.header(header::PROXY_AUTHORIZATION, authorization);
+        }
         if to.is_gzip {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
             message.iter().try_for_each(|piece| encoder.write_all(piece))?;
@@ -122,8 +147,8 @@ impl Client {
         Ok(request)
     }
 
-    async fn connect(&self, to: &Destination) -> Result<Connection> {
-        let io = self.dial(to).await?;
+    async fn connect(&self, to: &Destination, proxy: Option<&Proxy>) -> Result<Connection> {
+        let io = self.dial(to, proxy).await?;
         // An error of the connection is also that of the request on it.
         let mut driver = JoinSet::new();
         let sender = if to.server.is_grpc {
@@ -140,13 +165,18 @@ impl Client {
         Ok(Connection { sender, driver, opened: Instant::now() })
     }
 
-    async fn dial(&self, to: &Destination) -> Result<UpstreamIo> {
+    async fn dial(&self, to: &Destination, proxy: Option<&Proxy>) -> Result<UpstreamIo> {
+        let open = async |connector: Connector<'_>| match proxy {
+            None => connector.connect().await,
+            Some(proxy) if to.is_sent_to(proxy) => connector.connect_by(|| proxy.connect()).await,
+            Some(proxy) => connector.connect_by(|| proxy.connect_to(&to.server.host, to.server.port)).await,
+        };
         let Some(tls) = to.tls_from_files()? else {
             let connector = self.dialer.connector(&to.server, &self.routes.load(), &self.secrets);
-            return Ok(connector.map_err(|rejection| anyhow!(rejection.cause))?.connect().await?);
+            return Ok(open(connector.map_err(|rejection| anyhow!(rejection.cause))?).await?);
         };
         let plain = Upstream { scheme: Scheme::Http, ..to.server.clone() };
-        let UpstreamIo::Plain(stream) = self.dialer.without_certificate(&plain).connect().await? else {
+        let UpstreamIo::Plain(stream) = open(self.dialer.without_certificate(&plain)).await? else {
             bail!("the connection has TLS already")
         };
         Ok(UpstreamIo::Tls(Box::new(tls.connect(plain.host.to_string().try_into()?, stream).await?)))
@@ -154,6 +184,11 @@ impl Client {
 }
 
 impl Destination {
+    /// Whether exports are sent to the proxy itself, and not through a tunnel that it opens.
+    fn is_sent_to(&self, proxy: &Proxy) -> bool {
+        proxy.takes_requests() && self.server.scheme == Scheme::Http && !self.server.is_grpc
+    }
+
     /// The TLS settings of its files; `None` if it has none.
     ///
     /// # Errors

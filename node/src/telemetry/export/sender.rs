@@ -66,7 +66,10 @@ pub async fn run(
                 (Some(reason), Some(after.unwrap_or_default().min(THROTTLE_MAX)))
             }
         };
-        queue.set_error(error);
+        queue.set_error(error.map(|error| match client.proxy(&destination) {
+            Ok(Some(proxy)) => format!("through {proxy}: {error}"),
+            _ => error,
+        }));
         warnings.update(&queue);
         if is_finishing && retry_after.is_some() {
             return;

@@ -20,6 +20,8 @@ pub struct Machine {
     /// The program, with what has to be typed before it.
     pub program: Vec<PathBuf>,
     pub address: SocketAddr,
+    /// Laid over the usual variables.
+    pub environment: Vec<(&'static str, String)>,
     ca_file: PathBuf,
     token: String,
     home: Arc<TempDir>,
@@ -36,7 +38,14 @@ impl Machine {
     pub fn new(address: SocketAddr, ca_file: &Path, token: &str) -> Option<Self> {
         let program = vec![crate::octeliumctl::binary()?.with_file_name("octelium")];
         let home = Arc::new(tempfile::tempdir().unwrap());
-        Some(Self { program, address, ca_file: ca_file.to_owned(), token: token.to_owned(), home })
+        Some(Self {
+            program,
+            address,
+            environment: Vec::new(),
+            ca_file: ca_file.to_owned(),
+            token: token.to_owned(),
+            home,
+        })
     }
 
     /// A machine of the WORKLOAD User `user`, who is made if need be.
@@ -57,6 +66,7 @@ impl Machine {
         command.env("OCTELIUM_AUTH_TOKEN", &self.token).env("OCTELIUM_PRODUCTION", "true");
         command.envs(["OCTELIUM_CA_FILE", "SSL_CERT_FILE"].map(|name| (name, &self.ca_file)));
         command.envs(["OCTELIUM_HOME", "HOME"].map(|name| (name, self.home.path())));
+        command.envs(self.environment.clone());
         command
     }
 
@@ -72,7 +82,7 @@ impl Machine {
         connected
     }
 
-    fn start(&self, arguments: &[&str]) -> Connected {
+    pub fn start(&self, arguments: &[&str]) -> Connected {
         let output = tempfile::NamedTempFile::new().unwrap();
         let file = || fs::File::options().append(true).open(output.path()).unwrap();
         Connected { child: self.command(arguments).stdout(file()).stderr(file()).spawn().unwrap(), output }
