@@ -371,6 +371,7 @@ async fn until_stopped(signals: Signals, nodes: Vec<Node>) -> Result<()> {
     tokio::select! {
         stopped = Node::stop_all(nodes) => stopped?,
         _ = interrupt.recv() => bail!("stopped at once by a second signal"),
+        _ = terminate.recv(), if restart.is_none() => bail!("stopped at once by a second signal"),
     }
     // A signal to stop that came meanwhile wins.
     restart.filter(|_| terminate.recv().now_or_never().is_none()).map_or(Ok(()), Err)

@@ -516,14 +516,19 @@ impl Node {
     }
 
     async fn close(self) -> Result<()> {
-        self.tunnels.gateway.release().await;
+        self.tunnels.stop().await;
         self.draining.send_replace(true);
         let workers = self.workers;
         let ended = tokio::task::spawn_blocking(move || workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>());
         for worker in ended.await.context("waiting for the workers")? {
             worker.map_err(|_| anyhow!("a worker panicked"))??;
         }
-        tokio::join!(self.writer.finish(), self.exporter.finish(), self.supervisor.release_leases());
+        tokio::join!(
+            self.tunnels.gateway.stopped(),
+            self.writer.finish(),
+            self.exporter.finish(),
+            self.supervisor.release_leases()
+        );
         drop(self.metrics);
         self.sweeper.abort();
         self.cache_sweeper.abort();

@@ -25,7 +25,10 @@ use octelium_control::{
 };
 use octelium_proxy::view_age::ViewAge;
 use octelium_tunnel::{Budget, Endpoint, PrivateKey};
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
 
 pub use self::socket::bind;
 use self::{dns::Dns, host::TunnelHost};
@@ -66,6 +69,7 @@ pub struct Tunnels {
     pub dns: Dns,
     /// This node.
     pub node: u64,
+    is_stopping: watch::Sender<bool>,
 }
 
 /// Hands work to the workers.
@@ -82,6 +86,8 @@ pub struct WorkerPart {
     pub socket: Option<UdpSocket>,
     /// What it is handed.
     pub work: mpsc::Receiver<Work>,
+    /// Turns true when the node stops. The worker drops it once it is bound to stay until the tunnels have drained.
+    pub is_stopping: watch::Receiver<bool>,
 }
 
 impl Inlet {
@@ -125,6 +131,7 @@ impl Tunnels {
             budget: budget.clone(),
             // A call on which nothing is sent for `bodyIdleTimeout` is cut.
             heartbeat: HEARTBEAT.min(config.limits.body_idle_timeout / 2),
+            drain_timeout: config.drain_timeout,
             is_view_too_old: Box::new(move || view_age.is_too_old()),
             host: Box::new({
                 let (inlet, routes) = (inlet.clone(), views.routes.clone());
@@ -134,8 +141,17 @@ impl Tunnels {
         tasks.spawn(running);
         let dns = Dns::new(views.routes.clone(), config.tunnel.resolvers.clone());
         let mut sockets = sockets.into_iter();
-        let of_workers = receivers.into_iter().map(|work| WorkerPart { socket: sockets.next(), work }).collect();
-        Ok((Arc::new(Self { gateway, relay, endpoint, budget, inlet, dns, node }), of_workers))
+        let is_stopping = watch::Sender::new(false);
+        let part = |work| WorkerPart { socket: sockets.next(), work, is_stopping: is_stopping.subscribe() };
+        let of_workers = receivers.into_iter().map(part).collect();
+        Ok((Arc::new(Self { gateway, relay, endpoint, budget, inlet, dns, node, is_stopping }), of_workers))
+    }
+
+    /// Begins to drain the tunnels. Afterwards the workers may be told to drain too.
+    pub async fn stop(&self) {
+        self.gateway.stop();
+        self.is_stopping.send_replace(true);
+        self.is_stopping.closed().await;
     }
 }
 

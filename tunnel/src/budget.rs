@@ -6,17 +6,34 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-/// The bytes that the connections of one or all tunnels may hold.
+/// The bytes that the connections of one tunnel, of some or of all may hold.
 #[derive(Debug)]
 pub struct Budget {
     used: AtomicUsize,
     max: usize,
+    /// The budget that it is a part of.
+    whole: Option<Arc<Budget>>,
 }
 
 impl Budget {
     /// A budget of so many bytes.
     pub fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { used: AtomicUsize::new(0), max: bytes_max })
+        Arc::new(Self { used: AtomicUsize::new(0), max: bytes_max, whole: None })
+    }
+
+    /// A budget for one of those who share this one. It leaves a third to the others.
+    pub fn share(self: &Arc<Self>) -> Arc<Self> {
+        self.part(self.max / 3 * 2)
+    }
+
+    /// A budget whose bytes count in this one too.
+    pub(crate) fn part(self: &Arc<Self>, bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self { used: AtomicUsize::new(0), max: bytes_max, whole: Some(self.clone()) })
+    }
+
+    /// This one, and all that it is a part of.
+    fn levels(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |budget| budget.whole.as_deref())
     }
 
     /// The bytes that are reserved now. Memory is touched only as far as data fills it.
@@ -26,7 +43,7 @@ impl Budget {
 
     /// Whether more than a quarter is free.
     pub(crate) fn has_spare(&self) -> bool {
-        self.used() < self.max / 4 * 3
+        self.levels().all(|budget| budget.used() < budget.max / 4 * 3)
     }
 
     /// The size of each of the next connection's two buffers; 0 if there is no room.
@@ -40,27 +57,27 @@ impl Budget {
     }
 }
 
-/// A connection's share of the budgets, until it is dropped.
+/// A connection's share of a budget, until it is dropped.
 pub(crate) struct Reservation {
-    budgets: [Arc<Budget>; 2],
+    budget: Arc<Budget>,
     /// The size of each of its two buffers.
     pub(crate) buffer_bytes: usize,
 }
 
 impl Reservation {
-    /// Reserves what both budgets allow.
-    pub(crate) fn new(budgets: &[Arc<Budget>; 2]) -> Option<Self> {
-        let buffer_bytes = budgets.iter().map(|budget| budget.buffer_bytes()).min().filter(|bytes| *bytes > 0)?;
-        for budget in budgets {
+    /// Reserves what all levels of the budget allow.
+    pub(crate) fn new(budget: &Arc<Budget>) -> Option<Self> {
+        let buffer_bytes = budget.levels().map(Budget::buffer_bytes).min().filter(|bytes| *bytes > 0)?;
+        for budget in budget.levels() {
             budget.used.fetch_add(2 * buffer_bytes, Relaxed);
         }
-        Some(Self { budgets: budgets.clone(), buffer_bytes })
+        Some(Self { budget: budget.clone(), buffer_bytes })
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        for budget in &self.budgets {
+        for budget in self.budget.levels() {
             budget.used.fetch_sub(2 * self.buffer_bytes, Relaxed);
         }
     }

@@ -25,5 +25,9 @@ pub use budget::Budget;
 pub use endpoint::Endpoint;
 pub use key::{PrivateKey, PublicKey};
 pub use packet::{Datagram, MTU};
-pub use stream::{Stream, splice};
+pub use stream::{Stream, splice, splice_holding};
 pub use tunnel::{End, Host, Path, Settings, Tunnel, WireGuard};
+
+/// Metadata of the call `Connect`, by which a client says that it can have two tunnels. Its node sends it `deleteGateway`
+/// before it stops. The client then opens the next tunnel, and keeps this one until the call ends.
+pub const MOVES: &str = "tunnel-moves";

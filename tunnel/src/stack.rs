@@ -21,6 +21,8 @@ use crate::budget::{Budget, Reservation};
 
 /// The connections of one tunnel.
 const CONNECTIONS_MAX: usize = 1024;
+/// Those of one Service. The rest is left to the others.
+const SERVICE_CONNECTIONS_MAX: usize = CONNECTIONS_MAX / 8 * 7;
 /// The buffers of one tunnel's connections.
 const BUFFER_BYTES_MAX: usize = 128 << 20;
 /// How long a connection whose stream was dropped may take to deliver the rest.
@@ -42,7 +44,7 @@ pub(crate) struct Stack {
     connections: HashMap<Key, Connection>,
     /// Connections that may have more to send than there was room for.
     blocked: VecDeque<Key>,
-    budgets: [Arc<Budget>; 2],
+    budget: Arc<Budget>,
     next_port: u16,
     /// Tasks to wake once the tunnel's lock is released.
     pub(crate) woken: Vec<Waker>,
@@ -77,7 +79,7 @@ impl Stack {
             driver: Driver::new(seed, now),
             connections: HashMap::new(),
             blocked: VecDeque::new(),
-            budgets: [budget, Budget::new(BUFFER_BYTES_MAX)],
+            budget: budget.part(BUFFER_BYTES_MAX),
             next_port: seed as u16,
             woken: Vec::new(),
         }
@@ -109,8 +111,7 @@ impl Stack {
     /// Prepares for a connection whose SYN is received next; false if there is no room. Such connections leave a part of
     /// the budgets to those that this side opens: clients that call can't keep others from serving.
     pub(crate) fn listen(&mut self, key: Key) -> bool {
-        self.budgets.iter().all(|budget| budget.has_spare())
-            && self.add(key, |tcp, _| tcp.socket().listen(key.local).is_ok())
+        self.budget.has_spare() && self.add(key, key.local, |tcp, _| tcp.socket().listen(key.local).is_ok())
     }
 
     /// Opens a connection; `None` if there is no room.
@@ -123,13 +124,23 @@ impl Stack {
                 break key;
             }
         };
-        let is_added = self.add(key, |tcp, driver| driver.connect(tcp, key));
+        let is_added = self.add(key, remote, |tcp, driver| driver.connect(tcp, key));
         self.update(key, |_, _| ());
         is_added.then_some(key)
     }
 
-    fn add(&mut self, key: Key, open: impl FnOnce(&mut Tcp, &mut Driver) -> bool) -> bool {
-        let reservation = Reservation::new(&self.budgets).filter(|_| self.connections.len() < CONNECTIONS_MAX);
+    /// Whether there is a place for one more connection to the Service that listens at this address, on either side.
+    fn has_place(&self, service: SocketAddrV4) -> bool {
+        let own = self.connections.keys().filter(|key| key.local == service || key.remote == service);
+        match self.connections.len() {
+            ..SERVICE_CONNECTIONS_MAX => true,
+            CONNECTIONS_MAX.. => false,
+            _ => own.count() < SERVICE_CONNECTIONS_MAX,
+        }
+    }
+
+    fn add(&mut self, key: Key, service: SocketAddrV4, open: impl FnOnce(&mut Tcp, &mut Driver) -> bool) -> bool {
+        let reservation = Reservation::new(&self.budget).filter(|_| self.has_place(service));
         let Some(reservation) = reservation else { return false };
         let mut tcp = Tcp::new(reservation.buffer_bytes);
         if !open(&mut tcp, &mut self.driver) {
@@ -244,10 +255,26 @@ impl Stack {
         });
     }
 
-    /// Ends all connections, without a packet.
+    /// Whether all streams were dropped, and the other side has all that they wrote.
+    pub(crate) fn is_idle(&mut self) -> bool {
+        let mut connections = self.connections.values_mut();
+        connections.all(|connection| connection.dropped_at.is_some() && connection.socket().state() == State::FinWait2)
+    }
+
+    /// Ends all connections, without a packet. What has arrived whole can still be read.
     pub(crate) fn clear(&mut self) {
-        let connections = std::mem::take(&mut self.connections).into_values();
-        self.woken.extend(connections.flat_map(|connection| [connection.reader, connection.writer]).flatten());
+        self.connections.retain(|_, connection| {
+            self.woken.extend([connection.reader.take(), connection.writer.take()].into_iter().flatten());
+            let socket = connection.socket();
+            let is_readable = match socket.state() {
+                State::CloseWait | State::LastAck | State::Closing | State::TimeWait => true,
+                State::Closed => !matches!(socket.recv(|_| (0, ())), Err(RecvError::InvalidState)),
+                _ => false,
+            };
+            socket.abort();
+            connection.is_finished = true;
+            is_readable && connection.dropped_at.is_none()
+        });
         self.blocked = VecDeque::new();
         self.driver.out = BytesMut::new();
     }

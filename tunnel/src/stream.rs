@@ -10,6 +10,7 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
+    sync::watch,
     task::coop,
 };
 
@@ -21,7 +22,8 @@ use crate::{
 /// The first and the largest buffer of [`splice`], for each direction.
 const SPLICE_BYTES: (usize, usize) = (4 << 10, 64 << 10);
 
-/// A connection inside a tunnel. If the tunnel ends, reads and writes fail: that never looks like the stream's end.
+/// A connection inside a tunnel. If the tunnel ends before the stream, reads and writes fail: that never looks like
+/// the stream's end.
 pub struct Stream {
     pub(crate) tunnel: Tunnel,
     pub(crate) key: Key,
@@ -31,6 +33,11 @@ impl Stream {
     /// The address of this side.
     pub fn local(&self) -> SocketAddrV4 {
         self.key.local
+    }
+
+    /// Turns true when its tunnel is about to end.
+    pub fn draining(&self) -> watch::Receiver<bool> {
+        self.tunnel.0.is_draining.subscribe()
     }
 
     /// Ends the connection with a reset.
@@ -93,10 +100,26 @@ impl AsyncWrite for Stream {
 ///
 /// # Errors
 /// If either side fails. `stream` is reset then, so that its other end can't take a part for the whole.
-pub async fn splice(mut stream: Stream, other: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+pub async fn splice(stream: Stream, other: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+    splice_holding(stream, other, ()).await
+}
+
+/// The same. `held` is dropped once all that `stream` has brought is written to `other`.
+///
+/// # Errors
+/// As [`splice`].
+pub async fn splice_holding(
+    mut stream: Stream,
+    other: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    held: impl Sized,
+) -> io::Result<()> {
     let (from_stream, to_stream) = tokio::io::split(&mut stream);
     let (from_other, to_other) = tokio::io::split(other);
-    let copied = tokio::try_join!(copy(from_stream, to_other), copy(from_other, to_stream));
+    let delivering = async {
+        let _held = held;
+        copy(from_stream, to_other).await
+    };
+    let copied = tokio::try_join!(delivering, copy(from_other, to_stream));
     if copied.is_err() {
         stream.abort();
     }

@@ -243,6 +243,30 @@ async fn a_reset_or_a_closed_tunnel_is_never_the_end_of_the_data() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn what_an_idle_tunnel_has_delivered_is_read_after_its_end() {
+    let (near, mut far) = pair(Network { delay: Duration::from_millis(50), ..Network::default() });
+    let mut reader = near.tunnel.connect(SERVICE).await.unwrap();
+    far.accepted.recv().await.unwrap().write_all(&[7; 200_000]).await.unwrap();
+    far.tunnel.idle().await;
+    far.tunnel.close();
+    near.tunnel.close();
+    assert_eq!(reader.read_to_end(&mut Vec::new()).await.unwrap(), 200_000);
+    assert!(reader.write_u8(1).await.is_err());
+    drop(reader);
+    assert_eq!(near.budget.used(), 0);
+}
+
+#[test]
+fn one_share_of_a_budget_leaves_room_for_another() {
+    let whole = Budget::new(30 << 20);
+    let (greedy, other) = (whole.share(), whole.share());
+    let held: Vec<_> = std::iter::from_fn(|| budget::Reservation::new(&greedy)).collect();
+    assert!(other.has_spare() && budget::Reservation::new(&other).is_some());
+    drop(held);
+    assert_eq!(whole.used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_idle_tunnel_stays_and_a_silent_one_ends() {
     let (near, mut far) = pair(Network::default());
     sleep(Duration::from_secs(600)).await;
@@ -278,7 +302,9 @@ async fn a_peer_that_floods_and_never_reads_meets_bounds() {
         syn[20..22].copy_from_slice(&port.to_be_bytes());
         far.tunnel.receive_packets(&syn);
     }
-    assert_eq!(far.accepted.len(), 1024);
+    assert_eq!(far.accepted.len(), 896);
+    let other_service = SocketAddrV4::new(NEAR, 81);
+    assert!(far.tunnel.with_stack(|stack| stack.connect(FAR, other_service)).is_some());
     assert!(far.budget.used() < 100 << 20, "{}", far.budget.used());
     assert!(far.tunnel.with_stack(|stack| stack.out().len()) < (1 << 20) + MTU);
     sleep(Duration::from_secs(11)).await;

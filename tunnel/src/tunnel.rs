@@ -19,8 +19,8 @@ use ipnet::Ipv4Net;
 use parking_lot::Mutex;
 use smoltcp::wire::Icmpv4Repr;
 use tokio::{
-    sync::Notify,
-    time::{Instant, timeout},
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -137,6 +137,7 @@ pub(crate) struct Shared {
     is_responsive: AtomicBool,
     /// Wakes [`Tunnel::run`].
     timer: Notify,
+    pub(crate) is_draining: watch::Sender<bool>,
 }
 
 struct State {
@@ -185,7 +186,8 @@ impl Tunnel {
                 datagrams: Vec::new(),
             };
             let (state, is_responsive) = (Mutex::new(state), AtomicBool::new(has_stream));
-            Shared { address, local, peer, remote, has_stream, host, state, is_responsive, timer: Notify::new() }
+            let (timer, is_draining) = (Notify::new(), watch::Sender::new(false));
+            Shared { address, local, peer, remote, has_stream, host, state, is_responsive, timer, is_draining }
         }));
         tunnel.with(|_| ());
         tunnel
@@ -204,6 +206,23 @@ impl Tunnel {
     /// Ends the tunnel and its connections, and forgets its keys.
     pub fn close(&self) {
         self.with(|state| state.end(End::Closed, &self.0));
+    }
+
+    /// Asks those who hold its streams to close them when they can, see [`Stream::draining`]. It still takes new ones.
+    pub fn drain(&self) {
+        self.0.is_draining.send_replace(true);
+    }
+
+    /// Whether [`Self::drain`] was called.
+    pub fn is_draining(&self) -> bool {
+        *self.0.is_draining.borrow()
+    }
+
+    /// Resolves when ending the tunnel would cut nothing off.
+    pub async fn idle(&self) {
+        while !self.with_stack(Stack::is_idle) {
+            sleep(TICK_BUSY).await;
+        }
     }
 
     /// Whether the other side was heard, and owes no answer for long.

@@ -8,7 +8,7 @@ use std::{
 
 use octelium_api::core::session;
 
-use super::{SessionEntry, gate, scope};
+use super::{SessionEntry, Sessions, gate, scope};
 use crate::router::{Route, Upstream};
 
 /// Identifies one tunnel of a Session, in the whole cluster.
@@ -83,6 +83,18 @@ impl Connection {
 impl Listener {
     /// How each [`Self::key`] begins.
     pub const KEY_PREFIX: &str = "tunnel://";
+
+    /// Whether `key` begins with the key of a listener that no request is sent to any more, followed by a space.
+    pub fn is_retired(key: &str, sessions: &Sessions) -> bool {
+        let Some((uid, _)) = key.strip_prefix(Self::KEY_PREFIX).and_then(|rest| rest.split_once('.')) else {
+            return false;
+        };
+        let session = u128::from_str_radix(uid, 16).ok().and_then(|uid| sessions.get(uid));
+        let mut listeners =
+            session.iter().flat_map(|session| &session.connection).flat_map(|connection| &connection.listeners);
+        let own = key.split(' ').next();
+        !listeners.any(|listener| own == Some(&*listener.key))
+    }
 }
 
 impl Serving {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use octelium_api::name;
 use tokio::{
     sync::{Mutex, watch},
@@ -11,16 +11,17 @@ use tokio::{
 use tonic::Code;
 
 use super::{
-    link::{self, Link},
+    link::{self, Ended, Link},
     publish::{self, Published},
 };
 use crate::{
     UsageError,
     commands::login,
+    connect::Error as Failure,
     exit::{self, Exit},
     output, rpc,
     session::Cluster,
-    signal_logout,
+    signal_logout, time,
 };
 
 /// The first and the longest pause before another attempt. Nodes hold requests for 5 s while a client comes back.
@@ -51,6 +52,10 @@ pub struct Arguments {
     #[arg(long, env = "OCTELIUM_TRANSPORT", default_value = "auto")]
     pub(super) transport: Transport,
 
+    /// How long requests under way have to finish after SIGINT or SIGTERM. A second signal stops at once
+    #[arg(long, env = "OCTELIUM_DRAIN_TIMEOUT", value_name = "DURATION", default_value = "30s", value_parser = time::parse_span)]
+    drain_timeout: Duration,
+
     /// Log in with this authentication token whenever there is no Session. `-` reads it from stdin, which hides it from
     /// other users of this machine. Default: OCTELIUM_AUTH_TOKEN, then authTokenFile
     #[arg(long, value_name = "TOKEN|-", allow_hyphen_values = true)]
@@ -68,6 +73,20 @@ pub enum Transport {
     Tls,
 }
 
+/// Tells when this client stops, which then waits until all of these are dropped.
+#[derive(Clone)]
+pub(super) struct Stopping(watch::Receiver<bool>);
+
+impl Stopping {
+    pub(super) fn of(is_stopping: &watch::Sender<bool>) -> Self {
+        Self(is_stopping.subscribe())
+    }
+
+    pub(super) async fn begun(&mut self) {
+        self.0.wait_for(|is_stopping| *is_stopping).await.ok(); // without the sender the client is ending too
+    }
+}
+
 /// `service.namespace`, of either form of a Service's name.
 pub(super) fn full_name(text: &str) -> Result<String, String> {
     let (service, namespace) = name::split_service(text);
@@ -77,7 +96,7 @@ pub(super) fn full_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Returns after `octelium disconnect`, SIGINT or SIGTERM.
+/// Returns after `octelium disconnect`, or once the tunnel has drained after SIGINT or SIGTERM.
 ///
 /// # Errors
 /// What another attempt wouldn't change: a port that is taken, a refusal, no way to log in.
@@ -88,7 +107,8 @@ pub async fn run(cluster: &mut Cluster, arguments: Arguments) -> anyhow::Result<
     });
     // Published ports stay open from one tunnel to the next.
     let (current, links) = watch::channel(None);
-    let _listening = publish::listen(&arguments.publish, &links).await?;
+    let is_stopping = watch::Sender::new(false);
+    let _listening = publish::listen(&arguments.publish, &links, &is_stopping).await?;
     let cluster = Mutex::new(cluster);
     let renewing = async {
         loop {
@@ -99,26 +119,46 @@ pub async fn run(cluster: &mut Cluster, arguments: Arguments) -> anyhow::Result<
         }
     };
     tokio::select! {
-        ended = Box::pin(stay_connected(&cluster, &arguments, &current)) => ended,
-        _ = signal_logout::signalled(false) => Ok(()),
-        () = renewing => Ok(()),
+        ended = Box::pin(stay_connected(&cluster, &arguments, &current, &is_stopping)) => return ended,
+        _ = signal_logout::signalled(false) => {}
+        () = renewing => {}
     }
+    is_stopping.send_replace(true);
+    tokio::select! {
+        biased;
+        _ = signal_logout::signalled(false) => bail!("stopped at once by a second signal"),
+        () = is_stopping.closed() => {}
+        () = sleep(arguments.drain_timeout) => output::warning("requests were cut: they took longer than --drain-timeout"),
+        () = tell_draining() => {}
+    }
+    Ok(())
+}
+
+/// Says why the client hasn't stopped yet.
+async fn tell_draining() {
+    sleep(Duration::from_millis(500)).await;
+    output::note("waiting for requests under way; a second signal stops at once");
+    std::future::pending().await
 }
 
 async fn stay_connected(
     cluster: &Mutex<&mut Cluster>,
     arguments: &Arguments,
     current: &watch::Sender<Option<Link>>,
+    is_stopping: &watch::Sender<bool>,
 ) -> anyhow::Result<()> {
     let domain = cluster.lock().await.domain().to_owned();
     let (mut pause, mut was_refused, mut was_connected, mut told) = (PAUSES.0, false, false, String::new());
     loop {
         let began = Instant::now();
         let user = cluster.lock().await.reconnect(was_refused).await;
-        let ended = async { link::run(user?, &domain, arguments, current).await }.await;
-        let had_tunnel = current.send_replace(None).inspect(|link| link.tunnel.close()).is_some();
+        let ended = async { link::run(user?, &domain, arguments, current, Stopping::of(is_stopping)).await }.await;
+        let had_tunnel = current.send_replace(None).is_some();
         let error = match ended {
-            Ok(reason) => return Ok(output::result(&format!("Disconnected from {domain}{reason}\n"))?),
+            Ok(Ended::Dismissed(reason)) => {
+                return Ok(output::result(&format!("Disconnected from {domain}{reason}\n"))?);
+            }
+            Ok(Ended::Moved) => anyhow::anyhow!("its node stops"),
             Err(error) => error,
         };
         was_connected |= had_tunnel;
@@ -145,12 +185,12 @@ async fn stay_connected(
     }
 }
 
-/// Whether another attempt is pointless. A server that isn't trusted is a mistake in the settings at first, and later
-/// most likely a network that wants its user to sign in.
+/// Whether another attempt is pointless. A server that isn't trusted, or a proxy that refuses, is a mistake in the
+/// settings at first, and later most likely a network that wants its user to sign in.
 fn is_final(error: &anyhow::Error, was_connected: bool) -> bool {
     let Some(error) = error.downcast_ref::<rpc::Error>() else { return error.is::<UsageError>() || !was_connected };
     match error.connection() {
-        Some(failure) => !was_connected && matches!(failure, crate::connect::Error::Tls { .. }),
+        Some(failure) => !was_connected && matches!(failure, Failure::Tls { .. } | Failure::Proxy { .. }),
         None => matches!(error.code(), Code::InvalidArgument | Code::NotFound | Code::PermissionDenied),
     }
 }

@@ -138,7 +138,7 @@ impl Upstream {
         let connected = connected.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let was_down = is_down.swap(connected.is_err(), Relaxed);
         match connected {
-            Ok(socket) => splice(stream, socket).await,
+            Ok(socket) => splice(stream, socket, ()).await,
             Err(error) => {
                 if !was_down {
                     output::warning(&format!("{}: cannot connect to {}:{port}: {error}", plain(name), plain(host)));
@@ -149,10 +149,11 @@ impl Upstream {
     }
 }
 
-/// Joins a connection in the tunnel with one on this host. If either fails, the other is reset.
-pub(super) async fn splice(stream: Stream, mut socket: TcpStream) {
+/// Joins a connection in the tunnel with one on this host. If either fails, the other is reset. `held` is dropped
+/// once the socket has all that came through the tunnel.
+pub(super) async fn splice(stream: Stream, mut socket: TcpStream, held: impl Sized) {
     socket.set_nodelay(true).ok(); // a socket that is broken fails below
-    if octelium_tunnel::splice(stream, &mut socket).await.is_err() {
+    if octelium_tunnel::splice_holding(stream, &mut socket, held).await.is_err() {
         socket.set_zero_linger().ok(); // as above
     }
 }

@@ -19,16 +19,16 @@ use octelium_api::{
         connect_response::Event,
     },
 };
-use octelium_tunnel::{Budget, Endpoint, Path, PrivateKey, Settings, Tunnel, WireGuard};
+use octelium_tunnel::{Budget, Endpoint, MOVES, Path, PrivateKey, Settings, Tunnel, WireGuard};
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{Notify, mpsc, watch},
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{
-    connect::{Arguments, Transport},
+    connect::{Arguments, Stopping, Transport},
     host::ClientHost,
 };
 use crate::{UsageError, output, output::plain, rpc, session::User};
@@ -40,6 +40,17 @@ const BUFFER_BYTES_MAX: usize = 256 << 20;
 /// How often the path of the packets is looked at, to tell of a change.
 const PATH_EVERY: Duration = Duration::from_secs(1);
 
+/// How long a client that stops waits for its node's consent, although nothing is under way.
+const CONSENT_WITHIN: Duration = Duration::from_secs(1);
+
+/// Why [`run`] returns.
+pub enum Ended {
+    /// The cluster sends this client away. With what to add to "Disconnected".
+    Dismissed(String),
+    /// The node stops. The tunnel goes on until its requests have finished, and new ones need another.
+    Moved,
+}
+
 /// An open tunnel.
 #[derive(Clone)]
 pub struct Link {
@@ -49,8 +60,8 @@ pub struct Link {
     pub(super) services: Arc<HashMap<String, (String, u16)>>,
 }
 
-/// Opens a tunnel, and shows it in `current`. Returns when the cluster sends this client away, with what to add to
-/// "Disconnected".
+/// Opens a tunnel, and shows it in `current`. A task of its own carries it, so that it can drain after this has returned
+/// or was dropped.
 ///
 /// # Errors
 /// Why there is no tunnel, or none any more.
@@ -59,7 +70,8 @@ pub async fn run(
     domain: &str,
     arguments: &Arguments,
     current: &watch::Sender<Option<Link>>,
-) -> anyhow::Result<String> {
+    stopping: Stopping,
+) -> anyhow::Result<Ended> {
     let mut services = HashMap::new();
     for name in arguments.publish.iter().map(|published| &published.service) {
         let found = user.get_service(GetOptions { name: name.clone(), ..GetOptions::default() }).await;
@@ -67,9 +79,10 @@ pub async fn run(
         services.insert(name.clone(), (format!("{name}.local.{domain}"), port.try_into()?));
     }
     let (requests, queued) = mpsc::channel(2);
-    let request = |kind| ConnectRequest { r#type: Some(kind) };
     requests.try_send(request(Type::Initialize(initialize(arguments))))?;
-    let mut responses = user.connect(ReceiverStream::new(queued)).await.map_err(rpc::Error::from)?.into_inner();
+    let mut call = Request::new(ReceiverStream::new(queued));
+    call.metadata_mut().insert(MOVES, MetadataValue::from_static("true"));
+    let mut responses = user.connect(call).await.map_err(rpc::Error::from)?.into_inner();
     let Some(Event::State(state)) = next(&mut responses).await? else { bail!("the node's first message is no state") };
     let (tunnel, host, udp) = open(&state, arguments)?;
     output::result(&format!("Connected to {domain}\n"))?;
@@ -81,6 +94,43 @@ pub async fn run(
     }
     current.send_replace(Some(Link { tunnel: tunnel.clone(), host: host.clone(), services: Arc::new(services) }));
 
+    let moved = Arc::new(Notify::new());
+    let carrier = Carrier { requests, responses, tunnel: tunnel.clone(), host, udp, moved: moved.clone() };
+    let transport = arguments.transport;
+    let carrying = tokio::spawn(async move {
+        let ended = Box::pin(carry(carrier, transport, stopping)).await;
+        tunnel.close();
+        // The connection to the node lives as long as its call.
+        drop(user);
+        ended
+    });
+    tokio::select! {
+        biased;
+        () = moved.notified() => Ok(Ended::Moved),
+        ended = carrying => ended?.map(Ended::Dismissed),
+    }
+}
+
+/// What keeps an open tunnel going.
+struct Carrier {
+    requests: mpsc::Sender<ConnectRequest>,
+    responses: Streaming<ConnectResponse>,
+    tunnel: Tunnel,
+    host: Arc<ClientHost>,
+    udp: Option<Udp>,
+    /// Told when the node stops.
+    moved: Arc<Notify>,
+}
+
+async fn carry(carrier: Carrier, transport: Transport, mut stopping: Stopping) -> anyhow::Result<String> {
+    let Carrier { requests, mut responses, tunnel, host, udp, moved } = carrier;
+    let draining = async {
+        stopping.begun().await;
+        // Offering nothing asks the node to drain the tunnel. It answers with `disconnect`.
+        requests.send(request(Type::Initialize(Initialize::default()))).await.ok(); // the responses tell why not
+        sleep(CONSENT_WITHIN).await;
+        tunnel.idle().await;
+    };
     let sending = async {
         while let Some(packets) = poll_fn(|cx| tunnel.poll_packets(cx)).await
             && requests.send(request(Type::Packets(packets.into()))).await.is_ok()
@@ -95,12 +145,17 @@ pub async fn run(
         }
     };
     tokio::select! {
-        ended = follow(&mut responses, &tunnel, &host) => ended,
+        ended = follow(&mut responses, &tunnel, &host, &moved) => ended,
+        () = draining => Ok(String::new()),
         end = tunnel.run() => Err(end.into()),
         failed = receiving => Err(failed.map_or_else(Into::into, |()| anyhow!("the UDP socket was closed"))),
-        () = tell_path(&tunnel, arguments.transport) => pending().await,
+        () = tell_path(&tunnel, transport) => pending().await,
         () = sending => pending().await,
     }
+}
+
+fn request(kind: Type) -> ConnectRequest {
+    ConnectRequest { r#type: Some(kind) }
 }
 
 fn initialize(arguments: &Arguments) -> Initialize {
@@ -127,20 +182,25 @@ fn initialize(arguments: &Arguments) -> Initialize {
 /// The next event; `None` for a heartbeat.
 async fn next(responses: &mut Streaming<ConnectResponse>) -> anyhow::Result<Option<Event>> {
     let response = timeout(SILENCE_MAX, responses.message()).await.ok();
-    let response = response.with_context(|| format!("the node has been silent for {} s", SILENCE_MAX.as_secs()))?;
-    Ok(response.map_err(rpc::Error::from)?.context("the node has ended the call")?.event)
+    // Worth another attempt, even before the first tunnel.
+    let gone = |text: &str| rpc::Error::from(Status::unavailable(text));
+    let response =
+        response.ok_or_else(|| gone(&format!("the node has been silent for {} s", SILENCE_MAX.as_secs())))?;
+    Ok(response.map_err(rpc::Error::from)?.ok_or_else(|| gone("the node has ended the call"))?.event)
 }
 
 async fn follow(
     responses: &mut Streaming<ConnectResponse>,
     tunnel: &Tunnel,
     host: &ClientHost,
+    moved: &Notify,
 ) -> anyhow::Result<String> {
     loop {
         match next(responses).await? {
             Some(Event::Packets(packets)) => tunnel.receive_packets(&packets),
             Some(Event::AddService(added)) => host.serve(added.service.unwrap_or_default()),
             Some(Event::DeleteService(deleted)) => host.stop_serving(&deleted.name),
+            Some(Event::DeleteGateway(_)) => moved.notify_one(),
             Some(Event::Message(told)) => output::warning(&plain(&told.message)),
             Some(Event::Disconnect(told)) if told.message.is_empty() => return Ok(String::new()),
             Some(Event::Disconnect(told)) => return Ok(format!(": {}", plain(&told.message))),

@@ -15,7 +15,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{connect::full_name, host, link::Link};
+use super::{
+    connect::{Stopping, full_name},
+    host,
+    link::Link,
+};
 use crate::output;
 
 /// How long a connection waits for a tunnel that is being opened.
@@ -58,11 +62,15 @@ impl Published {
     }
 }
 
-/// Listens at all ports until the returned tasks are dropped.
+/// Listens at all ports until this client stops. Their connections end when the returned tasks are dropped.
 ///
 /// # Errors
 /// If a port can't be had.
-pub async fn listen(all: &[Published], links: &watch::Receiver<Option<Link>>) -> anyhow::Result<JoinSet<()>> {
+pub async fn listen(
+    all: &[Published],
+    links: &watch::Receiver<Option<Link>>,
+    stopping: &watch::Sender<bool>,
+) -> anyhow::Result<JoinSet<()>> {
     let mut tasks = JoinSet::new();
     for published @ Published { service, address, port } in all {
         let listener = TcpListener::bind((address.unwrap_or(Ipv4Addr::LOCALHOST.into()), *port)).await;
@@ -76,32 +84,35 @@ pub async fn listen(all: &[Published], links: &watch::Receiver<Option<Link>>) ->
             output::warning(&format!("whoever reaches {} calls {service} as you", published.authority()));
         }
         for listener in [listener].into_iter().chain(second) {
-            tasks.spawn(accept(listener, service.clone(), links.clone()));
+            tasks.spawn(accept(listener, service.clone(), links.clone(), Stopping::of(stopping)));
         }
     }
     Ok(tasks)
 }
 
-async fn accept(listener: TcpListener, service: String, links: watch::Receiver<Option<Link>>) {
+async fn accept(listener: TcpListener, service: String, links: watch::Receiver<Option<Link>>, mut stopping: Stopping) {
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
             Some(_) = connections.join_next() => continue,
+            () = stopping.begun() => break,
         };
         let Ok((socket, _)) = accepted else {
             // Out of file descriptors, most likely: others must end first.
             sleep(Duration::from_millis(50)).await;
             continue;
         };
-        let (service, links) = (service.clone(), links.clone());
+        let (service, links, stopping) = (service.clone(), links.clone(), stopping.clone());
         connections.spawn(async move {
             match dial(&service, links).await {
-                Ok(stream) => host::splice(stream, socket).await,
+                Ok(stream) => host::splice(stream, socket, stopping).await,
                 Err(error) => output::warning(&format!("{service}: {error:#}")),
             }
         });
     }
+    drop((listener, stopping));
+    connections.join_all().await;
 }
 
 async fn dial(service: &str, mut links: watch::Receiver<Option<Link>>) -> anyhow::Result<Stream> {

@@ -5,6 +5,7 @@
 //! that other nodes need to send requests there.
 
 mod call;
+mod drain;
 mod options;
 mod report;
 mod served;
@@ -14,7 +15,7 @@ mod watch;
 use std::{
     collections::HashMap,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -27,9 +28,9 @@ use octelium_api::{
     network,
     user::{self, ConnectRequest, ConnectionState, connect_response::Event, connection_state},
 };
-use octelium_tunnel::{Budget, Endpoint, Host, MTU, PrivateKey, Tunnel, WireGuard};
-use parking_lot::RwLock;
-use tokio::sync::{mpsc, watch::Sender};
+use octelium_tunnel::{Budget, Endpoint, Host, MOVES, MTU, PrivateKey, Tunnel, WireGuard};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{mpsc, oneshot, watch::Sender};
 use tonic::{Request, Status, Streaming};
 
 use self::{
@@ -46,8 +47,6 @@ pub(crate) const REPORT: &str = "connect";
 
 /// Events that wait for a client. Enough to replace all that it serves at once.
 const EVENTS_MAX: usize = 4 * served::SERVED_MAX;
-/// How long a node that stops waits for its tunnels to end.
-const RELEASE_WITHIN: Duration = Duration::from_secs(3);
 
 /// How a node takes tunnels.
 pub struct Settings {
@@ -57,6 +56,8 @@ pub struct Settings {
     pub budget: Arc<Budget>,
     /// The time between two messages on an idle call.
     pub heartbeat: Duration,
+    /// How long requests under way have when the node stops.
+    pub drain_timeout: Duration,
     /// Whether this node has heard no leader for too long to know which Sessions are valid.
     pub is_view_too_old: Box<dyn Fn() -> bool + Send + Sync>,
     /// Makes what listens inside a tunnel, for the client with this address.
@@ -86,6 +87,8 @@ pub struct Gateway {
     node: u64,
     /// Each with the client's address.
     tunnels: RwLock<HashMap<ConnectionId, (Tunnel, Ipv4Addr)>>,
+    /// The part of the budget that each User's tunnels share, by the User's uid.
+    shares: Mutex<HashMap<String, Weak<Budget>>>,
     reports: Reports,
     /// True once the node stops. Each tunnel holds a receiver.
     is_stopping: Sender<bool>,
@@ -96,7 +99,14 @@ impl Control {
     pub fn start_gateway(&self, settings: Settings) -> (Arc<Gateway>, impl Future<Output = ()> + Send + use<>) {
         let (reports, writer) = Reports::new(self.inner.clone());
         let node = self.inner.store.replica.node_id();
-        let gateway = Gateway { settings, node, tunnels: RwLock::default(), reports, is_stopping: Sender::new(false) };
+        let gateway = Gateway {
+            settings,
+            node,
+            tunnels: RwLock::default(),
+            shares: Mutex::default(),
+            reports,
+            is_stopping: Sender::new(false),
+        };
         let gateway = self.inner.gateway.get_or_init(|| Arc::new(gateway)).clone();
         let sweeper = sweep::run(self.inner.clone(), gateway.clone());
         (gateway, async move {
@@ -116,10 +126,28 @@ impl Gateway {
         self.tunnels.read().len()
     }
 
-    /// Sends all clients to other nodes. Requests for them wait meanwhile.
-    pub async fn release(&self) {
+    /// Takes no more tunnels, and sends each client to another node once its tunnel has drained.
+    pub fn stop(&self) {
         self.is_stopping.send_replace(true);
-        tokio::time::timeout(RELEASE_WITHIN, self.is_stopping.closed()).await.ok();
+    }
+
+    /// Resolves when all tunnels have ended after [`Self::stop`].
+    pub async fn stopped(&self) {
+        let within = self.settings.drain_timeout + drain::REPORT_WITHIN;
+        tokio::time::timeout(within, self.is_stopping.closed()).await.ok();
+    }
+
+    fn share_of(&self, user: &str) -> Arc<Budget> {
+        let mut shares = self.shares.lock();
+        if let Some(share) = shares.get(user).and_then(Weak::upgrade) {
+            return share;
+        }
+        if shares.len() == shares.capacity() {
+            shares.retain(|_, share| share.strong_count() > 0);
+        }
+        let share = self.settings.budget.share();
+        shares.insert(user.to_owned(), Arc::downgrade(&share));
+        share
     }
 }
 
@@ -131,7 +159,7 @@ pub(crate) async fn open(
 ) -> Result<Call, Status> {
     let gateway = inner.gateway.get().filter(|gateway| !*gateway.is_stopping.borrow());
     let gateway = gateway.ok_or_else(|| Status::unavailable("this node starts or stops; connect again"))?;
-    let (_, mut extensions, mut requests) = request.into_parts();
+    let (metadata, mut extensions, mut requests) = request.into_parts();
     let (Some(arrival), Some(call)) = (extensions.remove::<Arrival>(), extensions.remove::<Arc<lockout::Call>>())
     else {
         return Err(Status::unauthenticated("log in first"));
@@ -180,7 +208,7 @@ pub(crate) async fn open(
             peer_address: None,
         }),
         has_stream: options.carries_packets,
-        budget: gateway.settings.budget.clone(),
+        budget: gateway.share_of(&session.user.reference.uid),
         host: (gateway.settings.host)(id, address),
     });
     let state = ConnectionState {
@@ -202,6 +230,7 @@ pub(crate) async fn open(
         events.try_send(Ok(Some(Box::new(event)))).ok(); // fewer than fit
     }
     gateway.tunnels.write().insert(id, (tunnel.clone(), address));
+    let (withdraw, withdrawn) = oneshot::channel();
     let watch = Watch {
         inner: inner.clone(),
         gateway: gateway.clone(),
@@ -212,10 +241,12 @@ pub(crate) async fn open(
         call,
         token: arrival.token,
         is_stopping: gateway.is_stopping.subscribe(),
+        moves: metadata.contains_key(MOVES),
+        withdrawn,
     };
-    #[allow(clippy::disallowed_methods, reason = "it ends with the call, and `Gateway::release` waits for it")]
+    #[allow(clippy::disallowed_methods, reason = "it ends with the call, and `Gateway::stopped` waits for it")]
     tokio::spawn(watch.run());
-    Ok(Call::new(requests, received, options.carries_packets.then_some(tunnel)))
+    Ok(Call::new(requests, received, options.carries_packets.then_some(tunnel), withdraw))
 }
 
 /// Answers `Disconnect`, at any node. The node at which the tunnel ends sees the change and tells the client.

@@ -63,6 +63,12 @@ impl Pool {
         idle.count = 0;
     }
 
+    /// Closes the idle connections under the keys that `is_wanted` is false for.
+    pub fn retain(&self, is_wanted: impl Fn(&str) -> bool) {
+        let Idle { by_key, count, .. } = &mut *self.0.idle.borrow_mut();
+        *count -= by_key.extract_if(|key, _| !is_wanted(key)).map(|(_, parked)| parked.len()).sum::<usize>();
+    }
+
     /// Number of idle connections.
     pub fn idle(&self) -> usize {
         self.0.idle.borrow().count

@@ -143,6 +143,11 @@ impl Pool {
         self.0.upstreams.borrow_mut().clear();
     }
 
+    /// The same for the connections under the keys that `is_wanted` is false for.
+    pub fn retain(&self, is_wanted: impl Fn(&str) -> bool) {
+        self.0.upstreams.borrow_mut().retain(|key, _| is_wanted(key));
+    }
+
     /// Number of connections.
     pub fn connections(&self) -> usize {
         self.0.upstreams.borrow().values().map(|upstream| upstream.connections.borrow().len()).sum()

@@ -2,6 +2,7 @@
 //! was built, the tests that need the program say so and pass.
 
 mod bad_clients;
+mod drain;
 mod nat;
 mod nodes;
 mod private;

@@ -8,7 +8,7 @@ use std::{
 
 use octelium_api::user::{ConnectRequest, ConnectResponse, connect_request, connect_response::Event};
 use octelium_tunnel::Tunnel;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
@@ -22,6 +22,8 @@ pub(crate) struct Call {
     events: mpsc::Receiver<Outgoing>,
     /// Set if the call carries the tunnel's packets.
     carried: Option<Tunnel>,
+    /// Told when the client wants to stop.
+    withdraw: Option<oneshot::Sender<()>>,
 }
 
 impl Call {
@@ -29,12 +31,13 @@ impl Call {
         requests: Streaming<ConnectRequest>,
         events: mpsc::Receiver<Outgoing>,
         carried: Option<Tunnel>,
+        withdraw: oneshot::Sender<()>,
     ) -> Self {
-        Self { requests: Some(requests), events, carried }
+        Self { requests: Some(requests), events, carried, withdraw: Some(withdraw) }
     }
 
     fn read(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
-        use connect_request::Type;
+        use connect_request::{Initialize, Type};
         while let Some(requests) = &mut self.requests
             && let Poll::Ready(request) = Pin::new(requests).poll_next(cx)
         {
@@ -42,9 +45,15 @@ impl Call {
                 (None, _) => self.requests = None,
                 (Some(Some(Type::Packets(packets))), Some(tunnel)) => tunnel.receive_packets(&packets),
                 (Some(Some(Type::KeepAlive(_))), _) => {}
+                // The client offers and publishes nothing any more.
+                (Some(Some(Type::Initialize(again))), _) if again == Initialize::default() => {
+                    if let Some(withdraw) = self.withdraw.take() {
+                        withdraw.send(()).ok(); // the tunnel may have ended
+                    }
+                }
                 _ => {
                     return Err(Status::invalid_argument(
-                        "only `keepAlive`, and `packets` if agreed, may follow `initialize`",
+                        "only `keepAlive`, an empty `initialize`, and `packets` if agreed, may follow `initialize`",
                     ));
                 }
             }

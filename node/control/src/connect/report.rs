@@ -36,6 +36,8 @@ pub(super) enum Change {
     Serve(Vec<Upstream>),
     /// Its node stops.
     Release,
+    /// This node, which stops, takes requests for it again.
+    Resume(u64),
     Close(Reason),
     /// The Session's connection is closed, whichever it is.
     CloseAny(Reason),
@@ -112,6 +114,7 @@ fn apply(status: &mut session::Status, number: u32, change: &Change, now: Timest
             connection.last_seen_at = Some(now);
         }
         Change::Release if is_current => status.connection.as_mut()?.node_id.clear(),
+        Change::Resume(node) if is_current => status.connection.as_mut()?.node_id = format!("{node:016x}"),
         Change::Close(reason) if is_current => close(status, *reason, now),
         Change::CloseAny(reason) => close(status, *reason, now),
         _ => return None,

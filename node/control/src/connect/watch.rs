@@ -5,17 +5,17 @@ use std::{sync::Arc, time::Duration};
 use octelium_actors::sessions::{ConnectionId, SessionEntry, entry::LiveToken, gate};
 use octelium_api::{
     core::session::status::last_connection::Reason,
-    user::connect_response::{Disconnect, Event},
+    user::connect_response::{DeleteGateway, Disconnect, Event},
 };
 use octelium_policy::Grpc;
 use octelium_tunnel::{End, Tunnel};
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{mpsc, oneshot, watch},
     time::{Instant, sleep, timeout},
 };
 use tonic::Status;
 
-use super::{Gateway, call::Outgoing, report::Change, served::Served};
+use super::{Gateway, call::Outgoing, drain, report::Change, served::Served};
 use crate::{Inner, lockout};
 
 const CONNECT: Grpc<'static> = Grpc {
@@ -33,8 +33,8 @@ const EXPIRY_EVERY: Duration = Duration::from_millis(750);
 const DECIDE_EVERY: Duration = Duration::from_secs(60);
 /// How often `lastSeenAt` is written.
 const SEEN_EVERY: Duration = Duration::from_secs(300);
-/// How long requests under way have when the node stops. The client can't connect elsewhere meanwhile.
-const STOP_GRACE: Duration = Duration::from_secs(1);
+
+const REPLACED: &str = "another client has connected with this Session";
 
 pub(super) struct Watch {
     pub(super) inner: Arc<Inner>,
@@ -47,6 +47,10 @@ pub(super) struct Watch {
     pub(super) call: Arc<lockout::Call>,
     pub(super) token: LiveToken,
     pub(super) is_stopping: watch::Receiver<bool>,
+    /// See [`octelium_tunnel::MOVES`].
+    pub(super) moves: bool,
+    /// Resolves when the client wants to stop.
+    pub(super) withdrawn: oneshot::Receiver<()>,
 }
 
 /// Why a tunnel ends.
@@ -57,23 +61,42 @@ enum Ending {
     Revoked(Status),
     /// The client is gone, or is to connect again.
     Lost(String),
+    /// The client wanted to stop, and its requests have finished.
+    Drained,
     /// This node stops. The Session stays connected, so that requests wait for the client.
     Released,
 }
 
 impl Watch {
     pub(super) async fn run(self) {
-        let Self { inner, gateway, id, tunnel, events, served, call, token, mut is_stopping } = self;
+        let Self { inner, gateway, id, tunnel, events, served, call, token, mut is_stopping, moves, withdrawn } = self;
         let name = inner.store.views.sessions.get(id.session).map(|session| session.reference.name.clone());
         let stopped = async {
             is_stopping.wait_for(|is_stopping| *is_stopping).await.ok(); // the gateway holds the sender
-            timeout(STOP_GRACE, gateway.reports.write(id, Change::Release)).await.ok(); // or the leader sweeps it
-            sleep(STOP_GRACE).await;
+            if moves {
+                let gone = DeleteGateway { id: format!("{:016x}", gateway.node) };
+                events.try_send(Ok(Some(Box::new(Event::DeleteGateway(gone))))).ok(); // or it moves afterwards
+            }
+            drain::for_node(&gateway, id, &tunnel, moves).await;
+        };
+        let serving = async {
+            tokio::select! {
+                ending = serve(&inner, &gateway, id, served, &events) => return ending,
+                Ok(()) = withdrawn => {}
+            }
+            drain::for_client(&gateway, id, &tunnel).await;
+            Ending::Drained
+        };
+        // A tunnel that drains outlives its place in the state, which the Session's next one may take, or the leader clear.
+        let is_kept = |ending: &Ending| match ending {
+            Ending::Dismissed(REPLACED) => moves && tunnel.is_draining(),
+            Ending::Lost(_) => tunnel.is_draining(),
+            _ => false,
         };
         // A report may wait for a majority. That must not delay a revocation, so the two run side by side.
         let ending = tokio::select! {
-            ending = guard(&inner, &gateway, id, &call, token) => ending,
-            ending = serve(&inner, &gateway, id, served, &events) => ending,
+            ending = guard(&inner, &gateway, id, &call, token, is_kept) => ending,
+            ending = serving => ending,
             ending = heartbeat(&events, gateway.settings.heartbeat) => ending,
             end = tunnel.run() => lost(end, name.as_deref(), &gateway),
             () = stopped => Ending::Released,
@@ -85,8 +108,12 @@ impl Watch {
                 (Ok(Some(Box::new(Event::Disconnect(Disconnect { message: text.into() })))), None)
             }
             Ending::Revoked(status) => (Err(status), Some(Reason::Revoked)),
-            Ending::Lost(text) => (Err(Status::unavailable(text)), Some(Reason::Lost)),
-            Ending::Released => (Err(Status::unavailable("this node stops")), None),
+            Ending::Drained => {
+                (Ok(Some(Box::new(Event::Disconnect(Disconnect::default())))), Some(Reason::Disconnected))
+            }
+            // A node that stops cuts the call after `drainTimeout`. Requests are to wait for that client too.
+            Ending::Lost(text) if !*is_stopping.borrow() => (Err(Status::unavailable(text)), Some(Reason::Lost)),
+            Ending::Lost(_) | Ending::Released => (Err(Status::unavailable("this node stops")), None),
         };
         events.try_send(last).ok(); // the client may be gone, or not read
         drop(events);
@@ -116,6 +143,7 @@ async fn guard(
     id: ConnectionId,
     call: &lockout::Call,
     mut token: LiveToken,
+    is_kept: impl Fn(&Ending) -> bool,
 ) -> Ending {
     let revoked = |cause: &str| Ending::Revoked(Status::unauthenticated(format!("{cause}: log in again")));
     let views = &inner.store.views;
@@ -135,7 +163,7 @@ async fn guard(
             return revoked("the access token was revoked");
         }
         token = session.tokens.iter().find(|live| live.id == token.id).copied().unwrap_or(token);
-        if let Some(ending) = closed(&session, id) {
+        if let Some(ending) = closed(&session, id).filter(|ending| !is_kept(ending)) {
             return ending;
         }
         let Some(api) = views.routes.load().api.clone() else { return Ending::Lost("the API is not ready".to_owned()) };
@@ -159,7 +187,7 @@ fn closed(session: &SessionEntry, id: ConnectionId) -> Option<Ending> {
     let status = session.status()?;
     if status.total_connections > id.number {
         // A client that has connected again doesn't read this call any more. Two clients would displace each other for ever.
-        return Some(Ending::Dismissed("another client has connected with this Session"));
+        return Some(Ending::Dismissed(REPLACED));
     }
     if status.total_connections < id.number || status.connection.is_some() {
         return None;

@@ -1,14 +1,34 @@
 //! A worker's part of tunnels: it receives their datagrams, and serves what arrives through them.
 
-use std::{cell::OnceCell, rc::Rc};
+use std::{cell::OnceCell, future::pending, rc::Rc, sync::Arc, time::Duration};
 
-use octelium_proxy::{Connection, exchange::Peer};
-use tokio::task::spawn_local;
+use bytes::BytesMut;
+use octelium_actors::sessions::Listener;
+use octelium_http1::{Drain, IN_FLIGHT_GRACE, Limits};
+use octelium_proxy::{Connection, downstream::Downstream, exchange::Peer};
+use tokio::{
+    task::spawn_local,
+    time::{Instant, sleep, timeout},
+};
 
-use super::{ConnectionGuard, Rewind, Server, serve_plain};
+use super::{ConnectionGuard, Rewind, Server, log_http2_end};
 use crate::tunnel::{Work, WorkerPart, host::Private};
 
-pub(super) async fn serve(server: Rc<Server>, WorkerPart { socket, mut work }: WorkerPart) {
+/// How often the pools are searched for connections into tunnels that drain: soon after a tunnel has changed, and otherwise.
+const RETIRE_EVERY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// How long "soon" is.
+const RETIRE_FOR: Duration = Duration::from_secs(30);
+/// How long a connection that is opened in a draining tunnel has for its request to arrive.
+const ARRIVAL: Duration = Duration::from_secs(1);
+
+pub(super) async fn serve(server: Rc<Server>, WorkerPart { socket, mut work, mut is_stopping }: WorkerPart) {
+    // Any worker may get a tunnel's datagrams and connections, so all of them stay while one drains.
+    let staying = async {
+        is_stopping.wait_for(|is_stopping| *is_stopping).await.ok(); // the worker holds the sender
+        let _guard = ConnectionGuard::new(&server);
+        drop(is_stopping);
+        server.parts.tunnels.gateway.stopped().await;
+    };
     let receiving = async {
         if let (Some(endpoint), Some(socket)) = (&server.parts.tunnels.endpoint, socket)
             && let Err(error) = endpoint.receive(socket).await
@@ -30,7 +50,29 @@ pub(super) async fn serve(server: Rc<Server>, WorkerPart { socket, mut work }: W
             }
         }
     };
-    tokio::join!(receiving, working);
+    tokio::join!(receiving, working, staying, retire(&server));
+}
+
+/// Closes pooled connections to listeners that get no more requests, as they become idle. A tunnel drains until then.
+async fn retire(server: &Server) {
+    let (sessions, forwarder) = (&server.parts.views.sessions, &server.proxy.forwarder);
+    let (mut published, mut known) = (sessions.follow(), Arc::clone(&sessions.connections()));
+    let (mut soon_until, mut due) = (Instant::now(), Instant::now());
+    loop {
+        let (connections, now) = (Arc::clone(&sessions.connections()), Instant::now());
+        if !Arc::ptr_eq(&connections, &known) {
+            (known, soon_until) = (connections, now + RETIRE_FOR);
+        }
+        if now < soon_until || now >= due {
+            due = now + RETIRE_EVERY.1;
+            forwarder.pool.retain(|key| !Listener::is_retired(key, sessions));
+            forwarder.http2.retain(|key| !Listener::is_retired(key, sessions));
+        }
+        sleep(RETIRE_EVERY.0).await;
+        if now >= soon_until {
+            timeout(RETIRE_EVERY.1, published.changed()).await.ok();
+        }
+    }
 }
 
 /// Serves a client's connection to a Service like any other. A client is never a trusted proxy, whatever its address.
@@ -48,8 +90,40 @@ fn serve_or_refuse(server: &Rc<Server>, Private { stream, address, peer }: Priva
     };
     let guard = ConnectionGuard::new(server);
     let task = spawn_local(async move {
-        serve_plain(&guard.0, Rewind::new(Box::new(stream)), &handler).await;
+        let (drain, mut is_draining) = (Drain::new(), stream.draining());
+        let draining = async {
+            let grace = if *is_draining.borrow() { ARRIVAL } else { IN_FLIGHT_GRACE };
+            is_draining.wait_for(|is_draining| *is_draining).await.ok(); // the stream holds the sender
+            drain.announce();
+            sleep(grace).await;
+            drain.fire();
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            () = draining => {}
+            _ = serve_http(&guard.0, Rewind::new(Box::new(stream)), &handler, &drain) => {}
+        }
         drop(guard);
     });
     permit.set_task(task.abort_handle());
+}
+
+/// Serves the version of HTTP that a connection begins with. It drains with its tunnel, which also does when the node stops.
+async fn serve_http(server: &Server, mut io: Downstream, handler: &Connection, drain: &Drain) -> Option<()> {
+    let Limits { idle_timeout, head_timeout, .. } = server.parts.limits;
+    let mut seen = BytesMut::new();
+    tokio::select! {
+        biased;
+        read = timeout(idle_timeout, io.read_ahead(&mut seen)) => read.ok()?.ok().filter(|read| *read > 0)?,
+        () = drain.fired() => return None,
+    };
+    let is_http2 = timeout(head_timeout, io.begins_http2(&mut seen)).await.unwrap_or(Ok(false)).ok()?;
+    io.rewind(seen);
+    if is_http2 {
+        log_http2_end(server, handler.serve_http2(io, &server.parts.http2, drain), &handler.peer.ip).await;
+    } else if let Err(error) = handler.serve_http1(io, &server.parts.limits, drain).await {
+        tracing::debug!(%error, client = %handler.peer.ip, "a connection ended early");
+    }
+    Some(())
 }

@@ -81,11 +81,12 @@ impl Process {
             &log,
             "--workers",
             "1",
-            "--drain-timeout",
-            "2s",
             "--listen",
             "http://127.0.0.1:0,https://127.0.0.1:0",
         ];
+        if !more.contains(&"--drain-timeout") {
+            arguments.extend(["--drain-timeout", "2s"]);
+        }
         arguments.extend_from_slice(more);
         command.args(arguments).envs(environment.iter().copied()).stdout(Stdio::null()).stderr(file);
         let mut child = command.spawn().unwrap();

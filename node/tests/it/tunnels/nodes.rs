@@ -25,9 +25,9 @@ use crate::{
 };
 
 /// Three nodes with the Service `svc`, and a machine that reaches the node in the returned cell, as by a load balancer.
-async fn start() -> Option<(Vec<Member>, Api, Machine, Arc<Mutex<SocketAddr>>)> {
+pub async fn start_with(settings: &[&str]) -> Option<(Vec<Member>, Api, Machine, Arc<Mutex<SocketAddr>>)> {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let members = three(&[]).await;
+    let members = three(settings).await;
     let api = members[2].api(&members[0]).await;
     voters(&api, 3).await;
     let token = api.login("host", of_clients(), &[]).await.shown;
@@ -47,9 +47,9 @@ async fn start() -> Option<(Vec<Member>, Api, Machine, Arc<Mutex<SocketAddr>>)> 
     Some((members, api, machine, target))
 }
 
-async fn is_served(at: SocketAddr) {
+pub async fn is_served(at: SocketAddr, host: &str) {
     until("the Service", async || {
-        (Connection::plain(at).await.call(&get("svc", "/")).await.status == 200).then_some(())
+        (Connection::plain(at).await.call(&get(host, "/")).await.status == 200).then_some(())
     })
     .await;
 }
@@ -79,11 +79,11 @@ async fn under_load(at: SocketAddr, event: impl Future<Output = ()>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_node_reaches_a_client_and_holds_requests_while_it_moves() {
     for signal in ["KILL", "TERM"] {
-        let Some((mut members, _, machine, target)) = start().await else { return };
+        let Some((mut members, _, machine, target)) = start_with(&[]).await else { return };
         let client = machine.connect(&["--serve-all"]).await;
         let body = vec![7; 2 << 20];
         for member in &members {
-            is_served(member.process().http).await;
+            is_served(member.process().http, "svc").await;
             assert!(Connection::plain(member.process().http).await.call(&post("svc", "/", &body)).await.body == body);
         }
         *target.lock() = members[1].process().https;
@@ -100,12 +100,12 @@ async fn any_node_reaches_a_client_and_holds_requests_while_it_moves() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_client_costs_nothing_and_a_killed_nodes_sessions_are_closed() {
-    let Some((mut members, api, machine, _)) = start().await else { return };
+    let Some((mut members, api, machine, _)) = start_with(&[]).await else { return };
     let mut other = machine.another();
     other.address = members[1].process().https;
     let (first, second) = (machine.connect(&["--serve-all"]).await, other.connect(&["--serve-all"]).await);
     let at = members[2].process().http;
-    is_served(at).await;
+    is_served(at, "svc").await;
     under_load(at, first.kill()).await;
 
     // Nobody is left to report this one.
