@@ -478,7 +478,7 @@ async fn connection(
     });
     let client = &*handler.peer.ip;
     if !listen.is_tls {
-        return serve_plain(server, downstream::plain(io), &handler).await;
+        return serve_plain(server, downstream::plain(io), &handler, &server.drain).await;
     }
     let has_place = |is_api| {
         if is_api {
@@ -504,10 +504,10 @@ async fn connection(
                     log_http2_end(server, Box::pin(octelium_http2::serve(io, &limits, &api, &server.drain)), client)
                         .await;
                 }
-                false => serve_http2(server, io, &handler).await,
+                false => serve_http2(server, io, &handler, &server.drain).await,
             }
         }
-        Ok(accepted) => serve_http1(server, downstream::tls(accepted.stream), &handler).await,
+        Ok(accepted) => serve_http1(server, downstream::tls(accepted.stream), &handler, &server.drain).await,
         Err(error) => tracing::debug!(%error, %client, "a TLS handshake failed"),
     }
 }
@@ -548,22 +548,22 @@ async fn read_first_bytes(server: &Server, mut io: Downstream) -> Option<Downstr
 }
 
 /// Serves a connection without TLS, in the version of HTTP that it begins with.
-async fn serve_plain(server: &Server, mut io: Downstream, handler: &Connection) {
-    match begins_http2(server, &mut io).await {
+async fn serve_plain(server: &Server, mut io: Downstream, handler: &Connection, drain: &Drain) {
+    match begins_http2(server, &mut io, drain).await {
         None => {}
-        Some(true) => serve_http2(server, io, handler).await,
-        Some(false) => serve_http1(server, io, handler).await,
+        Some(true) => serve_http2(server, io, handler, drain).await,
+        Some(false) => serve_http1(server, io, handler, drain).await,
     }
 }
 
 /// Whether the caller's first bytes are HTTP/2; `None`: there are none.
-async fn begins_http2(server: &Server, io: &mut Downstream) -> Option<bool> {
+async fn begins_http2(server: &Server, io: &mut Downstream, drain: &Drain) -> Option<bool> {
     let Limits { idle_timeout, head_timeout, .. } = server.parts.limits;
     let mut seen = BytesMut::new();
     let read = tokio::select! {
         biased;
         read = tokio::time::timeout(idle_timeout, io.read_ahead(&mut seen)) => read,
-        () = server.drain.fired() => return None,
+        () = drain.fired() => return None,
     };
     if read.ok()?.ok()? == 0 {
         return None;
@@ -574,14 +574,14 @@ async fn begins_http2(server: &Server, io: &mut Downstream) -> Option<bool> {
     Some(begins)
 }
 
-async fn serve_http1(server: &Server, io: Downstream, handler: &Connection) {
-    if let Err(error) = handler.serve_http1(io, &server.parts.limits, &server.drain).await {
+async fn serve_http1(server: &Server, io: Downstream, handler: &Connection, drain: &Drain) {
+    if let Err(error) = handler.serve_http1(io, &server.parts.limits, drain).await {
         tracing::debug!(%error, client = %handler.peer.ip, "a connection ended early");
     }
 }
 
-async fn serve_http2(server: &Server, io: Downstream, handler: &Connection) {
-    log_http2_end(server, handler.serve_http2(io, &server.parts.http2, &server.drain), &handler.peer.ip).await;
+async fn serve_http2(server: &Server, io: Downstream, handler: &Connection, drain: &Drain) {
+    log_http2_end(server, handler.serve_http2(io, &server.parts.http2, drain), &handler.peer.ip).await;
 }
 
 async fn log_http2_end(server: &Server, serving: Serving<'_, ServeError>, client: &str) {

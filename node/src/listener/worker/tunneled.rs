@@ -2,16 +2,15 @@
 
 use std::{cell::OnceCell, future::pending, rc::Rc, sync::Arc, time::Duration};
 
-use bytes::BytesMut;
 use octelium_actors::sessions::Listener;
-use octelium_http1::{Drain, IN_FLIGHT_GRACE, Limits};
-use octelium_proxy::{Connection, downstream::Downstream, exchange::Peer};
+use octelium_http1::{Drain, IN_FLIGHT_GRACE};
+use octelium_proxy::{Connection, exchange::Peer};
 use tokio::{
     task::spawn_local,
     time::{Instant, sleep, timeout},
 };
 
-use super::{ConnectionGuard, Rewind, Server, log_http2_end};
+use super::{ConnectionGuard, Rewind, Server, serve_plain};
 use crate::tunnel::{Work, WorkerPart, host::Private};
 
 /// How often the pools are searched for connections into tunnels that drain: soon after a tunnel has changed, and otherwise.
@@ -90,6 +89,7 @@ fn serve_or_refuse(server: &Rc<Server>, Private { stream, address, peer }: Priva
     };
     let guard = ConnectionGuard::new(server);
     let task = spawn_local(async move {
+        // It drains with its tunnel, which also does when the node stops.
         let (drain, mut is_draining) = (Drain::new(), stream.draining());
         let draining = async {
             let grace = if *is_draining.borrow() { ARRIVAL } else { IN_FLIGHT_GRACE };
@@ -102,28 +102,9 @@ fn serve_or_refuse(server: &Rc<Server>, Private { stream, address, peer }: Priva
         tokio::select! {
             biased;
             () = draining => {}
-            _ = serve_http(&guard.0, Rewind::new(Box::new(stream)), &handler, &drain) => {}
+            () = serve_plain(&guard.0, Rewind::new(Box::new(stream)), &handler, &drain) => {}
         }
         drop(guard);
     });
     permit.set_task(task.abort_handle());
-}
-
-/// Serves the version of HTTP that a connection begins with. It drains with its tunnel, which also does when the node stops.
-async fn serve_http(server: &Server, mut io: Downstream, handler: &Connection, drain: &Drain) -> Option<()> {
-    let Limits { idle_timeout, head_timeout, .. } = server.parts.limits;
-    let mut seen = BytesMut::new();
-    tokio::select! {
-        biased;
-        read = timeout(idle_timeout, io.read_ahead(&mut seen)) => read.ok()?.ok().filter(|read| *read > 0)?,
-        () = drain.fired() => return None,
-    };
-    let is_http2 = timeout(head_timeout, io.begins_http2(&mut seen)).await.unwrap_or(Ok(false)).ok()?;
-    io.rewind(seen);
-    if is_http2 {
-        log_http2_end(server, handler.serve_http2(io, &server.parts.http2, drain), &handler.peer.ip).await;
-    } else if let Err(error) = handler.serve_http1(io, &server.parts.limits, drain).await {
-        tracing::debug!(%error, client = %handler.peer.ip, "a connection ended early");
-    }
-    Some(())
 }
