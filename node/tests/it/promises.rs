@@ -75,6 +75,7 @@ async fn what_a_release_offered_is_there() {
     commands(node, &mut Vec::new(), &mut found).await;
     if client.exists() {
         commands(&client, &mut Vec::new(), &mut found).await;
+        commands(&node.with_file_name("octelium"), &mut Vec::new(), &mut found).await;
     }
     metrics(&mut found).await;
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASED);
@@ -82,7 +83,7 @@ async fn what_a_release_offered_is_there() {
         return fs::write(path, found.into_iter().map(|line| line + "\n").collect::<String>()).unwrap();
     }
     let released = fs::read_to_string(path).unwrap();
-    let is_built = |line: &&str| client.exists() || !line.starts_with("octeliumctl");
+    let is_built = |line: &&str| client.exists() || !line.starts_with("octelium") || line.starts_with("octelium-node");
     let gone: Vec<_> = released.lines().filter(is_built).filter(|line| !found.contains(*line)).collect();
     assert!(released.lines().count() > 200 && gone.is_empty(), "gone: {gone:#?}");
 }

@@ -11,7 +11,7 @@ use octelium_node::{config::Settings, node::Node};
 
 use crate::support::http::{Connection, get};
 
-const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../consensus/tests/replay/format-1/data");
+const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../consensus/tests/replay");
 
 /// With the modes that a node gives to its files, which a checkout doesn't keep.
 fn copy(from: &Path, to: &Path) {
@@ -28,12 +28,12 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-#[tokio::test]
-async fn a_data_directory_of_format_1_serves_what_it_held() {
+/// Starts a node on a copy of a release's data, and checks the status of each request.
+async fn serves(release: &str, requests: &[(&str, &str, u16)]) {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
-    copy(Path::new(DATA), &data);
+    copy(&Path::new(RELEASES).join(release).join("data"), &data);
     let settings = Settings {
         domain: Some("octelium.localhost".to_owned()),
         data_dir: Some(data),
@@ -46,10 +46,22 @@ async fn a_data_directory_of_format_1_serves_what_it_held() {
     let node = Node::start(&settings.check().unwrap()).await.unwrap();
     assert!(!node.is_new_cluster);
     let address = node.addresses[0].address;
-    for (service, expected) in [("api.shop", 401), ("nobody", 404)] {
+    for (service, path, expected) in requests {
         let answer =
-            Connection::plain(address).await.call(&get(&format!("{service}.octelium.localhost:80"), "/")).await;
-        assert_eq!(answer.status, expected, "{service}");
+            Connection::plain(address).await.call(&get(&format!("{service}.octelium.localhost:80"), path)).await;
+        assert_eq!(answer.status, *expected, "{service} {path}");
     }
     node.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_data_directory_of_format_1_serves_what_it_held() {
+    serves("format-1", &[("api.shop", "/", 401), ("nobody", "/", 404)]).await;
+}
+
+#[cfg(all(feature = "lua", feature = "opa"))]
+#[tokio::test]
+async fn the_rules_and_scripts_that_0_2_0_stored_decide_as_they_did() {
+    serves("0.2.0", &[("rules", "/", 200), ("rules", "/cel", 403), ("rules", "/rego", 403), ("rules", "/lua", 418)])
+        .await;
 }

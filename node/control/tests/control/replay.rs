@@ -75,9 +75,20 @@ async fn what_format_1_sealed_opens_and_what_it_exported_is_unchanged() {
         let data = octelium_tokens::seal::open_data(cluster.sealing(), state.by_name(kind, name).unwrap()).unwrap();
         assert!(data.windows(holds.len()).any(|part| part == holds.as_bytes()), "{kind} {name}");
     }
-    let text = fs::read_to_string(file("export.yaml")).unwrap();
+    assert_unchanged(&cluster, &file("export.yaml"), 24).await;
+}
+
+#[tokio::test]
+async fn what_0_2_0_exported_is_unchanged() {
+    let made = SystemTime::UNIX_EPOCH + Duration::from_secs(1_798_283_824);
+    let cluster = Cluster::of_release(&file("../0.2.0/data"), made).await;
+    assert_unchanged(&cluster, &file("../0.2.0/export.yaml"), 11).await;
+}
+
+async fn assert_unchanged(cluster: &Cluster, export: &Path, count: usize) {
+    let text = fs::read_to_string(export).unwrap();
     let documents = manifest::parse("export.yaml", &text, &manifest::Limits::default()).unwrap();
-    assert_eq!(documents.len(), 24);
+    assert_eq!(documents.len(), count);
     let changes = documents.into_iter().map(|document| put(document.object)).collect();
     let answer =
         cluster.apply_request(ApplyRequest { changes, dry_run: true, ..ApplyRequest::default() }).await.unwrap();
