@@ -68,9 +68,9 @@ fn strict_chunks_are_read() {
 #[test]
 fn loose_chunks_are_refused() {
     let long_extension = format!("1;{}\r\na\r\n0\r\n\r\n", "x".repeat(256));
-    let many_trailers = format!("0\r\n{}\r\n", "a: b\r\n".repeat(33));
-    let long_trailers = format!("0\r\na: {}\r\n\r\n", "b".repeat(8 * 1024));
-    let endless_trailer = format!("0\r\na: {}", "b".repeat(9 * 1024));
+    let many_trailers = format!("0\r\n{}\r\n", "a: b\r\n".repeat(101));
+    let long_trailers = format!("0\r\na: {}\r\n\r\n", "b".repeat(64 * 1024));
+    let endless_trailer = format!("0\r\na: {}", "b".repeat(65 * 1024));
     let cases = [
         "\r\n",
         "\n",
