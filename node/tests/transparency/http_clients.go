@@ -25,6 +25,8 @@ func (to target) transport() *http.Transport {
 
 func (to target) request(method, path string, body []byte, headers ...string) *http.Request {
 	request := must(http.NewRequest(method, "http://"+to.authority+path, bytes.NewReader(body)))
+	// Go's own names the version of HTTP.
+	request.Header.Set("User-Agent", "peer")
 	for at := 0; at < len(headers); at += 2 {
 		request.Header.Add(headers[at], headers[at+1])
 	}
