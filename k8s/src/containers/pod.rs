@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use kube::{ResourceExt, api::DynamicObject};
 use octelium_api::{
     Kind, Object,
-    container::{self, Container, Toleration},
+    container::{self, Container, ImagePullSecret, Toleration},
     manifest, validate,
 };
 use serde::Deserialize;
@@ -59,7 +59,7 @@ impl Rules {
             node_selector: json!(Some(selector).filter(|selector| !selector.is_empty())),
             tolerations: of(|it| it.tolerations.is_empty()).tolerations.iter().map(toleration).collect(),
             service_account: of(|it| it.service_account_name.is_empty()).service_account_name.clone(),
-            pull_secrets: pull_secrets.iter().map(|secret| secret.name.clone()).collect(),
+            pull_secrets: pull_secrets.iter().map(|ImagePullSecret { name }| name.clone()).collect(),
         }
     }
 
