@@ -57,6 +57,10 @@ impl Protocol {
     /// The protocol that a header names, and what follows, such as `+proto`.
     fn of<'a>(headers: &'a Headers, name: &str) -> Option<(Self, &'a [u8])> {
         let value = headers.get(name)?;
+        // Nearly every call spells it like this, and comparing without case is slow.
+        if let Some(suffix @ ([] | [b'+', ..])) = value.strip_prefix(Self::Native.media_type()) {
+            return Some((Self::Native, suffix));
+        }
         [Self::Native, Self::Web, Self::WebText].into_iter().find_map(|protocol| {
             let (start, suffix) = value.split_at_checked(protocol.media_type().len())?;
             let is_whole = matches!(suffix.first(), None | Some(b'+' | b';'));
