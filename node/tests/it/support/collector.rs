@@ -68,8 +68,9 @@ impl Collector {
         self.directory.path().join(name).display().to_string()
     }
 
+    /// A file that the collector is still writing may end in the middle of a character.
     pub fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap()
+        String::from_utf8_lossy(&fs::read(self.path(name)).unwrap()).into_owned()
     }
 
     /// The resources that send everything here by gRPC. `telemetry` has the other members of `spec.telemetry`.
