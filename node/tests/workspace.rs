@@ -19,13 +19,12 @@ const ROOMS: [(&str, &[&str]); 19] = [
     ("actors", &["api", "consensus", "http", "plugins", "policy"]),
     ("api", &[]),
     ("api/http", &[]),
-    // Runs whole processes and links none of them.
-    ("bench", &[]),
+    ("api/tunnel", &[]),
     ("chaos-tests", &["actors", "api", "consensus"]),
-    ("cli", &["api", "tunnel"]),
-    ("consensus", &["api"]),
+    // Runs whole processes and links none of them.
+    ("chaos-tests/bench", &[]),
     (
-        "fuzz",
+        "chaos-tests/fuzz",
         &[
             "actors",
             "api",
@@ -41,6 +40,8 @@ const ROOMS: [(&str, &[&str]); 19] = [
             "tunnel",
         ],
     ),
+    ("cli", &["api", "tunnel"]),
+    ("consensus", &["api"]),
     ("k8s", &["api", "consensus", "control"]),
     (
         "node",
@@ -71,7 +72,6 @@ const ROOMS: [(&str, &[&str]); 19] = [
     ("node/tokens", &["api", "consensus"]),
     ("plugins", &["api", "http", "policy"]),
     ("policy", &["api"]),
-    ("tunnel", &[]),
 ];
 
 fn root() -> PathBuf {

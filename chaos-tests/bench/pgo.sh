@@ -2,12 +2,12 @@
 # Builds the released packages with what the compiler learned from a node under load (profile-guided optimisation), and prints how much
 # CPU their node uses beside that of `cargo build --release`.
 #
-#     bench/pgo.sh [OPTION…]     the options are those of packaging/build, such as --fast
+#     chaos-tests/bench/pgo.sh [OPTION…]     the options are those of packaging/build, such as --fast
 #
 # The packages go to target/packages, and their programs to target/pgo/release. ROUNDS (default 10) sets the rounds of the comparison;
 # 0 leaves it out. Needs the toolchain's component llvm-tools, h2load (Debian package nghttp2-client) and what packaging/build needs.
 set -euo pipefail
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
 fail() { echo "pgo: $*" >&2; exit 1; }
 step() { echo "pgo: $SECONDS s: $*" >&2; }
@@ -34,7 +34,7 @@ step "building the instrumented node"
 
 step "training"
 rm -rf "$out/profiles"
-"$root/bench/pgo.py" train "$out/instrumented/release"
+"$root/chaos-tests/bench/pgo.py" train "$out/instrumented/release"
 compgen -G "$out/profiles/*.profraw" >/dev/null || fail "the node wrote no profile to $out/profiles"
 "$profdata" merge -o "$out/node.profdata" "$out/profiles"
 
@@ -47,6 +47,6 @@ step "packing"
 
 if [ "$rounds" -gt 0 ]; then
     step "comparing"
-    "$root/bench/pgo.py" compare "$out/release" "$target/release" --rounds "$rounds"
+    "$root/chaos-tests/bench/pgo.py" compare "$out/release" "$target/release" --rounds "$rounds"
 fi
 step "done"

@@ -6,7 +6,7 @@
 use libfuzzer_sys::fuzz_target;
 use tokio::{runtime::Builder, task::LocalSet};
 
-#[path = "../../node/http1/tests/http1/readings.rs"]
+#[path = "../../../node/http1/tests/http1/readings.rs"]
 mod readings;
 
 fuzz_target!(|bytes: &[u8]| {
