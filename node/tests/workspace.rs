@@ -92,8 +92,8 @@ fn packages() -> Vec<Value> {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo writes JSON");
     let packages = metadata["packages"].as_array().expect("there are packages");
-    // `consensus/no-statistics` is no room: it has the name of the crate that it replaces.
-    packages.iter().filter(|package| package["name"] != "base2histogram").cloned().collect()
+    // These two have the names of the crates that they replace.
+    packages.iter().filter(|package| package["name"] != "base2histogram" && package["name"] != "lru").cloned().collect()
 }
 
 #[test]
