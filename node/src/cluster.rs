@@ -35,7 +35,7 @@ use uuid::Uuid;
 
 use self::{authority::Identity, incarnation::Incarnation, join::JoinHandler, link::TlsLink, server::Server};
 use crate::{
-    admin_socket::{JoinTokenIssuer, Served},
+    admin::socket::{JoinTokenIssuer, Served},
     config::{Clustered, Config},
     data_dir::SEALING_KEY,
     node::make_directory,
@@ -172,7 +172,7 @@ impl ClusterStart {
         // The certificate on disk may be lost, or have expired while the whole cluster was off.
         let state = replica.state();
         let recorded = octelium_control::recorded_unix(|name| nodes::open_key(&state, sealing, name));
-        let skew_seconds = recorded.map_or(0, |at| crate::identity::now_unix().saturating_sub(at));
+        let skew_seconds = recorded.map_or(0, |at| crate::certificates::now_unix().saturating_sub(at));
         // Such a start may never get as far as comparing clocks with the others.
         if skew_seconds > RENEW_EVERY.as_secs().cast_signed() {
             tracing::warn!(

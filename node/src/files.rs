@@ -7,9 +7,9 @@ use anyhow::{Context, Result, bail};
 use rustix::fs::{Access, access};
 
 use crate::{
+    certificates::configured::{ConfiguredCertificates, Problems},
     config::{self, Config},
     data_dir::belongs_to_cluster,
-    identity::configured::{ConfiguredCertificates, Problems},
     telemetry::access_log::Output,
 };
 

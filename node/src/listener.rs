@@ -1,8 +1,6 @@
 //! The listeners of the data plane: one single-threaded runtime for each core, each with accept queues of its own.
 
 pub mod accept;
-pub mod api;
-pub mod descriptors;
 pub mod proxy_protocol;
 pub mod throttled_warning;
 pub mod tls;

@@ -10,13 +10,19 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use futures_util::FutureExt;
 use octelium_node::{
-    admin_socket::{self, Rescued, Token as Created},
-    allocator, cluster,
+    admin::{
+        repair,
+        socket::{self, Rescued, Token as Created},
+    },
+    cluster,
     config::{Config, Settings, parse_duration},
     data_dir, files,
     node::Node,
-    quickstart, repair,
-    restart::{self, Restart},
+    quickstart,
+    system::{
+        allocator,
+        restart::{self, Restart},
+    },
     telemetry::own_log::OwnLog,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -267,7 +273,7 @@ fn asking<T>(question: impl Future<Output = Result<T>>) -> Result<T> {
 }
 
 fn tell_status(StatusOf { out, file }: StatusOf) -> Result<()> {
-    let status = asking(admin_socket::status(&file.data_dir()?))?;
+    let status = asking(socket::status(&file.data_dir()?))?;
     match out {
         Some(Format::Json) => println!("{}", serde_json::to_string_pretty(&status)?),
         None => print!("{status}"),
@@ -276,7 +282,7 @@ fn tell_status(StatusOf { out, file }: StatusOf) -> Result<()> {
 }
 
 fn rescue(Rescue { detach_policies, file }: Rescue) -> Result<()> {
-    let done = asking(admin_socket::rescue(&file.data_dir()?, detach_policies))?;
+    let done = asking(socket::rescue(&file.data_dir()?, detach_policies))?;
     let Rescued { token, credential, changes, detached, governing } = done;
     for change in changes {
         eprintln!("Changed: {change}");
@@ -301,7 +307,7 @@ fn create_token(create: CreateToken) -> Result<()> {
     let ttl = parse_duration(&create.ttl).filter(|ttl| ttl.as_secs() >= 1 && ttl.as_secs() <= 7 * 86_400);
     let ttl = ttl.with_context(|| format!("ttl: `{}` is not a duration from 1s to 168h, like 10m", create.ttl))?;
     let data_dir = create.file.data_dir()?;
-    let Created { token, address } = asking(admin_socket::create_token(&data_dir, ttl))?;
+    let Created { token, address } = asking(socket::create_token(&data_dir, ttl))?;
     println!("{}@{address}", *token);
     eprintln!("Good for {} and for one node: octelium-node start --join TOKEN@{address} …", create.ttl);
     Ok(())

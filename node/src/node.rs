@@ -25,28 +25,28 @@ use tokio::{
 };
 
 use crate::{
-    admin_socket::{AdminSocket, Served},
+    admin::{
+        socket::{AdminSocket, Served},
+        status::StartupStage,
+    },
+    certificates::{self, Certificates, configured::ConfiguredCertificates},
     cluster::{self, ClusterStart, Membership, bootstrap},
     config::{Config, Listen},
     data_dir::{self, CA, SEALING_KEY},
-    identity::{self, Certificates, configured::ConfiguredCertificates},
     listener::{
         accept::{bind, listen, probe},
-        descriptors,
         tls::Tls,
         worker::{self, ListenSocket, Parts},
     },
-    memory,
     operator::{self, Operator},
     pod::Pod,
-    status::StartupStage,
+    system::{descriptors, memory, time_zones},
     telemetry::{
         access_log::{DiskReserve, Writer},
         export::Exporter,
         metrics::{self, RaftTimes, workers::WorkerGauges},
         recent::Recent,
     },
-    time_zones,
     tunnel::{self, Tunnels},
 };
 
@@ -280,7 +280,7 @@ impl Node {
         if let Some(runtime) = operator::container_runtime(config) {
             control.set_container_runtime(runtime);
         }
-        let root_token = control.bootstrap(identity::generate(&config.domain)?).await?;
+        let root_token = control.bootstrap(certificates::generate(&config.domain)?).await?;
         let is_new_cluster = root_token.is_some();
         let has_joined = entering.as_ref().is_some_and(ClusterStart::has_joined);
         let membership = match entering {
@@ -306,14 +306,13 @@ impl Node {
             let file = token_file.display();
             tracing::info!(%file, "the root User's authentication token was written; move it to a safe place");
         }
-        let key = control.open_key(identity::CA_KEY).ok_or_else(|| keys_lost(&key_file))?;
-        let certificate = control.open_key(identity::CA_CERTIFICATE).ok_or_else(|| keys_lost(&key_file))?;
+        let key = control.open_key(certificates::CA_KEY).ok_or_else(|| keys_lost(&key_file))?;
+        let certificate = control.open_key(certificates::CA_CERTIFICATE).ok_or_else(|| keys_lost(&key_file))?;
         let ca_file = config.data_dir.join(CA);
         write(&ca_file, &certificate, 0o644)?;
-        let certificates =
-            Certificates::open(&key, &certificate, given.clone(), views.routes.clone(), control.clone())?;
+        let resolver = Certificates::open(&key, &certificate, given.clone(), views.routes.clone(), control.clone())?;
         cluster_tasks.spawn(control.clone().watch_clocks());
-        cluster_tasks.spawn(identity::secrets::follow(given.clone(), control.clone()));
+        cluster_tasks.spawn(certificates::secrets::follow(given.clone(), control.clone()));
         control.set_linter(given.clone());
 
         // 4. The workers open the sockets. Requests that need a Session are refused until a quorum has been heard.
@@ -376,7 +375,7 @@ impl Node {
                 .map(|region| region.object.reference().into()),
             telemetry: sources.telemetry.clone(),
             gauges: sources.workers.clone(),
-            tls: Tls::new(Arc::new(certificates), &config.domain, config.handshake_timeout),
+            tls: Tls::new(Arc::new(resolver), &config.domain, config.handshake_timeout),
             limits: config.limits.clone(),
             http2: config.http2.clone(),
             pool,

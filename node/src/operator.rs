@@ -1,5 +1,7 @@
 //! Runs the operator while this node leads. Nothing of it is stored: the next leader starts from what it finds.
 
+mod docker;
+
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::Result;
@@ -7,7 +9,7 @@ use octelium_consensus::Replica;
 use octelium_control::{Control, containers::Runtime};
 use tokio::task::JoinSet;
 
-use crate::{config::Config, docker};
+use crate::config::Config;
 
 /// How often a node checks whether it leads.
 const CHECK_EVERY: Duration = Duration::from_millis(200);

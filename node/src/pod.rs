@@ -39,10 +39,10 @@ use self::{
     volume::{Marker, Volume},
 };
 use crate::{
+    admin::status::StartupStage,
     config::{Config, PodSettings},
     operator::Operator,
-    restart::Restart,
-    status::StartupStage,
+    system::restart::Restart,
 };
 
 /// The pause before a step of the start is tried again.

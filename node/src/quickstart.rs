@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
-    admin_socket::{Token, create_token},
+    admin::socket::{Token, create_token},
     config::{Config, Settings, parse_filter},
     node::{Node, ROOT_TOKEN, write},
 };

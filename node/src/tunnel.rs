@@ -35,7 +35,7 @@ use self::{dns::Dns, host::TunnelHost};
 use crate::{
     cluster::relay::{self, Relay},
     config::Config,
-    memory,
+    system::memory,
 };
 
 /// The longest time between two messages on an idle `Connect`. Some networks cut a connection after 30 s without one.

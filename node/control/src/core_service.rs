@@ -20,7 +20,7 @@ use crate::{
     draft::Draft,
     grpc::{actor, flag},
     list,
-    pages::Query,
+    paging::Query,
     plan::{Actor, Mode},
     rejection::Rejection,
     serve::serve,

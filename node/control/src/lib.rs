@@ -25,7 +25,7 @@ pub mod lockout;
 pub mod nodes;
 pub mod oauth2;
 pub mod owned;
-mod pages;
+mod paging;
 mod plan;
 mod random;
 mod rate_limits;
@@ -108,7 +108,7 @@ pub(crate) struct Inner {
     throttle: Throttle,
     backups: Arc<Semaphore>,
     listings: Semaphore,
-    pages: Arc<pages::Pages>,
+    pages: Arc<paging::Pages>,
     recent: Arc<OnceLock<Box<dyn access_log::Source>>>,
     silent_nodes: tokio::sync::Mutex<access_log::SilentNodes>,
     /// Set once this node takes tunnels.

@@ -29,7 +29,7 @@ use prost_types::Timestamp;
 use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
 use uuid::Uuid;
 
-use crate::{Caller, Inner, connect, list, pages::Query, rejection::Rejection, serve::serve};
+use crate::{Caller, Inner, connect, list, paging::Query, rejection::Rejection, serve::serve};
 
 const API_VERSION: &str = "user/v1";
 

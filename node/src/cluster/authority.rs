@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, Serve
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
-use crate::identity::{name, now_unix, valid_until};
+use crate::certificates::{name, now_unix, valid_until};
 
 const CA_DAYS: i64 = 3650;
 const NODE_DAYS: i64 = 30;

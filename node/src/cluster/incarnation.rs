@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 use octelium_consensus::Replica;
 use parking_lot::Mutex;
 
-use crate::{node::write, status::LastContacts};
+use crate::{admin::status::LastContacts, node::write};
 
 /// A start that wasn't heard for this long is over. A node that is killed and started again at once has to wait for
 /// that.

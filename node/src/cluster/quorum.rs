@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use octelium_proxy::view_age::ViewAge;
 use tokio::time::MissedTickBehavior;
 
-use crate::admin_socket::Served;
+use crate::admin::socket::Served;
 
 /// Another leader is found within this time.
 const LOST_AFTER: Duration = Duration::from_secs(5);

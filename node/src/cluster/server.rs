@@ -37,7 +37,7 @@ use super::{
     relay::{self, Relayed},
     tls,
 };
-use crate::{admin_socket::Served, tunnel::Work};
+use crate::{admin::socket::Served, tunnel::Work};
 
 /// Names the node that sends a request; its certificate proves it.
 pub(super) const NODE: HeaderName = HeaderName::from_static("octelium-node");

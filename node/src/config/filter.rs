@@ -37,11 +37,15 @@ pub fn parse_filter(text: &str) -> Result<String> {
     Ok(filter)
 }
 
-/// Crates that the node is made of, by the names under which their lines stood before: nobody who reads a log knows where one ends.
-const CRATES: [(&str, &[&str]); 3] = [
+/// Names that filters use, and the crates and modules that write their lines today.
+const CRATES: &[(&str, &[&str])] = &[
     ("octelium_node", &["octelium_proxy", "octelium_plugins"]),
     ("octelium_node::proxy", &["octelium_proxy", "octelium_plugins"]),
     ("octelium_control", &["octelium_tokens"]),
+    ("octelium_node::admin_socket", &["octelium_node::admin"]),
+    ("octelium_node::docker", &["octelium_node::operator::docker"]),
+    ("octelium_node::identity", &["octelium_node::certificates"]),
+    ("octelium_node::listener", &["octelium_node::endpoints", "octelium_node::system::descriptors"]),
 ];
 
 /// The same directive for the crates that its part stands for.

@@ -49,10 +49,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::{accept::BACKLOG, api::Api, proxy_protocol, throttled_warning::ThrottledWarning, tls::Tls};
+use super::{accept::BACKLOG, proxy_protocol, throttled_warning::ThrottledWarning, tls::Tls};
 use crate::{
     config::Listen,
-    control_endpoints::ControlEndpoints,
+    endpoints::{api::Api, control::ControlEndpoints},
     telemetry::{access_log::LogQueue, metrics::workers::WorkerGauges},
     tunnel::{Tunnels, WorkerPart, dial},
 };

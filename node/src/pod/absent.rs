@@ -8,7 +8,11 @@ use octelium_control::Control;
 use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
-use crate::{admin_socket::Served, config::Config, operator::Operator, status::StartupStage};
+use crate::{
+    admin::{socket::Served, status::StartupStage},
+    config::Config,
+    operator::Operator,
+};
 
 /// There is none.
 pub enum Pod {}

@@ -29,7 +29,7 @@ impl Pod {
     /// Returns once the data directory is that of a member, or is empty and marked for founding.
     ///
     /// # Errors
-    /// If the volume can't be used; or [`crate::restart::Restart`].
+    /// If the volume can't be used; or [`crate::system::restart::Restart`].
     pub(crate) async fn enter(&self) -> Result<()> {
         let (node, _) = octelium_consensus::peek(&self.volume.data_dir.join("raft"))?;
         if let Some(old) = self.volume.read(Marker::Recovering)? {

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::{Pod, volume::Volume};
 use crate::{
-    admin_socket::Served,
+    admin::socket::Served,
     cluster::{files, join, tls, token::JoinToken},
     config::JoinProof,
 };

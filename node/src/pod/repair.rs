@@ -11,9 +11,9 @@ use zeroize::Zeroizing;
 
 use super::{Pod, RETRY_DELAY, Replaced, peers::Cluster, volume::Marker, watch::HEARTBEAT_TIMEOUT};
 use crate::{
-    admin_socket::Served,
+    admin::socket::Served,
     data_dir::{self, BACKUP},
-    restart::Restart,
+    system::restart::Restart,
 };
 
 /// An administrator's order to found the cluster anew.

@@ -12,7 +12,7 @@ use super::{
     enter::RECORD_TIMEOUT,
     peers::{Cluster, Standing},
 };
-use crate::admin_socket::Served;
+use crate::admin::socket::Served;
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// A pod that has heard no leader for this long asks the other pods and the API server, and again at this interval.

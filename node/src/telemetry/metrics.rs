@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::workers::WorkerGauges;
-use crate::{identity::configured::ConfiguredCertificates, tunnel::Tunnels};
+use crate::{certificates::configured::ConfiguredCertificates, tunnel::Tunnels};
 
 /// What the metrics are read from.
 #[derive(Clone)]

@@ -39,7 +39,7 @@ use super::{
     destination::{Destination, HeaderSource},
     response::{self, Outcome},
 };
-use crate::{config::CertificateFiles, identity::pem};
+use crate::{certificates::pem, config::CertificateFiles};
 
 /// After this time a new connection is made, with the addresses and certificates of that time.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(300);

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::Sources;
-use crate::status::StartupStage;
+use crate::admin::status::StartupStage;
 
 /// The most connections: one client asks for metrics, or a few. Above that the oldest connection is closed, so that
 /// idle ones hold nobody up.

@@ -9,7 +9,7 @@ use std::{
     sync::atomic::{AtomicU8, Ordering},
 };
 
-use octelium_node::{admin_socket, status::Status};
+use octelium_node::admin::{socket, status::Status};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, process::Child};
@@ -168,7 +168,7 @@ impl Pods {
     }
 
     pub async fn status(&self, pod: u8, what: &str, holds: impl Fn(&Status) -> bool) -> Status {
-        eventually(what, async || admin_socket::status(&self.file(pod, "data")).await.ok().filter(&holds)).await
+        eventually(what, async || socket::status(&self.file(pod, "data")).await.ok().filter(&holds)).await
     }
 
     pub async fn waits_for(&self, pod: u8, reason: &str) {

@@ -182,7 +182,7 @@ mod tests {
         let ca = |name: &str| {
             let mut params = CertificateParams::new(Vec::new()).unwrap();
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-            params.distinguished_name = crate::identity::name(name);
+            params.distinguished_name = crate::certificates::name(name);
             params
         };
         let (root_key, issuer_key, key) =

@@ -121,7 +121,7 @@ pub(super) mod tests {
     use super::*;
 
     /// Valid from `begin` to `end`, in days from now.
-    pub(in crate::identity) fn certificate(names: &[&str], begin: i64, end: i64) -> Certificate {
+    pub(in crate::certificates) fn certificate(names: &[&str], begin: i64, end: i64) -> Certificate {
         let key = KeyPair::generate().unwrap();
         let mut params =
             CertificateParams::new(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).unwrap();

@@ -6,8 +6,10 @@
 
 use std::{
     fs::{File, TryLockError},
-    os::fd::{AsRawFd, OwnedFd},
-    os::unix::net::UnixListener as StdListener,
+    os::{
+        fd::{AsRawFd, OwnedFd},
+        unix::net::UnixListener as StdListener,
+    },
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
     time::Duration,
@@ -26,9 +28,9 @@ use tokio::{
 use zeroize::Zeroizing;
 
 use crate::{
+    admin::status::{Status, StatusSources},
     cluster::{authority::Identity, join::JoinHandler, wiped},
     pod::Pod,
-    status::{Status, StatusSources},
 };
 
 const NAME: &str = "node.sock";

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
 use crate::{
-    admin_socket::{self, REPAIR_TIMEOUT},
+    admin::socket::{self, REPAIR_TIMEOUT},
     data_dir::BACKUP,
 };
 
@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub async fn found(data_dir: &Path, input: Option<impl BufRead>) -> Result<Vec<String>> {
     let file = data_dir.join(BACKUP);
     let founded = match input.map(|input| save_backup(input, &file)).transpose() {
-        Ok(passphrase) => admin_socket::found(data_dir, passphrase).await,
+        Ok(passphrase) => socket::found(data_dir, passphrase).await,
         Err(error) => Err(error),
     };
     fs::remove_file(file).ok(); // there may be none
@@ -44,7 +44,7 @@ pub async fn found(data_dir: &Path, input: Option<impl BufRead>) -> Result<Vec<S
 /// # Errors
 /// If the node refuses.
 pub async fn recover(data_dir: &Path) -> Result<()> {
-    admin_socket::recover(data_dir).await?;
+    socket::recover(data_dir).await?;
     until_ready(data_dir).await
 }
 
@@ -66,7 +66,7 @@ fn save_backup(mut input: impl BufRead, file: &Path) -> Result<Zeroizing<String>
 
 async fn until_ready(data_dir: &Path) -> Result<()> {
     let ready = async {
-        while !admin_socket::status(data_dir)
+        while !socket::status(data_dir)
             .await
             .is_ok_and(|status| status.is_ready && !status.leader.is_empty() && status.has_majority)
         {

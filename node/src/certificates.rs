@@ -26,7 +26,7 @@ use rustls::{
 use zeroize::Zeroizing;
 
 use self::configured::ConfiguredCertificates;
-use crate::control_endpoints::is_api_host;
+use crate::endpoints::control::is_api_host;
 
 /// Names of the authority's parts among the cluster's keys.
 pub const CA_KEY: &str = "ca/key";

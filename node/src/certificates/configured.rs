@@ -220,7 +220,7 @@ fn bytes(file: &Path) -> Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::certificate::tests::certificate;
+    use crate::certificates::certificate::tests::certificate;
 
     #[test]
     fn the_first_valid_certificate_for_a_name_is_chosen() {

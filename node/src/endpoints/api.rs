@@ -41,7 +41,7 @@ use tokio::{
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::control_endpoints::{ControlEndpoints, is_api_host, record_refused_login};
+use crate::endpoints::control::{ControlEndpoints, is_api_host, record_refused_login};
 
 /// Log-in itself needs no Session.
 const AUTH_PACKAGE: &str = "octelium.api.main.auth.v1";

@@ -1,0 +1,5 @@
+//! What the owner of this machine can ask of the node, without a token.
+
+pub mod repair;
+pub mod socket;
+pub mod status;

@@ -1,0 +1,7 @@
+//! The process and its machine: memory, descriptors, time zones, restarts.
+
+pub mod allocator;
+pub mod descriptors;
+pub(crate) mod memory;
+pub mod restart;
+pub(crate) mod time_zones;
