@@ -26,7 +26,6 @@ use rustls::{
 use zeroize::Zeroizing;
 
 use self::configured::ConfiguredCertificates;
-use crate::endpoints::control::is_api_host;
 
 /// Names of the authority's parts among the cluster's keys.
 pub const CA_KEY: &str = "ca/key";
@@ -38,6 +37,11 @@ const CA_DAYS: i64 = 3650;
 const LEAF_DAYS: i64 = 30;
 /// Certificates kept at most; names come from the routes, so there are no more than Namespaces.
 const LEAVES_MAX: usize = 4096;
+
+/// Whether `host` is that of the control API.
+pub fn is_api_host(host: &str, domain: &str) -> bool {
+    host.strip_prefix("octelium-api.").is_some_and(|rest| rest == domain)
+}
 
 /// A new authority, as the keys that are to be sealed.
 ///

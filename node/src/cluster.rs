@@ -6,17 +6,16 @@
 
 pub mod authority;
 pub mod bootstrap;
+pub mod contacts;
 pub mod files;
 pub mod gossip;
 pub mod incarnation;
 pub mod join;
 pub mod link;
-pub mod quorum;
 pub mod relay;
 pub mod server;
 mod shared_connection;
 pub mod tls;
-pub mod token;
 pub(crate) mod wiped;
 
 use std::{
@@ -33,14 +32,16 @@ use octelium_control::{Control, nodes};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use self::{authority::Identity, incarnation::Incarnation, join::JoinHandler, link::TlsLink, server::Server};
+use self::{
+    authority::Identity,
+    incarnation::Incarnation,
+    join::JoinHandler,
+    link::{Locate, TlsLink},
+    server::{AnswerPod, Handlers, JoinTokenIssuer, Server},
+};
 use crate::{
-    admin::socket::{JoinTokenIssuer, Served},
     config::{Clustered, Config},
-    data_dir::SEALING_KEY,
-    node::make_directory,
-    pod::Pod,
-    telemetry::metrics::Sources,
+    data_dir::{SEALING_KEY, make_directory},
 };
 
 /// How often this node's certificate is renewed, beside each start. It is valid for a month.
@@ -51,6 +52,15 @@ const STEP_DOWN_WITHIN: Duration = Duration::from_secs(8);
 /// Why a node stops if another process runs with its id.
 pub const DUPLICATE_NODE: &str = "other nodes hear another process with this node's id, or know a later start of it: a data directory belongs to one machine, \
      and neither a copy of it nor one from a backup can be used: give this node an empty one and let it join anew";
+
+/// What a pod adds to the links between nodes.
+pub struct PodLinks {
+    /// Finds other pods.
+    pub locate: Locate,
+    /// Answers them.
+    pub answer: AnswerPod,
+}
+
 /// A starting node's part in the cluster, until its replica is ready.
 pub struct ClusterStart {
     settings: Clustered,
@@ -62,6 +72,8 @@ pub struct ClusterStart {
     identity: Option<Identity>,
     /// Whether a new data directory founds a cluster or joins one.
     start: octelium_consensus::Start,
+    handlers: Arc<Handlers>,
+    answer_pod: Option<AnswerPod>,
     incarnation: Incarnation,
 }
 
@@ -91,7 +103,7 @@ impl ClusterStart {
     ///
     /// # Errors
     /// If the address is taken, the data directory belongs to another cluster, or the cluster doesn't take this node in.
-    pub async fn begin(config: &Config, pod: Option<Arc<Pod>>) -> Result<Option<Self>> {
+    pub async fn begin(config: &Config, handlers: Arc<Handlers>, pod: Option<PodLinks>) -> Result<Option<Self>> {
         let Some(settings) = config.cluster.clone() else { return Ok(None) };
         let listener = TcpListener::bind(settings.listen)
             .with_context(|| format!("clusterListen: listening on {}", settings.listen))?;
@@ -128,11 +140,24 @@ impl ClusterStart {
             _ => octelium_consensus::Start::Bootstrap,
         };
         let incarnation = Incarnation::next(&data_dir)?;
-        let link = TlsLink::new(incarnation, pod);
+        let (locate, answer_pod) = pod.map(|pod| (pod.locate, pod.answer)).unzip();
+        let link = TlsLink::new(incarnation, locate);
         if let Some(identity) = &identity {
             link.open(identity)?;
         }
-        Ok(Some(Self { settings, data_dir, listener, datagrams, address, link, identity, start, incarnation }))
+        Ok(Some(Self {
+            settings,
+            data_dir,
+            listener,
+            datagrams,
+            address,
+            link,
+            identity,
+            start,
+            handlers,
+            answer_pod,
+            incarnation,
+        }))
     }
 
     /// Whether this node joined an existing cluster.
@@ -168,7 +193,7 @@ impl ClusterStart {
     ///
     /// # Errors
     /// If the listener can't be used.
-    pub fn open(&mut self, replica: &Replica, sealing: &SealingKey, served: &Arc<Served>) -> Result<Option<Server>> {
+    pub fn open(&mut self, replica: &Replica, sealing: &SealingKey) -> Result<Option<Server>> {
         // The certificate on disk may be lost, or have expired while the whole cluster was off.
         let state = replica.state();
         let recorded = octelium_control::recorded_unix(|name| nodes::open_key(&state, sealing, name));
@@ -193,20 +218,21 @@ impl ClusterStart {
             Err(error) => tracing::warn!(error = %format!("{error:#}"), "the old certificate is used for now"),
         }
         let Some(identity) = &self.identity else { return Ok(None) };
-        Server::start(self.listener.try_clone()?, identity, replica.clone(), served.clone()).map(Some)
+        Server::start(
+            self.listener.try_clone()?,
+            identity,
+            replica.clone(),
+            self.handlers.clone(),
+            self.answer_pod.clone(),
+        )
+        .map(Some)
     }
 
     /// Makes this node a full member, once its replica is ready: with a new certificate, and able to admit other nodes.
     ///
     /// # Errors
     /// If the cluster's keys can't be made or opened.
-    pub async fn complete(
-        self,
-        server: Option<Server>,
-        replica: &Replica,
-        control: &Control,
-        served: &Arc<Served>,
-    ) -> Result<Membership> {
+    pub async fn complete(self, server: Option<Server>, replica: &Replica, control: &Control) -> Result<Membership> {
         let node = replica.node_id();
         if join::renew(|name| control.open_key(name), node)?.is_none() {
             control.keep_keys(&authority::generate()?).await?;
@@ -220,7 +246,7 @@ impl ClusterStart {
                 server.renew(&identity)?;
                 server
             }
-            None => Server::start(self.listener, &identity, replica.clone(), served.clone())?,
+            None => Server::start(self.listener, &identity, replica.clone(), self.handlers.clone(), self.answer_pod)?,
         };
         // Its address may have changed since its last start.
         replica.add_member(node, &self.address).await.context("telling the cluster where this node is")?;
@@ -236,7 +262,7 @@ impl ClusterStart {
             identity: Arc::new(identity),
             address: self.address.clone(),
         };
-        served.join_token_issuer.set(join_token_issuer).ok(); // there is one start
+        self.handlers.join_token_issuer.set(join_token_issuer).ok(); // there is one start
         Ok(Membership {
             address: self.address,
             link: self.link,
@@ -266,8 +292,14 @@ impl Membership {
     ///
     /// # Errors
     /// If the number of this start can't be kept, or the own address isn't known.
-    pub async fn gossip(&self, control: &Control, sources: Sources) -> Result<membership::Args> {
-        gossip::arguments(self, control, sources).await
+    pub async fn gossip(
+        &self,
+        control: &Control,
+        node: u64,
+        peers: Arc<membership::Peers>,
+        facts: impl Fn() -> membership::Facts + Send + Sync + 'static,
+    ) -> Result<membership::Args> {
+        gossip::arguments(self, control, node, peers, facts).await
     }
 
     /// Makes the certificate anew if it is time.

@@ -1,5 +1,7 @@
 //! The node's settings: defaults, then the file, then the environment, then flags; an unknown key is an error.
 
+mod access_log;
+pub mod destination;
 mod environment;
 mod filter;
 mod kubernetes;
@@ -31,6 +33,7 @@ use self::values::{
     parse_resolve, set_duration, set_number, set_u32,
 };
 pub use self::{
+    access_log::Output,
     environment::unknown_variables,
     filter::parse_filter,
     kubernetes::Kubernetes,
@@ -39,7 +42,7 @@ pub use self::{
     tunnel::{TunnelListen, TunnelSettings},
     values::parse_duration,
 };
-use crate::{cluster::token::Invitation, telemetry::access_log::Output};
+use crate::join_token::Invitation;
 
 /// Makes the struct and its `over`, so that no setting can be left out of it.
 macro_rules! layered {

@@ -1,15 +1,22 @@
-//! Checks what a data directory holds before a start creates anything in it. What a node can't restore is never
-//! silently replaced.
+//! The data directory: its files, how they are written, and a check of what it holds before a start creates anything.
+//! What a node can't restore is never silently replaced.
 
-use std::path::Path;
+use std::{
+    fs,
+    io::Write,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::Path,
+};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use octelium_consensus::has_begun;
 
 /// In the data directory: the key that seals Secrets and the cluster's keys.
 pub const SEALING_KEY: &str = "sealing.key";
 /// In the data directory: the certificate of the cluster's CA, written by each start that came to its end.
 pub const CA: &str = "ca.pem";
+/// In the data directory: the root User's first authentication token.
+pub const ROOT_TOKEN: &str = "root.token";
 /// In the data directory: the backup that `octelium-node found` hands to the node.
 pub const BACKUP: &str = "found.backup";
 
@@ -43,10 +50,34 @@ pub fn belongs_to_cluster(data_dir: &Path) -> Result<bool> {
     Ok(has_log || has_joined)
 }
 
+pub(crate) fn make_directory(path: &Path) -> Result<()> {
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+    made.with_context(|| format!("making the data directory {}", path.display()))
+}
+
+/// Replaces a file as a whole.
+pub(crate) fn write(path: &Path, contents: &[u8], mode: u32) -> Result<()> {
+    let temporary = path.with_extension("new");
+    // A leftover of an interrupted start may have another mode.
+    fs::remove_file(&temporary).ok();
+    let mut file = fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&temporary)
+        .with_context(|| format!("writing {}", temporary.display()))?;
+    file.write_all(contents)
+        .and_then(|()| file.sync_all())
+        .with_context(|| format!("writing {}", temporary.display()))?;
+    let renamed = fs::rename(&temporary, path).and_then(|()| match path.parent() {
+        Some(directory) => fs::File::open(directory)?.sync_all(),
+        None => Ok(()),
+    });
+    renamed.with_context(|| format!("writing {}", path.display()))
+}
+
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     #[test]

@@ -8,9 +8,8 @@ use rustix::fs::{Access, access};
 
 use crate::{
     certificates::configured::{ConfiguredCertificates, Problems},
-    config::{self, Config},
+    config::{self, Config, Output},
     data_dir::belongs_to_cluster,
-    telemetry::access_log::Output,
 };
 
 /// Warnings of settings that are probably mistakes. A start logs them and goes on.

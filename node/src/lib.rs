@@ -7,12 +7,15 @@ pub mod config;
 pub mod data_dir;
 pub mod endpoints;
 pub mod files;
+pub mod join_token;
 pub mod listener;
 pub mod node;
 mod operator;
 #[cfg_attr(not(feature = "kubernetes"), path = "pod/absent.rs")]
 pub mod pod;
 pub mod quickstart;
+pub mod served;
+pub mod startup;
 pub mod system;
 pub mod telemetry;
 pub mod tunnel;

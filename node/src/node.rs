@@ -1,10 +1,10 @@
 //! Start and stop order of a node, in one place.
 
+mod quorum;
+
 use std::{
     collections::BTreeSet,
-    fs,
     net::SocketAddr,
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::Arc,
     thread::JoinHandle,
@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use octelium_actors::{Views, cache, supervisor::Supervisor};
+use octelium_actors::{Views, cache, membership::Facts, supervisor::Supervisor};
 use octelium_api::{Kind, Object, name::DEFAULT_REGION};
 use octelium_consensus::{Freshness, LeaseRequest, Options, Replica, SealingKey, State};
 use octelium_control::{Control, access_log::Ring};
@@ -25,14 +25,11 @@ use tokio::{
 };
 
 use crate::{
-    admin::{
-        socket::{AdminSocket, Served},
-        status::StartupStage,
-    },
+    admin::socket::AdminSocket,
     certificates::{self, Certificates, configured::ConfiguredCertificates},
-    cluster::{self, ClusterStart, Membership, bootstrap},
+    cluster::{self, ClusterStart, Membership, PodLinks, bootstrap},
     config::{Config, Listen},
-    data_dir::{self, CA, SEALING_KEY},
+    data_dir::{self, CA, ROOT_TOKEN, SEALING_KEY, make_directory, write},
     listener::{
         accept::{bind, listen, probe},
         tls::Tls,
@@ -40,6 +37,8 @@ use crate::{
     },
     operator::{self, Operator},
     pod::Pod,
+    served::Served,
+    startup::StartupStage,
     system::{descriptors, memory, time_zones},
     telemetry::{
         access_log::{DiskReserve, Writer},
@@ -47,14 +46,8 @@ use crate::{
         metrics::{self, RaftTimes, workers::WorkerGauges},
         recent::Recent,
     },
-    tunnel::{self, Tunnels},
+    tunnel::{self, Tunnels, Work},
 };
-
-/// In the data directory: the root User's first authentication token.
-pub const ROOT_TOKEN: &str = "root.token";
-
-/// The stage of a start between opening the log and serving.
-pub(crate) const WAITS_FOR_MAJORITY: &str = "it waits for a majority of its cluster, or catches up with it";
 
 /// A running node.
 pub struct Node {
@@ -89,6 +82,8 @@ pub struct Node {
     renewer: tokio::task::JoinHandle<()>,
     cluster_tasks: JoinSet<()>,
     admin_socket: AdminSocket,
+    served: Arc<Served>,
+    pod: Option<Arc<Pod>>,
     membership: Option<Arc<Membership>>,
     /// The server of metrics and health, if there is one.
     pub metrics: Option<metrics::server::Server>,
@@ -153,7 +148,8 @@ async fn start_gossip(
 ) {
     let mut is_told = false;
     let arguments = loop {
-        match membership.gossip(&control, sources.clone()).await {
+        let (node, peers, sources) = (sources.replica.node_id(), sources.views.peers.clone(), sources.clone());
+        match membership.gossip(&control, node, peers, move || facts(&sources)).await {
             Ok(arguments) => break arguments,
             Err(error) if !is_told => {
                 let reason = format!("{error:#}");
@@ -171,11 +167,31 @@ async fn start_gossip(
     }
 }
 
+fn facts(sources: &metrics::Sources) -> Facts {
+    Facts {
+        is_ready: sources.unready().is_none(),
+        applied: sources.replica.state().index(),
+        load: sources.connections.requests_in_flight() as u64,
+        members: sources.replica.known_members().into_iter().map(|member| member.address).collect(),
+    }
+}
+
 /// Resolves when a pod has to start again.
-async fn watch_pod(replica: &Replica, served: &Served) -> anyhow::Error {
-    match served.pod.get() {
+async fn watch_pod(pod: Option<&Arc<Pod>>, replica: &Replica, served: &Served) -> anyhow::Error {
+    match pod {
         Some(pod) => Box::pin(pod.watch(replica, served)).await,
         None => std::future::pending().await,
+    }
+}
+
+fn pod_links(pod: &Arc<Pod>, served: &Arc<Served>) -> PodLinks {
+    let (locating, pod, served) = (pod.clone(), pod.clone(), served.clone());
+    PodLinks {
+        locate: Arc::new(move |address| locating.locate(address)),
+        answer: Arc::new(move |request| {
+            let (pod, served) = (pod.clone(), served.clone());
+            Box::pin(async move { pod.answer(&served, &request).await })
+        }),
     }
 }
 
@@ -191,14 +207,14 @@ impl Node {
         let open_max = descriptors::raise();
         time_zones::prefer_newer();
         body::limit_buffers(config.buffered_bytes_max.unwrap_or_else(memory::for_bodies));
-        let served = Arc::<Served>::default();
-        served.status_sources.domain.set(config.domain.clone()).ok(); // each source is set once
-        let startup = served.status_sources.startup.clone();
-        let pod = Pod::new(config, &operator, &startup)?.map(|pod| served.pod.get_or_init(|| pod));
+        let served = Arc::new(Served { domain: config.domain.clone(), ..Served::default() });
+        let startup = served.startup.clone();
+        let pod = Pod::new(config, &operator, &startup)?;
+        let pod = pod.as_ref();
         let mut belongs_to_cluster = data_dir::belongs_to_cluster(&config.data_dir)?;
         make_directory(&config.data_dir)?;
         // From now on somebody on this machine can ask what the node waits for.
-        let mut admin_socket = AdminSocket::open(&config.data_dir, served.clone())?;
+        let mut admin_socket = AdminSocket::open(&config.data_dir, served.clone(), pod.cloned())?;
         let metrics = match config.metrics_listen {
             None => None,
             Some(address) => {
@@ -214,11 +230,12 @@ impl Node {
         } else if !belongs_to_cluster && bootstrap::permit(config, &startup).await? {
             // The mounted data hides the directory that the socket was in.
             drop(admin_socket);
-            admin_socket = AdminSocket::open(&config.data_dir, served.clone())?;
+            admin_socket = AdminSocket::open(&config.data_dir, served.clone(), pod.cloned())?;
             belongs_to_cluster = true;
         }
         let key_file = config.data_dir.join(SEALING_KEY);
-        let mut entering = ClusterStart::begin(config, pod.cloned()).await?;
+        let mut entering =
+            ClusterStart::begin(config, served.handlers.clone(), pod.map(|pod| pod_links(pod, &served))).await?;
         let sealing = Arc::new(match belongs_to_cluster {
             true => SealingKey::load(&key_file)?,
             false => SealingKey::load_or_create(&key_file)?,
@@ -238,15 +255,13 @@ impl Node {
         }
         let replica = Replica::create(options).await?;
         let raft_times = RaftTimes::of(&replica);
-        served.status_sources.replica.set(replica.clone()).ok();
-        startup.set(WAITS_FOR_MAJORITY);
-        let server =
-            entering.as_mut().map(|entering| entering.open(&replica, &sealing, &served)).transpose()?.flatten();
+        served.replica.set(replica.clone()).ok();
+        startup.set(StartupStage::WAITS_FOR_MAJORITY);
+        let server = entering.as_mut().map(|entering| entering.open(&replica, &sealing)).transpose()?.flatten();
         // These tasks end when the set is dropped.
         let mut cluster_tasks = JoinSet::new();
         if entering.is_some() {
-            cluster_tasks
-                .spawn(cluster::incarnation::keep_contacts(replica.clone(), served.status_sources.contacts.clone()));
+            cluster_tasks.spawn(cluster::contacts::keep(replica.clone(), served.contacts.clone()));
         }
         let duplicate_node = async {
             match &entering {
@@ -257,7 +272,7 @@ impl Node {
         let ready = tokio::select! {
             ready = replica.ready() => ready.map_err(anyhow::Error::from),
             () = duplicate_node => Err(anyhow!(cluster::DUPLICATE_NODE)),
-            restart = watch_pod(&replica, &served) => Err(restart),
+            restart = watch_pod(pod, &replica, &served) => Err(restart),
         };
         if let Err(error) = ready {
             if let (Some(entering), Some(octelium_consensus::Error::Reverted)) = (&entering, error.downcast_ref()) {
@@ -284,7 +299,7 @@ impl Node {
         let is_new_cluster = root_token.is_some();
         let has_joined = entering.as_ref().is_some_and(ClusterStart::has_joined);
         let membership = match entering {
-            Some(entering) => Some(Arc::new(entering.complete(server, &replica, &control, &served).await?)),
+            Some(entering) => Some(Arc::new(entering.complete(server, &replica, &control).await?)),
             None => None,
         };
         if let Some(pod) = pod {
@@ -335,7 +350,8 @@ impl Node {
             sockets: udp_sockets,
         };
         let (tunnels, of_workers) = Tunnels::start(config, parts, &mut cluster_tasks)?;
-        served.tunnels.set(tunnels.inlet.clone()).ok();
+        let inlet = tunnels.inlet.clone();
+        served.handlers.relayed.set(Box::new(move |relayed| inlet.send(Work::Relayed(Box::new(relayed))))).ok();
         let sources = metrics::Sources {
             tunnels: tunnels.clone(),
             replica: replica.clone(),
@@ -401,13 +417,13 @@ impl Node {
         }
         if let Some(membership) = membership.clone() {
             cluster_tasks.spawn(start_gossip(membership, control.clone(), sources.clone(), supervisor.clone()));
-            cluster_tasks.spawn(cluster::quorum::watch(served.clone(), sources.view_age.clone()));
+            cluster_tasks.spawn(quorum::watch(served.clone(), sources.view_age.clone()));
         }
         if config.kubernetes.is_some() || config.container_socket.is_some() || control.has_containers() {
             cluster_tasks.spawn(operator.run(replica.clone(), control.clone()));
         }
         served.control.set(control.clone()).ok();
-        served.status_sources.sources.set(sources.clone()).ok();
+        served.sources.set(sources.clone()).ok();
         // Last: whoever is told that this node is ready finds its sockets open.
         if let Some(metrics) = &metrics {
             metrics.set_sources(sources);
@@ -447,6 +463,8 @@ impl Node {
             renewer,
             cluster_tasks,
             admin_socket,
+            served,
+            pod: pod.cloned(),
             membership,
             metrics,
         })
@@ -465,7 +483,7 @@ impl Node {
             reason = self.supervisor.gave_up() => reason,
             () = self.worker_ended.notified() => "a worker thread ended".to_owned(),
             () = self.duplicate_node() => cluster::DUPLICATE_NODE.to_owned(),
-            restart = watch_pod(&self.replica, &self.admin_socket.served) => return restart,
+            restart = watch_pod(self.pod.as_ref(), &self.replica, &self.served) => return restart,
         };
         anyhow!("the node can't go on: {reason}")
     }
@@ -482,7 +500,7 @@ impl Node {
     /// # Errors
     /// If a worker failed or the log can't be closed.
     pub async fn stop(self) -> Result<()> {
-        let has_successor = match self.admin_socket.served.pod.get() {
+        let has_successor = match &self.pod {
             Some(pod) => Box::pin(pod.wait_for_turn(&self.replica, &self.control)).await,
             None => self.membership.is_some(),
         };
@@ -611,33 +629,6 @@ fn unavailable(address: SocketAddr, error: std::io::Error) -> anyhow::Error {
         ""
     };
     anyhow::Error::new(error).context(format!("listening on {address}{help}"))
-}
-
-pub(crate) fn make_directory(path: &Path) -> Result<()> {
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
-    made.with_context(|| format!("making the data directory {}", path.display()))
-}
-
-/// Replaces a file as a whole.
-pub(crate) fn write(path: &Path, contents: &[u8], mode: u32) -> Result<()> {
-    use std::io::Write;
-    let temporary = path.with_extension("new");
-    // A leftover of an interrupted start may have another mode.
-    fs::remove_file(&temporary).ok();
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temporary)
-        .with_context(|| format!("writing {}", temporary.display()))?;
-    file.write_all(contents)
-        .and_then(|()| file.sync_all())
-        .with_context(|| format!("writing {}", temporary.display()))?;
-    let renamed = fs::rename(&temporary, path).and_then(|()| match path.parent() {
-        Some(directory) => fs::File::open(directory)?.sync_all(),
-        None => Ok(()),
-    });
-    renamed.with_context(|| format!("writing {}", path.display()))
 }
 
 #[cfg(test)]

@@ -39,9 +39,9 @@ use self::{
     volume::{Marker, Volume},
 };
 use crate::{
-    admin::status::StartupStage,
     config::{Config, PodSettings},
     operator::Operator,
+    startup::StartupStage,
     system::restart::Restart,
 };
 

@@ -30,7 +30,8 @@ use serde_json::json;
 use crate::{
     admin::socket::{Token, create_token},
     config::{Config, Settings, parse_filter},
-    node::{Node, ROOT_TOKEN, write},
+    data_dir::{ROOT_TOKEN, write},
+    node::Node,
 };
 
 /// Names below `localhost` are this machine, everywhere (RFC 6761 §6.3).

@@ -11,12 +11,11 @@ use std::{
         unix::net::UnixListener as StdListener,
     },
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use octelium_control::Control;
 use rustix::fs::Mode;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -28,9 +27,10 @@ use tokio::{
 use zeroize::Zeroizing;
 
 use crate::{
-    admin::status::{Status, StatusSources},
-    cluster::{authority::Identity, join::JoinHandler, wiped},
+    admin::status::Status,
+    cluster::{server::JoinTokenIssuer, wiped},
     pod::Pod,
+    served::Served,
 };
 
 const NAME: &str = "node.sock";
@@ -112,35 +112,8 @@ pub struct Rescued {
     pub governing: Vec<String>,
 }
 
-/// Makes join tokens.
-pub struct JoinTokenIssuer {
-    /// Keeps them.
-    pub join_handler: JoinHandler,
-    /// Names the cluster in them.
-    pub identity: Arc<Identity>,
-    /// Where new nodes join.
-    pub address: String,
-}
-
-/// The parts of the node that answer requests. They are set one by one while the node starts.
-#[derive(Default)]
-pub struct Served {
-    /// What the node's status is read from.
-    pub status_sources: StatusSources,
-    /// Makes changes.
-    pub control: OnceLock<Control>,
-    /// Absent on a node that stays alone.
-    pub join_token_issuer: OnceLock<JoinTokenIssuer>,
-    /// Absent on a node that is no pod.
-    pub pod: OnceLock<Arc<Pod>>,
-    /// Takes the connections that other nodes relay to clients.
-    pub tunnels: OnceLock<Arc<crate::tunnel::Inlet>>,
-}
-
 /// The open socket, and this process's claim to the data directory; both end when it is dropped.
 pub struct AdminSocket {
-    /// What it serves.
-    pub served: Arc<Served>,
     directory: File,
     _serving: JoinSet<()>,
 }
@@ -161,7 +134,7 @@ impl AdminSocket {
     ///
     /// # Errors
     /// If another process has the directory, or it can't be opened.
-    pub fn open(data_dir: &Path, served: Arc<Served>) -> Result<Self> {
+    pub fn open(data_dir: &Path, served: Arc<Served>, pod: Option<Arc<Pod>>) -> Result<Self> {
         let directory = File::open(data_dir).with_context(|| format!("opening {}", data_dir.display()))?;
         // Some network file systems can't lock a directory; the log has a lock of its own.
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
@@ -169,13 +142,13 @@ impl AdminSocket {
         }
         let mut serving = JoinSet::new();
         match listen(&directory) {
-            Ok(listener) => drop(serving.spawn(accept(listener, served.clone()))),
+            Ok(listener) => drop(serving.spawn(accept(listener, served, pod))),
             Err(error) => {
                 let file = data_dir.join(NAME);
                 tracing::warn!(file = %file.display(), %error, "there is no socket for `octelium-node status`, `rescue` and `token create`");
             }
         }
-        Ok(Self { served, directory, _serving: serving })
+        Ok(Self { directory, _serving: serving })
     }
 }
 
@@ -194,7 +167,7 @@ fn listen(directory: &File) -> std::io::Result<UnixListener> {
     UnixListener::from_std(StdListener::from(OwnedFd::from(socket)))
 }
 
-async fn accept(listener: UnixListener, served: Arc<Served>) {
+async fn accept(listener: UnixListener, served: Arc<Served>, pod: Option<Arc<Pod>>) {
     let mut calls = JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -205,14 +178,14 @@ async fn accept(listener: UnixListener, served: Arc<Served>) {
         if calls.len() >= CALLS_MAX {
             continue; // its caller sees a closed connection
         }
-        let served = served.clone();
+        let (served, pod) = (served.clone(), pod.clone());
         calls.spawn(async move {
-            serve(stream, &served).await.ok(); // a slow caller is cut off
+            serve(stream, &served, pod.as_deref()).await.ok(); // a slow caller is cut off
         });
     }
 }
 
-async fn serve(stream: UnixStream, served: &Served) -> Result<()> {
+async fn serve(stream: UnixStream, served: &Served, pod: Option<&Pod>) -> Result<()> {
     let by =
         stream.peer_cred().map_or_else(|_| "an unknown system user".to_owned(), |peer| format!("uid {}", peer.uid()));
     let (reading, mut writing) = stream.into_split();
@@ -220,7 +193,7 @@ async fn serve(stream: UnixStream, served: &Served) -> Result<()> {
     timeout(TRANSFER_TIMEOUT, BufReader::new(reading.take(REQUEST_BYTES_MAX)).read_line(&mut line)).await??;
     let response = match serde_json::from_str::<Request>(&line) {
         Err(error) => Response::Refused(format!("the request can't be read: {error}")),
-        Ok(request) => match timeout(request.timeout(), Box::pin(answer(served, request, &by))).await {
+        Ok(request) => match timeout(request.timeout(), Box::pin(answer(served, pod, request, &by))).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => Response::Refused(format!("{error:#}")),
             Err(_) => {
@@ -234,9 +207,9 @@ async fn serve(stream: UnixStream, served: &Served) -> Result<()> {
     Ok(())
 }
 
-async fn answer(served: &Served, request: Request, by: &str) -> Result<Response> {
-    let unready = || anyhow!("this node can't change anything yet: {}", served.status_sources.startup.text());
-    let pod = || served.pod.get().context("this node is no pod of a StatefulSet: it has no kubernetesPod");
+async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) -> Result<Response> {
+    let unready = || anyhow!("this node can't change anything yet: {}", served.startup.text());
+    let pod = || pod.context("this node is no pod of a StatefulSet: it has no kubernetesPod");
     match request {
         Request::Found { passphrase } => {
             tracing::warn!(by, "this pod is asked to found its cluster anew");
@@ -246,10 +219,11 @@ async fn answer(served: &Served, request: Request, by: &str) -> Result<Response>
             tracing::warn!(by, "this pod is asked to recover its cluster");
             Box::pin(pod()?.recover(served)).await.map(|()| Response::Recovering)
         }
-        Request::Status => Ok(Response::Status(Box::new(served.status_sources.status().await))),
+        Request::Status => Ok(Response::Status(Box::new(served.status().await))),
         Request::CreateToken { ttl_seconds } => {
             served.control.get().ok_or_else(unready)?;
-            let Some(JoinTokenIssuer { join_handler, identity, address }) = served.join_token_issuer.get() else {
+            let Some(JoinTokenIssuer { join_handler, identity, address }) = served.handlers.join_token_issuer.get()
+            else {
                 bail!("this node has no cluster address: start it with clusterListen set, so that others can join");
             };
             let token = join_handler.create(identity, Duration::from_secs(ttl_seconds)).await?;
@@ -258,7 +232,7 @@ async fn answer(served: &Served, request: Request, by: &str) -> Result<Response>
         Request::Rescue { detach_policies } => {
             let control = served.control.get().ok_or_else(unready)?;
             // Answer at once, instead of after the time in which a leader might be found.
-            let warning = served.status_sources.warning().await;
+            let warning = served.warning().await;
             if !warning.is_empty() {
                 bail!("{warning}");
             }

@@ -2,75 +2,17 @@
 //! without.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     fmt::{self, Display, Write},
-    sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use octelium_api::control::{Cluster, node::Role};
 use octelium_consensus::Replica;
 use octelium_control::nodes;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::telemetry::metrics::Sources;
-
-/// What a node that starts waits for. Clones share it.
-#[derive(Clone)]
-pub struct StartupStage(Arc<Mutex<String>>);
-
-impl Default for StartupStage {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(Self::LOADING.to_owned())))
-    }
-}
-
-impl StartupStage {
-    /// The stage in which the node waits for nobody, and reads its snapshot and its log.
-    pub const LOADING: &str = "it is starting";
-
-    /// Sets what the node waits for from now on.
-    pub fn set(&self, what: impl Into<String>) {
-        *self.0.lock() = what.into();
-    }
-
-    /// What the node waits for now.
-    pub fn text(&self) -> String {
-        self.0.lock().clone()
-    }
-}
-
-/// When other nodes last answered this one. Clones share it.
-#[derive(Clone, Default)]
-pub struct LastContacts(Arc<Mutex<HashMap<u64, Instant>>>);
-
-impl LastContacts {
-    /// Notes that these nodes answered just now.
-    pub fn note(&self, nodes: &[u64]) {
-        let now = Instant::now();
-        self.0.lock().extend(nodes.iter().map(|node| (*node, now)));
-    }
-
-    fn silent(&self, node: u64) -> Option<Duration> {
-        self.0.lock().get(&node).map(Instant::elapsed)
-    }
-}
-
-/// What the status is read from. It is filled while the node starts.
-#[derive(Default)]
-pub struct StatusSources {
-    /// What the start waits for.
-    pub startup: StartupStage,
-    /// The cluster's domain.
-    pub domain: OnceLock<String>,
-    /// Raft.
-    pub replica: OnceLock<Replica>,
-    /// When other nodes last answered.
-    pub contacts: LastContacts,
-    /// Set once requests are served.
-    pub sources: OnceLock<Sources>,
-}
+use crate::served::Served;
 
 /// The status of a node. Its fields are those of the JSON form.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -124,7 +66,7 @@ pub struct Member {
     pub silent_milliseconds: Option<u64>,
 }
 
-impl StatusSources {
+impl Served {
     async fn cluster(&self, replica: &Replica) -> Cluster {
         let peers = self.sources.get().map(|sources| sources.views.peers.all()).unwrap_or_default();
         let peers: &BTreeMap<_, _> = &peers;
@@ -147,7 +89,7 @@ impl StatusSources {
         };
         let status = Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            domain: self.domain.get().cloned().unwrap_or_default(),
+            domain: self.domain.clone(),
             is_ready: waits_for.is_empty(),
             waits_for,
             role: role(Role::Unset),

@@ -1,7 +1,7 @@
 //! The operator's certificates, from files and from [Secrets](super::secrets). Files are read at the start and again whenever
 //! they change. A pair that can't be used changes nothing.
 
-use std::{fs::File, io::Read, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fs::File, io::Read, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use arc_swap::ArcSwap;
@@ -11,11 +11,11 @@ use tokio::{sync::Notify, time::Instant};
 use zeroize::Zeroizing;
 
 pub use super::certificate::Problems;
-use super::{
-    certificate::{Certificate, now, problems},
-    secrets::InSecrets,
-};
+use super::certificate::{Certificate, now, problems};
 use crate::config::CertificateFiles;
+
+/// Certificates by the names of their Secrets.
+pub(super) type InSecrets = BTreeMap<String, Certificate>;
 
 /// How often the files are read again: programs that renew certificates replace them, or the links to them.
 const RELOAD_EVERY: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! Certificates in Secrets whose names start with `crt-ns-`, as in the official Octelium. They are replicated, so one change
 //! reaches all nodes. The chain is in `spec.data`, the key in `data`.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, Result};
 use octelium_api::{
@@ -17,13 +17,10 @@ use octelium_control::{
 
 use super::{
     certificate::{Certificate, Problems, now},
-    configured::ConfiguredCertificates,
+    configured::{ConfiguredCertificates, InSecrets},
 };
 
 const PREFIX: &str = "crt-ns-";
-
-/// Certificates by the names of their Secrets.
-pub(super) type InSecrets = BTreeMap<String, Certificate>;
 
 /// Loads the certificates of the current state. The returned future keeps them up to date.
 pub fn follow(certificates: Arc<ConfiguredCertificates>, control: Control) -> impl Future<Output = ()> {

@@ -17,9 +17,9 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::authority::{cluster_of, member_of};
 use crate::{
-    admin::status::StartupStage,
     config::{Clustered, Config},
     data_dir,
+    startup::StartupStage,
 };
 
 /// An existing cluster is found within this time: its leader keeps trying to reach each of its nodes, and seeds answer.

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use octelium_actors::membership::{
-    self, Facts,
+    self, Facts, Peers,
     envelope::{ClusterKey, Keyring},
 };
 use octelium_control::{
@@ -18,7 +18,6 @@ use octelium_control::{
 use octelium_proxy::Now;
 
 use super::Membership;
-use crate::telemetry::metrics::Sources;
 
 /// In gossip, this many random bits follow the number of the node's start. So a data directory that was copied or put
 /// back doesn't seal with the same keys again. Restarts of the actor within one start of the node count on from there.
@@ -37,7 +36,13 @@ pub(super) fn bind(address: SocketAddr) -> Result<UdpSocket> {
     Ok(socket)
 }
 
-pub(super) async fn arguments(node: &Membership, control: &Control, sources: Sources) -> Result<membership::Args> {
+pub(super) async fn arguments(
+    node: &Membership,
+    control: &Control,
+    id: u64,
+    peers: Arc<Peers>,
+    facts: impl Fn() -> Facts + Send + Sync + 'static,
+) -> Result<membership::Args> {
     let advertised = match node.address.parse() {
         Ok(address) => address,
         Err(_) => {
@@ -54,7 +59,7 @@ pub(super) async fn arguments(node: &Membership, control: &Control, sources: Sou
     };
     let control = control.clone();
     Ok(membership::Args {
-        node: sources.replica.node_id(),
+        node: id,
         cluster: node.gossip.cluster.into_bytes(),
         incarnation: Arc::new(AtomicU64::new(
             node.incarnation.number << RANDOM_BITS | node.incarnation.random >> (64 - RANDOM_BITS),
@@ -64,18 +69,9 @@ pub(super) async fn arguments(node: &Membership, control: &Control, sources: Sou
         advertised,
         seeds: node.gossip.seeds.clone(),
         keys: Arc::new(move || ring(control.gossip_keys(), Now::read().unix)),
-        peers: sources.views.peers.clone(),
-        facts: Arc::new(move || facts(&sources)),
+        peers,
+        facts: Arc::new(facts),
     })
-}
-
-fn facts(sources: &Sources) -> Facts {
-    Facts {
-        is_ready: sources.unready().is_none(),
-        applied: sources.replica.state().index(),
-        load: sources.connections.requests_in_flight() as u64,
-        members: sources.replica.known_members().into_iter().map(|member| member.address).collect(),
-    }
 }
 
 fn ring(keys: Vec<GossipKey>, now_unix: i64) -> Keyring {

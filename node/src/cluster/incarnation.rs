@@ -10,16 +10,13 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use octelium_consensus::Replica;
 use parking_lot::Mutex;
 
-use crate::{admin::status::LastContacts, node::write};
+use crate::data_dir::write;
 
 /// A start that wasn't heard for this long is over. A node that is killed and started again at once has to wait for
 /// that.
 const SILENT: Duration = Duration::from_secs(2);
-/// How often, at least, each node sends something to all voters.
-const GREET_EVERY: Duration = Duration::from_millis(500);
 /// Nodes whose starts are remembered; a cluster has far fewer.
 const REMEMBERED: usize = 1_024;
 
@@ -112,17 +109,6 @@ impl Incarnations {
         }
         (*latest, *heard) = (incarnation, now);
         true
-    }
-}
-
-/// Greets the other nodes again and again, so that none takes a copy of this one for its successor, and notes who
-/// answers. Runs until it is stopped.
-pub async fn keep_contacts(replica: Replica, contacts: LastContacts) {
-    let mut tick = tokio::time::interval(GREET_EVERY);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        contacts.note(&replica.greet().await);
     }
 }
 

@@ -23,9 +23,11 @@ use super::{
     files,
     link::{connect, exchange},
     tls,
-    token::{Invitation, JoinToken},
 };
-use crate::{data_dir::SEALING_KEY, node::write};
+use crate::{
+    data_dir::{SEALING_KEY, write},
+    join_token::{Invitation, JoinToken},
+};
 
 /// A request to join is no longer.
 pub(super) const REQUEST_BYTES_MAX: usize = 4 << 10;

@@ -17,7 +17,7 @@ use futures_util::{
     future::{BoxFuture, select_ok},
     stream::BoxStream,
 };
-use http::{Request, StatusCode};
+use http::{HeaderName, Request, StatusCode};
 use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::{body::Frame, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -34,8 +34,11 @@ use super::{
     shared_connection::SharedConnection,
     tls,
 };
-use crate::pod::Pod;
 
+/// Names the node that sends a request; its certificate proves it.
+pub(super) const NODE: HeaderName = HeaderName::from_static("octelium-node");
+/// Says which start of it; see `incarnation.rs`.
+pub(super) const INCARNATION: HeaderName = HeaderName::from_static("octelium-start");
 /// How long connecting may take; a request with less time doesn't wait for it. Between regions connecting takes four
 /// round trips, and a second more for a lost packet. With a much longer limit, a node that comes back would be tried
 /// too seldom.
@@ -55,11 +58,14 @@ const ALIVE_EVERY: Duration = Duration::from_secs(2);
 type Sending = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
 type Sender = http2::SendRequest<Sending>;
 
+/// Finds a member's present IP address without DNS, if it can.
+pub type Locate = Arc<dyn Fn(&str) -> Option<SocketAddr> + Send + Sync>;
+
 /// Sends requests to other nodes. Before it is [opened](TlsLink::open) none can be reached.
 #[derive(Clone)]
 pub struct TlsLink {
     inner: Arc<OnceLock<Arc<Inner>>>,
-    pod: Option<Arc<Pod>>,
+    locate: Option<Locate>,
     incarnation: Incarnation,
     /// Since when every answer was that another process with this node's id is heard.
     refused: Arc<StdMutex<Option<Instant>>>,
@@ -72,7 +78,7 @@ struct Inner {
     node: u64,
     config: ArcSwap<ClientConfig>,
     /// Knows where other pods are, if this node is one.
-    pod: Option<Arc<Pod>>,
+    locate: Option<Locate>,
     peers: StdMutex<HashMap<(u64, String), Peer>>,
     /// The nodes to which no connection can be made.
     lost: StdMutex<HashMap<u64, Unreachable>>,
@@ -93,10 +99,10 @@ struct Unreachable {
 
 impl TlsLink {
     /// A link of one start of the node, which reaches nobody yet.
-    pub fn new(incarnation: Incarnation, pod: Option<Arc<Pod>>) -> Self {
+    pub fn new(incarnation: Incarnation, locate: Option<Locate>) -> Self {
         Self {
             inner: Arc::default(),
-            pod,
+            locate,
             incarnation,
             refused: Arc::default(),
             is_duplicate: watch::Sender::new(false),
@@ -120,7 +126,7 @@ impl TlsLink {
                 cluster: identity.cluster,
                 node: identity.node,
                 config: ArcSwap::new(config.clone()),
-                pod: self.pod.clone(),
+                locate: self.locate.clone(),
                 peers: StdMutex::default(),
                 lost: StdMutex::default(),
             })
@@ -174,7 +180,7 @@ impl Inner {
             async move { secure(config, &address, name).await }.boxed()
         };
         let by_name = attempt(address.to_owned());
-        let Some(ip) = self.pod.as_ref().and_then(|pod| pod.locate(address)) else { return by_name.await };
+        let Some(ip) = self.locate.as_ref().and_then(|locate| locate(address)) else { return by_name.await };
         let by_name = tokio::time::sleep(NAME_DELAY).then(|()| by_name).boxed();
         Ok(select_ok([attempt(ip.to_string()), by_name]).await?.0)
     }
@@ -306,8 +312,8 @@ impl Link for TlsLink {
                 .map_err(|error| unreachable(error.to_string()))?;
             let parts = request.map(|part| Ok(Frame::data(part)));
             let request = Request::post(format!("https://node/{}", method.name()))
-                .header(super::server::NODE, format!("{:016x}", inner.node))
-                .header(super::server::INCARNATION, incarnation.to_string())
+                .header(NODE, format!("{:016x}", inner.node))
+                .header(INCARNATION, incarnation.to_string())
                 .body(StreamBody::new(parts.boxed()))
                 .map_err(|error| unreachable(error.to_string()))?;
             let no_answer = |reason: String| LinkError::NoAnswer { node, address: address.clone(), reason };

@@ -11,6 +11,7 @@ use bytes::{Buf, BufMut};
 use octelium_actors::sessions::ConnectionId;
 use octelium_consensus::Replica;
 use octelium_proxy::forward::tcp;
+use octelium_tunnel::Stream;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -19,11 +20,7 @@ use tokio::{
 use tokio_rustls::{client, server};
 use uuid::Uuid;
 
-use super::{authority::is_of_node, link::TlsLink};
-use crate::tunnel::Tunnels;
-
-/// The protocol's name in ALPN.
-pub(super) const PROTOCOL: &[u8] = b"octelium-relay/1";
+use super::{authority::is_of_node, link::TlsLink, tls};
 
 /// For the connection to the other node. A request has few seconds in which it waits for the client to come back.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -78,7 +75,7 @@ impl Relay {
         let dialling = async {
             let member = self.replica.known_members().into_iter().find(|member| member.id == node);
             let address = member.context("it has left the cluster")?.address;
-            let connecting = timeout(CONNECT_WITHIN, self.link.connect(node, &address, PROTOCOL));
+            let connecting = timeout(CONNECT_WITHIN, self.link.connect(node, &address, tls::RELAY));
             let mut stream = connecting.await.context("connecting")??;
             tcp::keep_alive(stream.get_ref().0)?;
             stream.write_all(&Header { node: self.replica.node_id(), connection, port }.encode()).await?;
@@ -117,17 +114,17 @@ impl Relayed {
         Ok(Self { stream, header })
     }
 
-    /// Connects to the client, and copies bytes until either side ends.
+    /// Connects to the client's port with `connect`, and copies bytes until either side ends.
     ///
     /// # Errors
     /// If a side fails. TLS then ends without its closing alert, so that the other node sees a failure too.
-    pub async fn serve(self, tunnels: &Tunnels) -> io::Result<()> {
+    pub async fn serve(self, connect: impl AsyncFnOnce(ConnectionId, u16) -> io::Result<Stream>) -> io::Result<()> {
         let Self { mut stream, header } = self;
         // The socket moves to this worker's runtime: the control runtime, with Raft, isn't woken for its bytes.
         let socket = stream.get_mut().0;
         *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
         tcp::keep_alive(&*socket)?;
-        let connected = tunnels.connect(header.connection, header.port).await;
+        let connected = connect(header.connection, header.port).await;
         stream.write_u8(if connected.is_ok() { OPEN } else { REFUSED }).await?;
         stream.flush().await?;
         octelium_tunnel::splice(connected?, &mut stream).await

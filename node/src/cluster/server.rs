@@ -5,7 +5,7 @@ use std::{
     collections::VecDeque,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -14,8 +14,8 @@ use std::{
 use anyhow::{Context, Result};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use futures_util::StreamExt;
-use http::{HeaderName, Request, Response, StatusCode};
+use futures_util::{StreamExt, future::BoxFuture};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Full, Limited};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -33,16 +33,12 @@ use uuid::Uuid;
 use super::{
     authority::{Identity, is_of_node},
     incarnation::{Incarnation, Incarnations},
-    join::REQUEST_BYTES_MAX,
-    relay::{self, Relayed},
+    join::{JoinHandler, REQUEST_BYTES_MAX},
+    link::{INCARNATION, NODE},
+    relay::Relayed,
     tls,
 };
-use crate::{admin::socket::Served, tunnel::Work};
 
-/// Names the node that sends a request; its certificate proves it.
-pub(super) const NODE: HeaderName = HeaderName::from_static("octelium-node");
-/// Says which start of it; see `incarnation.rs`.
-pub(super) const INCARNATION: HeaderName = HeaderName::from_static("octelium-start");
 /// Connections at once of those who haven't proved that they are nodes.
 const STRANGERS_MAX: usize = 128;
 /// Requests to join at once.
@@ -51,6 +47,28 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// How long a stranger's connection may last.
 const STRANGER_WITHIN: Duration = Duration::from_secs(30);
 const ALIVE_EVERY: Duration = Duration::from_secs(5);
+
+/// Makes join tokens.
+pub struct JoinTokenIssuer {
+    /// Keeps them.
+    pub join_handler: JoinHandler,
+    /// Names the cluster in them.
+    pub identity: Arc<Identity>,
+    /// Where new nodes join.
+    pub address: String,
+}
+
+/// What the server offers beside Raft. Each part is set once, when it has started.
+#[derive(Default)]
+pub struct Handlers {
+    /// Absent on a node that stays alone.
+    pub join_token_issuer: OnceLock<JoinTokenIssuer>,
+    /// Takes the connections that other nodes relay to clients.
+    pub relayed: OnceLock<Box<dyn Fn(Relayed) + Send + Sync>>,
+}
+
+/// Answers the request of another pod.
+pub type AnswerPod = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Result<Vec<u8>>> + Send + Sync>;
 
 /// The running server; dropping it stops it.
 pub struct Server {
@@ -64,8 +82,8 @@ struct Shared {
     cluster: Uuid,
     replica: Replica,
     config: ArcSwap<ServerConfig>,
-    /// Has the parts that admit new nodes, once they have started.
-    served: Arc<Served>,
+    handlers: Arc<Handlers>,
+    answer_pod: Option<AnswerPod>,
     joining: Semaphore,
     incarnations: Incarnations,
 }
@@ -79,7 +97,8 @@ impl Server {
         listener: std::net::TcpListener,
         identity: &Identity,
         replica: Replica,
-        served: Arc<Served>,
+        handlers: Arc<Handlers>,
+        answer_pod: Option<AnswerPod>,
     ) -> Result<Self> {
         listener.set_nonblocking(true).context("listening for nodes")?;
         let listener = TcpListener::from_std(listener).context("listening for nodes")?;
@@ -88,7 +107,8 @@ impl Server {
             cluster: identity.cluster,
             replica,
             config: ArcSwap::new(tls::server(identity)?),
-            served,
+            handlers,
+            answer_pod,
             incarnations: Incarnations::default(),
             joining: Semaphore::new(JOINS_MAX),
         });
@@ -146,9 +166,9 @@ async fn serve(stream: TcpStream, shared: &Arc<Shared>, is_node: &AtomicBool) ->
     let certificate: Arc<Option<CertificateDer<'static>>> = Arc::new(certificate);
     let is_stranger = certificate.is_none();
     is_node.store(!is_stranger, Ordering::Relaxed);
-    if stream.get_ref().1.alpn_protocol() == Some(relay::PROTOCOL) {
+    if stream.get_ref().1.alpn_protocol() == Some(tls::RELAY) {
         let relayed = Relayed::accept(stream, shared.cluster, &shared.replica).await?;
-        shared.served.tunnels.get().context("this node is starting")?.send(Work::Relayed(Box::new(relayed)));
+        shared.handlers.relayed.get().context("this node is starting")?(relayed);
         return Ok(());
     }
     let service = service_fn(|request| {
@@ -175,7 +195,7 @@ type Answer = Response<Full<Bytes>>;
 
 async fn answer(shared: &Shared, certificate: Option<&CertificateDer<'static>>, request: Request<Incoming>) -> Answer {
     let path = request.uri().path();
-    if path == "/join" || (path == "/pod" && shared.served.pod.get().is_some()) {
+    if path == "/join" || (path == "/pod" && shared.answer_pod.is_some()) {
         return join(shared, request).await;
     }
     let Some(certificate) = certificate else {
@@ -223,7 +243,7 @@ async fn answer(shared: &Shared, certificate: Option<&CertificateDer<'static>>, 
 }
 
 async fn join(shared: &Shared, request: Request<Incoming>) -> Answer {
-    let pod = shared.served.pod.get().filter(|_| request.uri().path() == "/pod");
+    let answer_pod = shared.answer_pod.as_ref().filter(|_| request.uri().path() == "/pod");
     let Ok(_place) = shared.joining.try_acquire() else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "other nodes are joining: try again in a moment");
     };
@@ -231,8 +251,8 @@ async fn join(shared: &Shared, request: Request<Incoming>) -> Answer {
         Ok(body) => body.to_bytes(),
         Err(_) => return refuse(StatusCode::BAD_REQUEST, "the request to join is too long or cut off"),
     };
-    let answer = match (pod, shared.served.join_token_issuer.get()) {
-        (Some(pod), _) => Box::pin(pod.answer(&shared.served, &body)).await,
+    let answer = match (answer_pod, shared.handlers.join_token_issuer.get()) {
+        (Some(answer_pod), _) => answer_pod(body).await,
         (None, Some(issuer)) => issuer.join_handler.take_in(&shared.replica, &body).await,
         (None, None) => return refuse(StatusCode::SERVICE_UNAVAILABLE, "this node is starting: try again in a moment"),
     };

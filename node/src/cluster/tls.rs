@@ -18,6 +18,9 @@ use rustls::{
 
 use super::authority::Identity;
 
+/// The name in ALPN of connections that are relayed to clients.
+pub(super) const RELAY: &[u8] = b"octelium-relay/1";
+
 fn roots(identity: &Identity) -> Result<Arc<RootCertStore>> {
     let mut roots = RootCertStore::empty();
     roots.add(identity.ca.clone()).context("reading the nodes' CA")?;
@@ -44,7 +47,7 @@ pub fn server(identity: &Identity) -> Result<Arc<ServerConfig>> {
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(clients)
         .with_single_cert(chain, identity.private_key())?;
-    config.alpn_protocols = [alpn(), vec![super::relay::PROTOCOL.to_vec()]].concat();
+    config.alpn_protocols = [alpn(), vec![RELAY.to_vec()]].concat();
     Ok(Arc::new(config))
 }
 

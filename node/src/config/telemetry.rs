@@ -11,8 +11,10 @@ use octelium_api::{
 use octelium_telemetry::{Signal, ValueLimits};
 use percent_encoding::percent_decode_str;
 
-use super::{CertificateFiles, Settings};
-use crate::telemetry::export::destination::{Destination, HeaderSource, signal_url};
+use super::{
+    CertificateFiles, Settings,
+    destination::{Destination, HeaderSource, signal_url},
+};
 
 /// What a node's own settings say about telemetry. The ClusterConfig decides what is `None`.
 #[derive(Debug, Clone, Default)]

@@ -41,7 +41,10 @@ use tokio::{
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::endpoints::control::{ControlEndpoints, is_api_host, record_refused_login};
+use crate::{
+    certificates::is_api_host,
+    endpoints::control::{ControlEndpoints, record_refused_login},
+};
 
 /// Log-in itself needs no Session.
 const AUTH_PACKAGE: &str = "octelium.api.main.auth.v1";

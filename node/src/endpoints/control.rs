@@ -25,6 +25,8 @@ use tokio::{
     time::timeout,
 };
 
+use crate::certificates::is_api_host;
+
 /// The largest form that is read.
 const FORM_BYTES_MAX: usize = 100 << 10;
 /// The most changes that go on after their callers have left, for each worker.
@@ -246,9 +248,4 @@ fn may_introspect_all(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, n
     let (is_allowed, cause) = (decision.is_allowed, decision.reason.name());
     exchange.outcome.decision = Some(decision);
     if is_allowed { Ok(true) } else { Err(Rejection::new(Code::Denied, cause)) }
-}
-
-/// Whether `host` is that of the control API.
-pub fn is_api_host(host: &str, domain: &str) -> bool {
-    host.strip_prefix("octelium-api.").is_some_and(|rest| rest == domain)
 }

@@ -7,7 +7,7 @@ use rustls::{ServerConfig, server::Acceptor};
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
-use crate::{certificates::Certificates, endpoints::control::is_api_host};
+use crate::certificates::{Certificates, is_api_host};
 
 /// HTTP/2, as ALPN names it.
 const H2: &[u8] = b"h2";

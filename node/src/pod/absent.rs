@@ -8,11 +8,7 @@ use octelium_control::Control;
 use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
-use crate::{
-    admin::{socket::Served, status::StartupStage},
-    config::Config,
-    operator::Operator,
-};
+use crate::{config::Config, operator::Operator, served::Served, startup::StartupStage};
 
 /// There is none.
 pub enum Pod {}

@@ -17,9 +17,10 @@ use zeroize::Zeroizing;
 
 use super::{Pod, volume::Volume};
 use crate::{
-    admin::socket::Served,
-    cluster::{files, join, tls, token::JoinToken},
+    cluster::{files, join, tls},
     config::JoinProof,
+    join_token::JoinToken,
+    served::Served,
 };
 
 /// How long a member tries to confirm its answer with a majority.
@@ -129,7 +130,7 @@ impl Pod {
     /// Why it is refused.
     pub(crate) async fn answer(&self, served: &Served, request: &[u8]) -> Result<Vec<u8>> {
         let starting = "this node is starting: try again in a moment";
-        let replica = served.status_sources.replica.get().context(starting)?;
+        let replica = served.replica.get().context(starting)?;
         match serde_json::from_slice(request).map_err(|_| anyhow!("the request can't be read"))? {
             Request::Standing { node } => {
                 let standing = timeout(CONFIRM_TIMEOUT, standing(replica, node)).await.ok().flatten();
@@ -138,7 +139,7 @@ impl Pod {
             Request::Join { node, pod, address, domain, proof } => {
                 // It is set only once a new cluster is recorded.
                 let control = served.control.get().context(starting)?;
-                let handler = &served.join_token_issuer.get().context(starting)?.join_handler;
+                let handler = &served.handlers.join_token_issuer.get().context(starting)?.join_handler;
                 self.authenticate(&pod, &proof).await?;
                 handler.check(replica, node, &address, &domain)?;
                 roster::replace(replica, node, &pod).await?;

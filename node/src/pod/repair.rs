@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 
 use super::{Pod, RETRY_DELAY, Replaced, peers::Cluster, volume::Marker, watch::HEARTBEAT_TIMEOUT};
 use crate::{
-    admin::socket::Served,
     data_dir::{self, BACKUP},
+    served::Served,
     system::restart::Restart,
 };
 
@@ -101,8 +101,7 @@ impl Pod {
     /// If the cluster still has a majority, or another pod has more of its log.
     pub(crate) async fn recover(&self, served: &Served) -> Result<()> {
         let empty = "this pod has no log to recover from, or hasn't opened it: see `octelium-node status`";
-        let replica =
-            served.status_sources.replica.get().filter(|replica| replica.state().index() > 0).context(empty)?;
+        let replica = served.replica.get().filter(|replica| replica.state().index() > 0).context(empty)?;
         let cluster = Cluster::of(&self.volume, replica.node_id())?.context(empty)?;
         let healthy = "the cluster has a majority, so there is nothing to recover";
         ensure!(Freshness::default().ask(replica).await.is_err(), healthy);

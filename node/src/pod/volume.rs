@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use zeroize::Zeroizing;
 
-use crate::{data_dir::SEALING_KEY, node::write};
+use crate::data_dir::{SEALING_KEY, write};
 
 /// A file in the data directory.
 #[derive(Clone, Copy)]

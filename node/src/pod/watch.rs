@@ -12,7 +12,7 @@ use super::{
     enter::RECORD_TIMEOUT,
     peers::{Cluster, Standing},
 };
-use crate::admin::socket::Served;
+use crate::{served::Served, startup::StartupStage};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// A pod that has heard no leader for this long asks the other pods and the API server, and again at this interval.
@@ -45,7 +45,7 @@ impl Pod {
     /// Runs while the node waits for its cluster and while it serves, but not while it stops. Resolves when it has to
     /// start again.
     pub(crate) async fn watch(&self, replica: &Replica, served: &Served) -> anyhow::Error {
-        let (node, sources) = (replica.node_id(), served.status_sources.sources.get());
+        let (node, sources) = (replica.node_id(), served.sources.get());
         let is_unrecorded = sources.is_none() && self.replaces.get().is_some();
         let cluster = match Cluster::of(&self.volume, node) {
             Ok(Some(cluster)) if !is_unrecorded => cluster,
@@ -106,7 +106,7 @@ impl Pod {
     fn explain_wait(&self, replica: &Replica) {
         let Some(set) = self.observed.borrow().stateful_set.clone() else { return };
         let Some(replicas) = Roster::of(replica).replicas_needed(&replica.known_members(), &set) else {
-            return self.startup.set(crate::node::WAITS_FOR_MAJORITY);
+            return self.startup.set(StartupStage::WAITS_FOR_MAJORITY);
         };
         self.wait_for(format!(
             "most voters are in pods that are scaled away. Bring them back with `{}`, and scale down once they are ready. If their \

@@ -4,11 +4,8 @@
 mod disk_reserve;
 
 use std::{
-    fmt,
     fs::OpenOptions,
     io::{self, Write},
-    path::PathBuf,
-    str::FromStr,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -26,6 +23,7 @@ use octelium_proxy::{
 use parking_lot::Mutex;
 
 pub use self::disk_reserve::DiskReserve;
+use crate::config::Output;
 
 /// The spare capacity of a buffer for the record that fills it. Longer records make it grow.
 const RECORD_BYTES: usize = 4 << 10;
@@ -41,42 +39,6 @@ const FINISH_WITHIN: Duration = Duration::from_secs(3);
 
 /// The shortest time between two warnings of lost records.
 const WARN_EVERY: Duration = Duration::from_secs(10);
-
-/// Where records go.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum Output {
-    /// Standard output.
-    #[default]
-    Stdout,
-    /// Appended to a file.
-    File(PathBuf),
-    /// Nowhere.
-    Off,
-}
-
-impl FromStr for Output {
-    type Err = std::convert::Infallible;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        // YAML has many words for no. None of them is meant as the name of a file.
-        Ok(match text.trim().to_ascii_lowercase().as_str() {
-            "" | "stdout" | "on" | "yes" | "true" => Self::Stdout,
-            "off" | "no" | "none" | "false" => Self::Off,
-            _ => Self::File(text.into()),
-        })
-    }
-}
-
-/// As it is written in the settings.
-impl fmt::Display for Output {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stdout => f.write_str("stdout"),
-            Self::File(path) => write!(f, "{}", path.display()),
-            Self::Off => f.write_str("off"),
-        }
-    }
-}
 
 /// The writer thread. Dropped records are counted here.
 pub struct Writer {
@@ -386,7 +348,7 @@ mod tests {
             }
             drop(buffers);
             let (taken, dropped) = (Arc::default(), AtomicU64::new(0));
-            let reserve = DiskReserve { directory: PathBuf::new(), free_bytes_min: None };
+            let reserve = DiskReserve { directory: Default::default(), free_bytes_min: None };
             let reopen = Reopen { output: Output::Off, reserve, is_due: Arc::default() };
             write_all(
                 Box::new(Full { room, taken: Arc::clone(&taken) }),

@@ -1,7 +1,6 @@
 //! Exports telemetry by OTLP on a thread of its own, which follows the ClusterConfig and collects the metrics.
 
 mod connection;
-pub mod destination;
 mod plan;
 mod response;
 mod sender;
@@ -30,9 +29,9 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-use self::{connection::Client, destination::Destination, plan::Plan};
+use self::{connection::Client, plan::Plan};
 use super::metrics::Sources;
-use crate::config::Config;
+use crate::config::{Config, destination::Destination};
 
 /// How long the last exports may take when the node stops.
 const FINISH_WITHIN: Duration = Duration::from_secs(3);

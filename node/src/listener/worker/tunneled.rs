@@ -42,7 +42,7 @@ pub(super) async fn serve(server: Rc<Server>, WorkerPart { socket, mut work, mut
                 Work::Private(private) => serve_or_refuse(&server, private),
                 Work::Dns(asked) => drop(spawn_local(async move { tunnels.dns.serve(asked).await })),
                 Work::Relayed(relayed) => drop(spawn_local(async move {
-                    if let Err(error) = relayed.serve(&tunnels).await {
+                    if let Err(error) = relayed.serve(async |id, port| tunnels.connect(id, port).await).await {
                         tracing::debug!(%error, "a relayed connection ended early");
                     }
                 })),

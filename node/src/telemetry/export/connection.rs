@@ -35,11 +35,14 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
-use super::{
-    destination::{Destination, HeaderSource},
-    response::{self, Outcome},
+use super::response::{self, Outcome};
+use crate::{
+    certificates::pem,
+    config::{
+        CertificateFiles,
+        destination::{Destination, HeaderSource},
+    },
 };
-use crate::{certificates::pem, config::CertificateFiles};
 
 /// After this time a new connection is made, with the addresses and certificates of that time.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(300);

@@ -8,8 +8,7 @@ use octelium_api::{
 };
 use octelium_telemetry::{Options, Sampler, Signal, metrics::SERIES_DEFAULT, otlp::Envelope};
 
-use super::destination::Destination;
-use crate::config::Config;
+use crate::config::{Config, destination::Destination};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const SLOW: Duration = Duration::from_secs(1);

@@ -12,7 +12,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{connection::Client, destination::Destination, response::Outcome};
+use super::{connection::Client, response::Outcome};
+use crate::config::destination::Destination;
 
 /// How long a small batch waits for more.
 const LINGER: Duration = Duration::from_millis(400);

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::Sources;
-use crate::admin::status::StartupStage;
+use crate::startup::StartupStage;
 
 /// The most connections: one client asks for metrics, or a few. Above that the oldest connection is closed, so that
 /// idle ones hold nobody up.

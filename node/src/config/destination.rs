@@ -18,7 +18,7 @@ use octelium_api::{
 use octelium_telemetry::Signal;
 use url::{Position, Url};
 
-use crate::config::CertificateFiles;
+use super::CertificateFiles;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -84,7 +84,7 @@ impl Destination {
     }
 
     /// One for each signal of a receiver of the ClusterConfig.
-    pub(super) fn of_receiver(receiver: &Receiver) -> Result<Vec<Self>, String> {
+    pub(crate) fn of_receiver(receiver: &Receiver) -> Result<Vec<Self>, String> {
         let (base, is_grpc) = endpoint(&receiver.endpoint, receiver.protocol())?;
         let headers: Option<Vec<_>> = receiver.headers.iter().map(parse_header).collect();
         let (headers, tls) = (headers.ok_or("a header is invalid")?, receiver.tls.clone().unwrap_or_default());

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use octelium_proxy::view_age::ViewAge;
 use tokio::time::MissedTickBehavior;
 
-use crate::admin::socket::Served;
+use crate::served::Served;
 
 /// Another leader is found within this time.
 const LOST_AFTER: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ pub async fn watch(served: Arc<Served>, view_age: ViewAge) {
             continue;
         }
         if is_lost {
-            let warning = served.status_sources.warning().await;
+            let warning = served.warning().await;
             if warning.is_empty() {
                 continue; // it is over
             }

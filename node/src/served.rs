@@ -1,0 +1,27 @@
+//! The parts of a node, for those who ask about it while it starts: the admin socket and the pod.
+
+use std::sync::{Arc, OnceLock};
+
+use octelium_consensus::Replica;
+use octelium_control::Control;
+
+use crate::{
+    cluster::{contacts::LastContacts, server::Handlers},
+    startup::StartupStage,
+    telemetry::metrics::Sources,
+};
+
+/// Each part is set once, when it has started.
+#[derive(Default)]
+#[allow(missing_docs, reason = "the types say it")]
+pub struct Served {
+    pub domain: String,
+    pub startup: StartupStage,
+    pub replica: OnceLock<Replica>,
+    pub contacts: LastContacts,
+    pub control: OnceLock<Control>,
+    /// Set once requests are served.
+    pub sources: OnceLock<Sources>,
+    /// What other nodes are served.
+    pub handlers: Arc<Handlers>,
+}
