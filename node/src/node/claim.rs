@@ -1,0 +1,117 @@
+//! The first stage of a start: what must be there before anything else. The operator's certificates, the data
+//! directory, the sealing key and the ports.
+
+use std::{net::UdpSocket, sync::Arc};
+
+use anyhow::{Context, Result};
+use octelium_consensus::SealingKey;
+use octelium_proxy::body;
+
+use crate::{
+    admin::socket::AdminSocket,
+    certificates::configured::ConfiguredCertificates,
+    cluster::{ClusterStart, PodLinks, bootstrap},
+    config::{Config, Listen},
+    data_dir::{self, SEALING_KEY, make_directory},
+    listener::bind::{self, BoundSocket},
+    operator::Operator,
+    pod::Pod,
+    served::Served,
+    startup::StartupStage,
+    system::{descriptors, memory, time_zones},
+    telemetry::{
+        access_log::{DiskReserve, Writer},
+        metrics,
+    },
+    tunnel,
+};
+
+pub struct Claimed {
+    pub certificates: Arc<ConfiguredCertificates>,
+    pub operator: Operator,
+    /// The limit of open files.
+    pub open_max: usize,
+    pub served: Arc<Served>,
+    pub pod: Option<Arc<Pod>>,
+    pub admin_socket: AdminSocket,
+    pub metrics: Option<metrics::server::Server>,
+    /// `None` on a node that stays alone, and once it is a full member.
+    pub entering: Option<ClusterStart>,
+    pub sealing: Arc<SealingKey>,
+    pub addresses: Vec<Listen>,
+    /// One set for each worker, until the workers take them.
+    pub sockets: Vec<Vec<BoundSocket>>,
+    pub udp_sockets: Vec<UdpSocket>,
+    pub writer: Writer,
+}
+
+pub async fn start(config: &Config) -> Result<Claimed> {
+    let certificates = Arc::new(ConfiguredCertificates::read(&config.certificates, &config.domain)?);
+    let operator = Operator::new(config).await?;
+    let open_max = descriptors::raise();
+    time_zones::prefer_newer();
+    body::limit_buffers(config.buffered_bytes_max.unwrap_or_else(memory::for_bodies));
+    let served = Arc::new(Served { domain: config.domain.clone(), ..Served::default() });
+    let startup = served.startup.clone();
+    let pod = Pod::new(config, &operator, &startup)?;
+    let mut belongs_to_cluster = data_dir::belongs_to_cluster(&config.data_dir)?;
+    make_directory(&config.data_dir)?;
+    // From now on somebody on this machine can ask what the node waits for.
+    let mut admin_socket = AdminSocket::open(&config.data_dir, served.clone(), pod.clone())?;
+    let metrics = match config.metrics_listen {
+        None => None,
+        Some(address) => {
+            let server = metrics::server::Server::start(address, startup.clone()).await;
+            let server = server.with_context(|| format!("metricsListen: listening on {address}"))?;
+            tracing::info!(address = %server.address, "metrics and health are told");
+            Some(server)
+        }
+    };
+    if let Some(pod) = &pod {
+        Box::pin(pod.enter()).await?;
+        startup.set(StartupStage::LOADING);
+    } else if !belongs_to_cluster && bootstrap::permit(config, &startup).await? {
+        // The mounted data hides the directory that the socket was in.
+        drop(admin_socket);
+        admin_socket = AdminSocket::open(&config.data_dir, served.clone(), pod.clone())?;
+        belongs_to_cluster = true;
+    }
+    let key_file = config.data_dir.join(SEALING_KEY);
+    let entering =
+        ClusterStart::begin(config, served.handlers.clone(), pod.as_ref().map(|pod| pod_links(pod, &served))).await?;
+    let sealing = Arc::new(match belongs_to_cluster {
+        true => SealingKey::load(&key_file)?,
+        false => SealingKey::load_or_create(&key_file)?,
+    });
+    let (addresses, sockets) = bind::addresses(config)?;
+    let udp_sockets = tunnel::bind(config, &addresses)?;
+    let reserve = DiskReserve { directory: config.data_dir.clone(), free_bytes_min: config.access_log_free_bytes_min };
+    let writer = Writer::start(&config.access_log, reserve)
+        .with_context(|| format!("accessLog: opening {}", config.access_log))?;
+    Ok(Claimed {
+        certificates,
+        operator,
+        open_max,
+        served,
+        pod,
+        admin_socket,
+        metrics,
+        entering,
+        sealing,
+        addresses,
+        sockets,
+        udp_sockets,
+        writer,
+    })
+}
+
+fn pod_links(pod: &Arc<Pod>, served: &Arc<Served>) -> PodLinks {
+    let (locating, pod, served) = (pod.clone(), pod.clone(), served.clone());
+    PodLinks {
+        locate: Arc::new(move |address| locating.locate(address)),
+        answer: Arc::new(move |request| {
+            let (pod, served) = (pod.clone(), served.clone());
+            Box::pin(async move { pod.answer(&served, &request).await })
+        }),
+    }
+}

@@ -1,0 +1,87 @@
+//! The third stage of a start: the control plane. The cluster's first start makes its CA and the token of `root`.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Result, anyhow};
+use octelium_control::Control;
+use tokio::task::JoinSet;
+
+use super::{claim::Claimed, replicate::Replicated};
+use crate::{
+    certificates::{self, Certificates},
+    cluster::{ClusterStart, Membership},
+    config::Config,
+    data_dir::{CA, ROOT_TOKEN, SEALING_KEY, write},
+    operator,
+};
+
+pub struct ControlPlane {
+    pub control: Control,
+    pub membership: Option<Arc<Membership>>,
+    pub root_token: Option<String>,
+    pub is_new_cluster: bool,
+    pub ca_file: PathBuf,
+    /// What the listeners show.
+    pub resolver: Arc<Certificates>,
+}
+
+pub async fn start(
+    config: &Config,
+    claimed: &mut Claimed,
+    replicated: &mut Replicated,
+    tasks: &mut JoinSet<()>,
+) -> Result<ControlPlane> {
+    let Claimed { certificates: given, pod, entering, sealing, addresses, .. } = claimed;
+    let Replicated { replica, server, views, .. } = replicated;
+    let control = Control::new(replica.clone(), views.clone(), sealing.clone(), &config.domain, &config.public_url);
+    if let Some(runtime) = operator::container_runtime(config) {
+        control.set_container_runtime(runtime);
+    }
+    let root_token = control.bootstrap(certificates::generate(&config.domain)?).await?;
+    let is_new_cluster = root_token.is_some();
+    let has_joined = entering.as_ref().is_some_and(ClusterStart::has_joined);
+    let membership = match entering.take() {
+        Some(entering) => Some(Arc::new(entering.complete(server.take(), replica, &control).await?)),
+        None => None,
+    };
+    if let Some(pod) = pod {
+        Box::pin(pod.settle(replica, &control, tasks)).await?;
+    }
+    let ips: BTreeSet<_> =
+        addresses.iter().map(|listen| listen.address.ip()).filter(|ip| !ip.is_unspecified()).collect();
+    if let Err(error) = control.announce(replica.node_id(), &ips.into_iter().collect::<Vec<_>>()).await {
+        tracing::warn!(%error, "this node's Gateway can't be written now");
+    }
+    let token_file = config.data_dir.join(ROOT_TOKEN);
+    // Only the node that founded the cluster writes the token, not those that joined it. Nobody could read it
+    // in a pod, where `octelium-node rescue` makes one.
+    let unused = || control.unused_root_token().filter(|_| !has_joined && !token_file.exists());
+    let root_token = root_token.or_else(unused).filter(|_| pod.is_none());
+    if let Some(token) = &root_token {
+        // Written before anybody can connect: whoever waits for the ports finds the token.
+        write(&token_file, token.as_bytes(), 0o600)?;
+        let file = token_file.display();
+        tracing::info!(%file, "the root User's authentication token was written; move it to a safe place");
+    }
+    let key_file = config.data_dir.join(SEALING_KEY);
+    let key = control.open_key(certificates::CA_KEY).ok_or_else(|| keys_lost(&key_file))?;
+    let certificate = control.open_key(certificates::CA_CERTIFICATE).ok_or_else(|| keys_lost(&key_file))?;
+    let ca_file = config.data_dir.join(CA);
+    write(&ca_file, &certificate, 0o644)?;
+    let resolver = Certificates::open(&key, &certificate, given.clone(), views.routes.clone(), control.clone())?;
+    tasks.spawn(control.clone().watch_clocks());
+    tasks.spawn(certificates::secrets::follow(given.clone(), control.clone()));
+    control.set_linter(given.clone());
+    Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver: Arc::new(resolver) })
+}
+
+fn keys_lost(key_file: &Path) -> anyhow::Error {
+    anyhow!(
+        "the cluster's keys can't be opened with {}: put back the key that this data directory was made with",
+        key_file.display()
+    )
+}

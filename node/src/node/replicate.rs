@@ -1,0 +1,96 @@
+//! The second stage of a start: the replicated state, and the actors that follow it.
+
+use std::sync::Arc;
+
+use anyhow::{Result, anyhow, bail};
+use octelium_actors::{Views, cache, supervisor::Supervisor};
+use octelium_api::{Kind, Object};
+use octelium_consensus::{Options, Replica, State};
+use tokio::task::JoinSet;
+
+use super::claim::Claimed;
+use crate::{
+    cluster::{self, server::Server},
+    config::Config,
+    pod::Pod,
+    served::Served,
+    startup::StartupStage,
+    system::memory,
+    telemetry::metrics::RaftTimes,
+};
+
+pub struct Replicated {
+    pub replica: Replica,
+    pub raft_times: RaftTimes,
+    /// The server for other nodes, if this node had a certificate already, until it is a full member.
+    pub server: Option<Server>,
+    pub views: Views,
+    pub supervisor: Supervisor,
+}
+
+pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut JoinSet<()>) -> Result<Replicated> {
+    let Claimed { served, pod, entering, sealing, .. } = claimed;
+    let mut options = Options::new(config.data_dir.join("raft"));
+    if let Some(entering) = &entering {
+        entering.prepare(&mut options);
+    }
+    let replica = Replica::create(options).await?;
+    let raft_times = RaftTimes::of(&replica);
+    served.replica.set(replica.clone()).ok();
+    served.startup.set(StartupStage::WAITS_FOR_MAJORITY);
+    let server = entering.as_mut().map(|entering| entering.open(&replica, sealing)).transpose()?.flatten();
+    if entering.is_some() {
+        tasks.spawn(cluster::contacts::keep(replica.clone(), served.contacts.clone()));
+    }
+    let duplicate_node = async {
+        match &entering {
+            Some(entering) => entering.duplicate_node().await,
+            None => std::future::pending().await,
+        }
+    };
+    let ready = tokio::select! {
+        ready = replica.ready() => ready.map_err(anyhow::Error::from),
+        () = duplicate_node => Err(anyhow!(cluster::DUPLICATE_NODE)),
+        restart = watch_pod(pod.as_deref(), &replica, served) => Err(restart),
+    };
+    if let Err(error) = ready {
+        if let (Some(entering), Some(octelium_consensus::Error::Reverted)) = (&entering, error.downcast_ref()) {
+            entering.refuse();
+        }
+        replica.close().await?;
+        return Err(error);
+    }
+    if let Err(error) = check_domain(&replica.state(), &config.domain) {
+        replica.close().await?;
+        return Err(error);
+    }
+    served.startup.set("it is opening its ports");
+    let cache = Arc::new(cache::Store::new(config.cache_bytes_max.unwrap_or_else(memory::for_cache)));
+    let views = Views { cache, ..Views::new(&config.domain) };
+    let supervisor = Supervisor::start(views.clone(), &replica).await?;
+    Ok(Replicated { replica, raft_times, server, views, supervisor })
+}
+
+/// Resolves when a pod has to start again.
+pub async fn watch_pod(pod: Option<&Pod>, replica: &Replica, served: &Served) -> anyhow::Error {
+    match pod {
+        Some(pod) => Box::pin(pod.watch(replica, served)).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Refuses data that was made for another domain: certificates, host names and the audience of tokens depend on it.
+fn check_domain(state: &State, domain: &str) -> Result<()> {
+    let of_data = state.list(Kind::ClusterConfig).next().and_then(|stored| match &stored.object {
+        Object::ClusterConfig(config) => config.status.as_ref().map(|status| status.domain.clone()),
+        _ => None,
+    });
+    match of_data {
+        Some(of_data) if of_data != domain => {
+            bail!(
+                "domain: this data directory belongs to the cluster of `{of_data}`, not `{domain}`: set that domain or another dataDir"
+            )
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,152 @@
+//! The last stage of a start: tunnels, telemetry and the workers, which open the ports.
+
+use std::{mem, sync::Arc, thread::JoinHandle};
+
+use anyhow::{Context, Result};
+use octelium_api::{Kind, name::DEFAULT_REGION};
+use octelium_consensus::Freshness;
+use octelium_control::access_log::Ring;
+use octelium_http1::PoolLimits;
+use octelium_proxy::{admission::Connections, view_age::ViewAge};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, watch},
+    task::JoinSet,
+};
+
+use super::{claim::Claimed, control_plane::ControlPlane, replicate::Replicated};
+use crate::{
+    config::{Config, Listen},
+    listener::{
+        accept::probe,
+        bind::BoundSocket,
+        tls::Tls,
+        worker::{self, Parts},
+    },
+    system::descriptors,
+    telemetry::{
+        export::Exporter,
+        metrics::{self, workers::WorkerGauges},
+        recent::Recent,
+    },
+    tunnel::{self, Tunnels, Work},
+};
+
+pub struct Serving {
+    pub sources: metrics::Sources,
+    pub workers: Vec<JoinHandle<std::io::Result<()>>>,
+    pub worker_ended: Arc<Notify>,
+    /// Tells load balancers and other nodes that this one stops.
+    pub leaving: watch::Sender<bool>,
+    /// Tells the workers.
+    pub draining: watch::Sender<bool>,
+    pub exporter: Exporter,
+}
+
+pub async fn start(
+    config: &Config,
+    claimed: &mut Claimed,
+    replicated: &Replicated,
+    plane: &ControlPlane,
+    tasks: &mut JoinSet<()>,
+) -> Result<Serving> {
+    let (mut sockets, udp_sockets) = (mem::take(&mut claimed.sockets), mem::take(&mut claimed.udp_sockets));
+    let Claimed { certificates, open_max, served, sealing, addresses, writer, .. } = &*claimed;
+    let (Replicated { replica, raft_times, views, .. }, ControlPlane { control, membership, .. }) = (replicated, plane);
+    let freshness = Freshness::default();
+    if let Err(error) = freshness.ask(replica).await {
+        tracing::warn!(%error, "no leader is heard now; whatever needs a Session is refused until one is");
+    }
+    let (draining, drained) = watch::channel(false);
+    let (leaving, left) = watch::channel(false);
+    let (admission, pool) = descriptors::fit(config, *open_max);
+    let connections = Connections::new(admission);
+    let view_age = ViewAge { freshness, max: config.view_age_max };
+    let parts = tunnel::Parts {
+        control,
+        views,
+        view_age: view_age.clone(),
+        relay: membership.as_ref().map(|membership| membership.relay(replica.clone())),
+        node: replica.node_id(),
+        sockets: udp_sockets,
+    };
+    let (tunnels, of_workers) = Tunnels::start(config, parts, tasks)?;
+    let inlet = tunnels.inlet.clone();
+    served.handlers.relayed.set(Box::new(move |relayed| inlet.send(Work::Relayed(Box::new(relayed))))).ok();
+    let sources = metrics::Sources {
+        tunnels,
+        replica: replica.clone(),
+        views: views.clone(),
+        view_age,
+        connections,
+        totals: writer.totals(),
+        telemetry: Arc::default(),
+        workers: (0..config.workers).map(|_| WorkerGauges::default()).collect(),
+        raft_times: raft_times.clone(),
+        lost_records: writer.lost(),
+        certificates: certificates.clone(),
+        leaving: left,
+        is_majority_lost: Arc::default(),
+    };
+    let exporter = Exporter::start(config, sources.clone(), sealing.clone());
+    let exporter = Box::pin(exporter).await.context("starting the exporter of telemetry")?;
+    let ring = (config.recent_records_bytes_max > 0).then(|| Arc::new(Ring::new(config.recent_records_bytes_max)));
+    control.set_recent_records(Recent {
+        node: replica.node_id(),
+        ring: ring.clone(),
+        telemetry: sources.telemetry.clone(),
+    });
+    let parts = worker_parts(config, claimed, plane, &sources, ring, pool);
+    // Another node may have taken the same addresses before this one listens, and have opened them since.
+    for Listen { address, .. } in addresses {
+        probe(*address).with_context(|| format!("listening on {address}"))?;
+    }
+    let worker_ended = Arc::new(Notify::new());
+    let mut workers = Vec::new();
+    for (index, tunnels) in of_workers.into_iter().enumerate() {
+        let sockets = sockets.remove(0).into_iter().map(BoundSocket::open);
+        let sockets = sockets.collect::<std::io::Result<Vec<_>>>().context("listening")?;
+        workers.push(worker::start(index, parts.clone(), sockets, tunnels, drained.clone(), worker_ended.clone())?);
+    }
+    Ok(Serving { sources, workers, worker_ended, leaving, draining, exporter })
+}
+
+fn worker_parts(
+    config: &Config,
+    claimed: &Claimed,
+    plane: &ControlPlane,
+    sources: &metrics::Sources,
+    ring: Option<Arc<Ring>>,
+    pool: PoolLimits,
+) -> Parts {
+    Parts {
+        views: sources.views.clone(),
+        local_limits: Arc::default(),
+        rate_limit_wait: config.rate_limit_wait,
+        upstream_tokens: Arc::default(),
+        view_age: sources.view_age.clone(),
+        sealing: claimed.sealing.clone(),
+        control: plane.control.clone(),
+        control_runtime: Handle::current(),
+        log: claimed.writer.handle(ring),
+        region: sources
+            .replica
+            .state()
+            .by_name(Kind::Region, DEFAULT_REGION)
+            .map(|region| region.object.reference().into()),
+        telemetry: sources.telemetry.clone(),
+        gauges: sources.workers.clone(),
+        tls: Tls::new(plane.resolver.clone(), &config.domain, config.handshake_timeout),
+        limits: config.limits.clone(),
+        http2: config.http2.clone(),
+        pool,
+        resolve: config.resolve.clone(),
+        connections: sources.connections.clone(),
+        handshake_timeout: config.handshake_timeout,
+        balancers: Arc::new(config.proxy_protocol_from.clone()),
+        trusted_proxies: Arc::new(config.trusted_hops.clone()),
+        tunnels: sources.tunnels.clone(),
+        drain_timeout: config.drain_timeout,
+        request_timeout: config.request_timeout,
+    }
+}
