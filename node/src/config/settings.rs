@@ -1,0 +1,324 @@
+//! Every setting, as the file, the environment and flags give it.
+
+use std::{fmt, path::PathBuf, str::FromStr};
+
+use clap::Args;
+use serde::Deserialize;
+
+use super::values::duration_text;
+
+/// Makes the struct and its `over`, so that no setting can be left out of it.
+macro_rules! layered {
+    ($(#[$of:meta])* pub struct $name:ident { $($(#[$meta:meta])* pub $field:ident: Option<$type:ty>,)* }) => {
+        $(#[$of])*
+        pub struct $name { $($(#[$meta])* pub $field: Option<$type>,)* }
+
+        impl $name {
+            /// What is set here, and where nothing is, what is set in `under`.
+            pub fn over(self, under: Self) -> Self {
+                Self { $($field: self.$field.or(under.$field)),* }
+            }
+        }
+    };
+}
+
+layered! {
+/// Settings as the file, the environment and flags give them; what is absent has its default.
+#[derive(Debug, Clone, Default, Args, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Settings {
+    /// Domain of the cluster. Services are served at `<service>.<domain>`
+    #[arg(long, env = "OCTELIUM_NODE_DOMAIN")]
+    pub domain: Option<String>,
+    /// Directory for the log, snapshots and the sealing key
+    #[arg(long, env = "OCTELIUM_NODE_DATA_DIR", value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Addresses to listen on: `https://ADDRESS:PORT` or `http://ADDRESS:PORT`, comma-separated. Add `?proxyProtocol=true` behind a
+    /// load balancer that uses the PROXY protocol
+    #[arg(long, env = "OCTELIUM_NODE_LISTEN", value_delimiter = ',', value_name = "URL")]
+    pub listen: Option<Vec<String>>,
+    /// URL at which clients reach the domain, if it is not `https://<domain>`
+    #[arg(long, env = "OCTELIUM_NODE_PUBLIC_URL", value_name = "URL")]
+    pub public_url: Option<String>,
+    /// Worker threads of the data plane [default: one for each core]
+    #[arg(long, env = "OCTELIUM_NODE_WORKERS", value_name = "N")]
+    pub workers: Option<usize>,
+    /// Where access-log records go: `stdout`, `off` or a file [default: stdout]
+    #[arg(long, env = "OCTELIUM_NODE_ACCESS_LOG", value_name = "OUTPUT")]
+    pub access_log: Option<String>,
+    /// Free space that the access log leaves on the disk of the data directory. Below it, records are dropped and counted [default: 1
+    /// GiB, or a tenth of a smaller disk]
+    #[arg(long, env = "OCTELIUM_NODE_ACCESS_LOG_FREE_BYTES_MIN", value_name = "N")]
+    pub access_log_free_bytes_min: Option<u64>,
+    /// Level of the node's own log on standard error: `error`, `warn`, `info`, `debug` or a filter [default: info]
+    #[arg(long, env = "OCTELIUM_NODE_LOG", value_name = "FILTER")]
+    pub log: Option<String>,
+    /// `ADDRESS:PORT` that serves `/metrics`, `/startupz`, `/livez` and `/readyz` over plain HTTP [default: none]
+    #[arg(long, env = "OCTELIUM_NODE_METRICS_LISTEN", value_name = "ADDRESS")]
+    pub metrics_listen: Option<String>,
+    /// Bytes of recent access records that are kept for `octeliumctl logs` and `top` [default: 8388608; 0 with accessLog off]
+    #[arg(long, env = "OCTELIUM_NODE_RECENT_RECORDS_BYTES_MAX", value_name = "N")]
+    pub recent_records_bytes_max: Option<usize>,
+    /// Whether metrics also count requests by User [default: from the ClusterConfig]
+    #[arg(long, env = "OCTELIUM_NODE_METRICS_BY_USER", value_name = "BOOL")]
+    pub metrics_by_user: Option<bool>,
+    /// Share of new traces that is sampled, from 0 to 1 [default: from the ClusterConfig]
+    #[arg(long, env = "OCTELIUM_NODE_TRACE_RATIO", value_name = "RATIO")]
+    pub trace_ratio: Option<f64>,
+    /// OTLP receiver for logs, metrics and traces, in addition to those in the ClusterConfig: `http://collector:4318`
+    #[arg(long, env = "OCTELIUM_NODE_OTLP_ENDPOINT", value_name = "URL")]
+    pub otlp_endpoint: Option<String>,
+    /// `grpc` or `http/protobuf` [default: grpc on port 4317, otherwise http/protobuf]
+    #[arg(long, env = "OCTELIUM_NODE_OTLP_PROTOCOL", value_name = "PROTOCOL")]
+    pub otlp_protocol: Option<String>,
+    /// Headers of each export, comma-separated, with percent-encoded values
+    #[arg(long, env = "OCTELIUM_NODE_OTLP_HEADERS", value_name = "KEY=VALUE", hide_env_values = true)]
+    pub otlp_headers: Option<Secret>,
+    /// `gzip` or `none` [default: none]
+    #[arg(long, env = "OCTELIUM_NODE_OTLP_COMPRESSION", value_name = "NAME")]
+    pub otlp_compression: Option<String>,
+    /// PEM certificates of the CAs to trust for `otlpEndpoint` [default: the system's]
+    #[arg(long, env = "OCTELIUM_NODE_OTLP_CA_FILE", value_name = "FILE")]
+    pub otlp_ca_file: Option<PathBuf>,
+    /// PEM chain for mutual TLS with `otlpEndpoint`
+    #[arg(long, env = "OCTELIUM_NODE_OTLP_CLIENT_CERTIFICATE", value_name = "FILE")]
+    pub otlp_client_certificate: Option<PathBuf>,
+    /// PEM key of `otlpClientCertificate`
+    #[arg(long, env = "OCTELIUM_NODE_OTLP_CLIENT_KEY", value_name = "FILE")]
+    pub otlp_client_key: Option<PathBuf>,
+    /// Time that requests in flight get to finish when the node stops [default: 30s]
+    #[arg(long, env = "OCTELIUM_NODE_DRAIN_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub drain_timeout: Option<String>,
+    /// Time for which a stopping node keeps serving while /readyz fails, so that load balancers can react [default: none]
+    #[arg(long, env = "OCTELIUM_NODE_DRAIN_DELAY", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub drain_delay: Option<String>,
+    /// Addresses of upstreams that override DNS: `HOST=ADDRESS:PORT` or `HOST:PORT=ADDRESS:PORT`, comma-separated
+    #[arg(long, env = "OCTELIUM_NODE_RESOLVE", value_delimiter = ',', value_name = "RULE")]
+    pub resolve: Option<Vec<String>>,
+    /// PEM certificate chain for callers. It replaces the cluster's own certificate for the names that it covers
+    #[arg(long, env = "OCTELIUM_NODE_TLS_CERTIFICATE", value_name = "FILE")]
+    pub tls_certificate: Option<PathBuf>,
+    /// PEM key of `tlsCertificate`
+    #[arg(long, env = "OCTELIUM_NODE_TLS_KEY", value_name = "FILE")]
+    pub tls_key: Option<PathBuf>,
+    /// More certificates, each as `CHAIN=KEY`, comma-separated. A caller gets the one for the name that it requests
+    #[arg(long, env = "OCTELIUM_NODE_TLS_CERTIFICATES", value_delimiter = ',', value_name = "FILE=FILE")]
+    pub tls_certificates: Option<Vec<String>>,
+    /// Maximum number of connections from callers [default: 20000]
+    #[arg(long, env = "OCTELIUM_NODE_CONNECTIONS_MAX", value_name = "N")]
+    pub connections_max: Option<usize>,
+    /// Maximum number of connections from one address [default: 2000]
+    #[arg(long, env = "OCTELIUM_NODE_CONNECTIONS_PER_ADDRESS_MAX", value_name = "N")]
+    pub connections_per_address_max: Option<usize>,
+    /// Maximum number of requests in flight [default: 20000]
+    #[arg(long, env = "OCTELIUM_NODE_REQUESTS_MAX", value_name = "N")]
+    pub requests_max: Option<usize>,
+    /// Maximum number of requests in flight from one address [default: 2000]
+    #[arg(long, env = "OCTELIUM_NODE_REQUESTS_PER_ADDRESS_MAX", value_name = "N")]
+    pub requests_per_address_max: Option<usize>,
+    /// Maximum total size of buffered request bodies [default: 268435456, or a quarter of the container's memory if that is less]
+    #[arg(long, env = "OCTELIUM_NODE_BUFFERED_BYTES_MAX", value_name = "N")]
+    pub buffered_bytes_max: Option<usize>,
+    /// Maximum total size of the responses that cache plugins store [default: 134217728, or an eighth of the container's memory if that
+    /// is less]
+    #[arg(long, env = "OCTELIUM_NODE_CACHE_BYTES_MAX", value_name = "N")]
+    pub cache_bytes_max: Option<usize>,
+    /// Load balancers that may send PROXY headers: addresses or prefixes, comma-separated
+    #[arg(long, env = "OCTELIUM_NODE_PROXY_PROTOCOL_FROM", value_delimiter = ',', value_name = "CIDR")]
+    pub proxy_protocol_from: Option<Vec<String>>,
+    /// Proxies whose X-Forwarded-For is trusted: addresses or prefixes, comma-separated
+    #[arg(long, env = "OCTELIUM_NODE_TRUSTED_HOPS", value_delimiter = ',', value_name = "CIDR")]
+    pub trusted_hops: Option<Vec<String>>,
+    /// Timeout for the TLS handshake, and for a PROXY header [default: 10s]
+    #[arg(long, env = "OCTELIUM_NODE_HANDSHAKE_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub handshake_timeout: Option<String>,
+    /// Timeout for receiving the head of a request [default: 10s]
+    #[arg(long, env = "OCTELIUM_NODE_HEAD_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub head_timeout: Option<String>,
+    /// Idle timeout between two requests on a connection. It should be longer than that of a load balancer in front [default: 650s]
+    #[arg(long, env = "OCTELIUM_NODE_IDLE_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub idle_timeout: Option<String>,
+    /// Idle timeout within a request body [default: 60s]
+    #[arg(long, env = "OCTELIUM_NODE_BODY_IDLE_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub body_idle_timeout: Option<String>,
+    /// Idle timeout of a response after the caller has closed its side of an HTTP/1.1 connection [default: 5s]
+    #[arg(long, env = "OCTELIUM_NODE_HALF_CLOSED_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub half_closed_timeout: Option<String>,
+    /// Idle timeout of a WebSocket connection [default: 1h]
+    #[arg(long, env = "OCTELIUM_NODE_UPGRADED_IDLE_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub upgraded_idle_timeout: Option<String>,
+    /// Timeout for a write to a caller or an upstream that makes no progress [default: 60s]
+    #[arg(long, env = "OCTELIUM_NODE_WRITE_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub write_timeout: Option<String>,
+    /// Timeout for a whole request, from its head to the end of the response. It does not apply to WebSocket [default: no limit]
+    #[arg(long, env = "OCTELIUM_NODE_REQUEST_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub request_timeout: Option<String>,
+    /// Time without contact with a leader after which this node rejects requests that need a Session. At least 2s [default: 15s]
+    #[arg(long, env = "OCTELIUM_NODE_VIEW_AGE_MAX", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub view_age_max: Option<String>,
+    /// Maximum size of a request line [default: 32768]
+    #[arg(long, env = "OCTELIUM_NODE_REQUEST_LINE_BYTES_MAX", value_name = "N")]
+    pub request_line_bytes_max: Option<usize>,
+    /// Maximum size of the head of a request [default: 65536]
+    #[arg(long, env = "OCTELIUM_NODE_HEAD_BYTES_MAX", value_name = "N")]
+    pub head_bytes_max: Option<usize>,
+    /// Maximum number of headers in a request [default: 100]
+    #[arg(long, env = "OCTELIUM_NODE_HEADERS_MAX", value_name = "N")]
+    pub headers_max: Option<usize>,
+    /// Maximum number of concurrent streams on an HTTP/2 connection [default: 1000]
+    #[arg(long, env = "OCTELIUM_NODE_HTTP2_STREAMS_MAX", value_name = "N")]
+    pub http2_streams_max: Option<usize>,
+    /// Maximum size of the headers of an HTTP/2 request, counting 32 extra bytes for each [default: 65536]
+    #[arg(long, env = "OCTELIUM_NODE_HTTP2_HEADER_BYTES_MAX", value_name = "N")]
+    pub http2_header_bytes_max: Option<usize>,
+    /// Initial flow-control window of an HTTP/2 stream. It grows with the round-trip time [default: 65536]
+    #[arg(long, env = "OCTELIUM_NODE_HTTP2_STREAM_WINDOW_BYTES", value_name = "N")]
+    pub http2_stream_window_bytes: Option<usize>,
+    /// Initial flow-control window of an HTTP/2 connection [default: 1048576]
+    #[arg(long, env = "OCTELIUM_NODE_HTTP2_CONNECTION_WINDOW_BYTES", value_name = "N")]
+    pub http2_connection_window_bytes: Option<usize>,
+    /// Maximum number of streams that an HTTP/2 caller may reset, beyond the number of responses that it got [default: 1000]
+    #[arg(long, env = "OCTELIUM_NODE_HTTP2_RESETS_MAX", value_name = "N")]
+    pub http2_resets_max: Option<usize>,
+    /// Maximum number of SETTINGS and PING frames per second on an HTTP/2 connection. The same limit applies to empty frames [default:
+    /// 100]
+    #[arg(long, env = "OCTELIUM_NODE_HTTP2_CONTROL_FRAMES_MAX", value_name = "N")]
+    pub http2_control_frames_max: Option<usize>,
+    /// Timeout for connecting to an upstream, including TLS [default: 10s]
+    #[arg(long, env = "OCTELIUM_NODE_UPSTREAM_CONNECT_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub upstream_connect_timeout: Option<String>,
+    /// Timeout from sending a request to receiving the head of the upstream's response [default: 60s]
+    #[arg(long, env = "OCTELIUM_NODE_UPSTREAM_HEAD_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub upstream_head_timeout: Option<String>,
+    /// Idle timeout within the body of an upstream's response [default: 60s]
+    #[arg(long, env = "OCTELIUM_NODE_UPSTREAM_BODY_IDLE_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub upstream_body_idle_timeout: Option<String>,
+    /// Idle timeout within a live stream, such as server-sent events or a gRPC call [default: 1h]
+    #[arg(long, env = "OCTELIUM_NODE_EVENT_STREAM_IDLE_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub event_stream_idle_timeout: Option<String>,
+    /// UDP address for the WireGuard traffic of `octelium connect`: `ADDRESS:PORT` or `off` [default: that of the first https listener]
+    #[arg(long, env = "OCTELIUM_NODE_TUNNEL_LISTEN", value_name = "ADDRESS")]
+    pub tunnel_listen: Option<String>,
+    /// Public address of this node's UDP port, if the node is behind NAT or a load balancer: `IP` or `IP:PORT` [default: the address at
+    /// which each client reached the API]
+    #[arg(long, env = "OCTELIUM_NODE_TUNNEL_ADDRESS", value_name = "ADDRESS")]
+    pub tunnel_address: Option<String>,
+    /// Name servers for clients' queries outside the cluster's domain: `IP` or `IP:PORT`, comma-separated [default: those of
+    /// /etc/resolv.conf]
+    #[arg(long, env = "OCTELIUM_NODE_TUNNEL_RESOLVERS", value_delimiter = ',', value_name = "ADDRESS")]
+    pub tunnel_resolvers: Option<Vec<String>>,
+    /// Maximum total size of the buffers of connections inside tunnels [default: 1073741824, or a quarter of the container's memory if
+    /// that is less]
+    #[arg(long, env = "OCTELIUM_NODE_TUNNEL_BUFFER_BYTES_MAX", value_name = "N")]
+    pub tunnel_buffer_bytes_max: Option<usize>,
+    /// `ADDRESS:PORT` on which other nodes of the cluster connect. Without it, this node runs alone
+    #[arg(long, env = "OCTELIUM_NODE_CLUSTER_LISTEN", value_name = "ADDRESS")]
+    pub cluster_listen: Option<String>,
+    /// `HOST:PORT` at which other nodes reach this one [default: clusterListen]
+    #[arg(long, env = "OCTELIUM_NODE_CLUSTER_ADDRESS", value_name = "ADDRESS")]
+    pub cluster_address: Option<String>,
+    /// More places to look for other nodes: `HOST:PORT` of their clusterListen, comma-separated. A name may resolve to several nodes,
+    /// like a headless Service of Kubernetes
+    #[arg(long, env = "OCTELIUM_NODE_GOSSIP_SEEDS", value_delimiter = ',', value_name = "ADDRESS")]
+    pub gossip_seeds: Option<Vec<String>>,
+    /// Join a cluster with `TOKEN@HOST:PORT` from `octelium-node token create`. A node that has joined ignores it
+    #[arg(long, env = "OCTELIUM_NODE_JOIN", value_name = "TOKEN@HOST:PORT", hide_env_values = true)]
+    pub join: Option<Secret>,
+    /// Whether a node with an empty data directory creates a new cluster if it finds none. With `false`, it waits for its data
+    /// [default: true]
+    #[arg(long, env = "OCTELIUM_NODE_NEW_CLUSTER", value_name = "BOOL")]
+    pub new_cluster: Option<bool>,
+    /// Maximum number of voters. Other nodes are learners, which serve requests too [default: 5]
+    #[arg(long, env = "OCTELIUM_NODE_VOTERS_MAX", value_name = "N")]
+    pub voters_max: Option<usize>,
+    /// Time after which an unreachable voter is replaced by a learner [default: 1m]
+    #[arg(long, env = "OCTELIUM_NODE_VOTER_GRACE", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub voter_grace: Option<String>,
+    /// Time that a request near a strict rate limit waits for the cluster's decision [default: 1s]
+    #[arg(long, env = "OCTELIUM_NODE_RATE_LIMIT_WAIT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub rate_limit_wait: Option<String>,
+    /// Maximum number of idle connections that a worker keeps to one upstream [default: 512]
+    #[arg(long, env = "OCTELIUM_NODE_UPSTREAM_IDLE_PER_UPSTREAM_MAX", value_name = "N")]
+    pub upstream_idle_per_upstream_max: Option<usize>,
+    /// Maximum number of idle connections that a worker keeps to all upstreams [default: 1024]
+    #[arg(long, env = "OCTELIUM_NODE_UPSTREAM_IDLE_MAX", value_name = "N")]
+    pub upstream_idle_max: Option<usize>,
+    /// Time for which an idle connection to an upstream is kept [default: 90s]
+    #[arg(long, env = "OCTELIUM_NODE_UPSTREAM_IDLE_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub upstream_idle_timeout: Option<String>,
+    /// Name of the StatefulSet that this node belongs to. Without it, the node does not use Kubernetes
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_RELEASE", value_name = "NAME")]
+    pub kubernetes_release: Option<String>,
+    /// Kubeconfig file with the API server and the namespace [default: the pod's ServiceAccount]
+    #[arg(long, env = "OCTELIUM_NODE_KUBECONFIG", value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+    /// Whether managed containers run as Deployments [default: true]
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_CONTAINERS", value_name = "BOOL")]
+    pub kubernetes_containers: Option<bool>,
+    /// Whether the objects of `octelium.com/v1` in the namespace are applied [default: true]
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_RESOURCES", value_name = "BOOL")]
+    pub kubernetes_resources: Option<bool>,
+    /// Only objects whose label `octelium.com/class` has this value are applied [default: objects without the label]
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_CLASS", value_name = "NAME")]
+    pub kubernetes_class: Option<String>,
+    /// Kubernetes Secrets that no resource may refer to, comma-separated
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_PRIVATE_SECRETS", value_delimiter = ',', value_name = "NAME")]
+    pub kubernetes_private_secrets: Option<Vec<String>>,
+    /// Private networks that managed containers may reach, comma-separated
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_CONTAINER_EGRESS", value_delimiter = ',', value_name = "CIDR")]
+    pub kubernetes_container_egress: Option<Vec<String>>,
+    /// Name of this pod. With it, the node creates, joins and leaves its cluster automatically
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_POD", value_name = "NAME")]
+    pub kubernetes_pod: Option<String>,
+    /// The pod's projected ServiceAccount token for the audience `octelium-nodes` [default: /var/run/secrets/octelium/token]
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_JOIN_TOKEN", value_name = "FILE")]
+    pub kubernetes_join_token: Option<PathBuf>,
+    /// File with a secret that all pods share. They join with it where TokenReviews are not allowed
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_JOIN_SECRET", value_name = "FILE")]
+    pub kubernetes_join_secret: Option<PathBuf>,
+    /// Time that a stopping pod waits for the other voters to form a healthy majority [default: 1m]
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_STOP_TIMEOUT", value_name = "DURATION")]
+    #[serde(default, deserialize_with = "duration_text")]
+    pub kubernetes_stop_timeout: Option<String>,
+    /// Unix socket of Docker or Podman, which then runs the managed containers of a single node
+    #[arg(long, env = "OCTELIUM_NODE_CONTAINER_SOCKET", value_name = "FILE")]
+    pub container_socket: Option<PathBuf>,
+}
+}
+
+/// A setting whose value is never shown.
+#[derive(Clone, Deserialize)]
+#[serde(transparent)]
+pub struct Secret(pub(super) String);
+
+impl FromStr for Secret {
+    type Err = std::convert::Infallible;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(Self(text.to_owned()))
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("…")
+    }
+}
