@@ -1,6 +1,7 @@
 //! A request or response body: nothing, bytes at hand, or a source that is read only when asked.
 
 mod sources;
+mod transform;
 
 use std::future::poll_fn;
 use std::io;
@@ -9,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 
+pub use self::transform::Transform;
 use crate::Code;
 
 /// Why a body ended before its end.

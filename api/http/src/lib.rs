@@ -10,7 +10,7 @@ mod live;
 mod message;
 mod rejection;
 
-pub use body::{Body, BodyError, CollectError, Source};
+pub use body::{Body, BodyError, CollectError, Source, Transform};
 pub use headers::{HeaderKind, Headers, is_header_value, normalized_name};
 pub use interim::{Expectation, InterimSink, Interims};
 pub use message::{FixedResponse, Observe, Request, Response, Upgrade};

@@ -1,29 +1,27 @@
 //! Removes the trailers of requests. Some upstreams treat trailers as headers, but header rules, policies and
 //! credentials don't cover them. RFC 9112 §7.1.2 lets a recipient discard them, and gRPC has them in responses only.
 
-use std::task::{Context, Poll};
-
 use bytes::Bytes;
-use octelium_http::{Body, BodyError, Source};
+use http::HeaderMap;
+use octelium_http::{Body, BodyError, Transform};
 
 /// The same body without trailers, for HTTP/1.1. Other bodies lose them in a [`Recording`](super::recording::Recording).
 pub fn strip(body: Body) -> Body {
     // None can follow a body of known length.
-    if body.length().is_some() { body } else { Body::from_source(WithoutTrailers(body)) }
+    if body.length().is_some() { body } else { body.transform(WithoutTrailers) }
 }
 
-struct WithoutTrailers(Body);
+struct WithoutTrailers;
 
-impl Source for WithoutTrailers {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
-        self.0.poll_next(cx)
+impl Transform for WithoutTrailers {
+    const IS_TRANSPARENT: bool = true;
+
+    fn piece(&mut self, piece: Bytes, _: bool) -> Result<Bytes, BodyError> {
+        Ok(piece)
     }
 
-    fn length(&self) -> Option<u64> {
-        self.0.length()
-    }
-
-    fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
-        self.0.poll_progress(cx)
+    fn end(&mut self, trailers: &mut Option<HeaderMap>) -> Result<Bytes, BodyError> {
+        *trailers = None;
+        Ok(Bytes::new())
     }
 }

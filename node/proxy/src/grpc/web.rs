@@ -1,12 +1,10 @@
 //! Translates bodies for gRPC-Web. Browsers can't read trailers, so these follow the messages within the body. The text
 //! variant has both bodies in base64.
 
-use std::task::{Context, Poll, ready};
-
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::HeaderMap;
-use octelium_http::{Body, BodyError, Source};
+use octelium_http::{Body, BodyError, Transform};
 
 use super::PREFIX_BYTES;
 
@@ -17,18 +15,18 @@ const NOT_BASE64: BodyError = BodyError::Framing("grpc-web-text is not base64");
 
 /// Decodes a request's body. Its sender may have encoded it in parts, each with padding of its own.
 pub fn decode_text(body: Body) -> Body {
-    if body.is_end() { body } else { Body::from_source(TextDecoder { body, pending: Vec::new() }) }
+    if body.is_end() { body } else { body.transform(TextDecoder::default()) }
 }
 
+#[derive(Default)]
 struct TextDecoder {
-    body: Body,
     /// Characters that aren't a whole quantum yet.
     pending: Vec<u8>,
 }
 
-impl TextDecoder {
-    fn decode(&mut self, text: &[u8]) -> Result<Bytes, BodyError> {
-        self.pending.extend_from_slice(text);
+impl Transform for TextDecoder {
+    fn piece(&mut self, text: Bytes, _: bool) -> Result<Bytes, BodyError> {
+        self.pending.extend_from_slice(&text);
         let (quanta, rest) = self.pending.as_chunks::<QUANTUM>();
         let mut decoded = Vec::new();
         for part in quanta.split_inclusive(|quantum| quantum.ends_with(b"=")) {
@@ -37,58 +35,40 @@ impl TextDecoder {
         self.pending = rest.to_vec();
         Ok(decoded.into())
     }
-}
 
-impl Source for TextDecoder {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
-        Poll::Ready(match ready!(self.body.poll_next(cx)) {
-            Some(piece) => Some(piece.and_then(|text| self.decode(&text))),
-            None if self.pending.is_empty() => None,
-            None => Some(Err(NOT_BASE64)),
-        })
-    }
-
-    fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
-        self.body.poll_progress(cx)
+    fn end(&mut self, _: &mut Option<HeaderMap>) -> Result<Bytes, BodyError> {
+        if self.pending.is_empty() { Ok(Bytes::new()) } else { Err(NOT_BASE64) }
     }
 }
 
 /// Encodes a response's body with its trailers. It fails if they come within a message, as the client would take them for
 /// the rest of it.
 pub fn encode(body: Body, is_text: bool) -> Body {
-    Body::from_source(Encoder { body, is_text, position: Position::default() })
+    body.transform(Encoder { is_text, position: Position::default() })
 }
 
 struct Encoder {
-    body: Body,
     is_text: bool,
     position: Position,
 }
 
-impl Source for Encoder {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
-        let bytes = match ready!(self.body.poll_next(cx)?) {
-            Some(bytes) => {
-                self.position.advance(&bytes);
-                bytes
-            }
-            None if self.position.is_within_message() => {
-                return Poll::Ready(Some(Err(BodyError::Framing("the response ends within a message"))));
-            }
-            None => match self.body.take_trailers() {
-                Some(trailers) => trailers_frame(&trailers),
-                None => return Poll::Ready(None),
-            },
-        };
-        Poll::Ready(Some(Ok(if self.is_text { STANDARD.encode(bytes).into() } else { bytes })))
+impl Encoder {
+    fn encode(&self, bytes: Bytes) -> Bytes {
+        if self.is_text { STANDARD.encode(bytes).into() } else { bytes }
+    }
+}
+
+impl Transform for Encoder {
+    fn piece(&mut self, piece: Bytes, _: bool) -> Result<Bytes, BodyError> {
+        self.position.advance(&piece);
+        Ok(self.encode(piece))
     }
 
-    fn stalled(&mut self) {
-        self.body.stalled();
-    }
-
-    fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
-        self.body.poll_progress(cx)
+    fn end(&mut self, trailers: &mut Option<HeaderMap>) -> Result<Bytes, BodyError> {
+        if self.position.is_within_message() {
+            return Err(BodyError::Framing("the response ends within a message"));
+        }
+        Ok(trailers.take().map(|trailers| self.encode(trailers_frame(&trailers))).unwrap_or_default())
     }
 }
 
@@ -142,9 +122,12 @@ mod tests {
     fn text_is_decoded_wherever_it_is_cut() {
         let text = ["a", "bc", "def", "ghij"].map(|part| STANDARD.encode(part)).concat();
         for size in 1..=text.len() {
-            let mut decoder = TextDecoder { body: Body::empty(), pending: Vec::new() };
-            let decoded: Vec<u8> =
-                text.as_bytes().chunks(size).flat_map(|piece| decoder.decode(piece).unwrap()).collect();
+            let mut decoder = TextDecoder::default();
+            let decoded: Vec<u8> = text
+                .as_bytes()
+                .chunks(size)
+                .flat_map(|piece| decoder.piece(piece.to_vec().into(), false).unwrap())
+                .collect();
             assert_eq!(decoded, b"abcdefghij", "{size}");
         }
     }
