@@ -1,6 +1,7 @@
-//! Sends an allowed request to its upstream: path, headers, credential, connection.
+//! Sends an allowed request to its upstream: [`Forwarder::prepare`] makes it, [`Forwarder::deliver`] sends it.
 
 mod balance;
+mod call;
 mod client_certificate;
 pub mod connect;
 mod destinations;
@@ -8,6 +9,7 @@ mod empty_body;
 pub mod endpoints;
 mod health;
 mod interims;
+mod prepare;
 pub(crate) mod recording;
 pub mod resolver;
 pub(crate) mod retry;
@@ -19,9 +21,9 @@ mod upstream_auth;
 
 use std::{borrow::Cow, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
-use http::{HeaderName, HeaderValue, StatusCode, Version, header};
+use http::{HeaderName, StatusCode};
 use octelium_actors::{
-    router::{Choice, EffectiveConfig, Route, Routes, Scheme, Upstream, UpstreamAuth},
+    router::{Route, Routes, Scheme, Upstream, UpstreamAuth},
     sessions::Sessions,
 };
 use octelium_http::{Body, BodyError, Headers, Interims, Request, Response};
@@ -29,6 +31,7 @@ use octelium_http1::{Pool, SendError};
 use octelium_http2::SendOptions;
 use octelium_plugins::path;
 
+pub use self::prepare::Prepared;
 use self::{
     balance::Attempt,
     connect::{Connector, Dialer},
@@ -40,8 +43,8 @@ use self::{
 use super::{
     access_log::AccessLog,
     body, cors,
-    exchange::{Exchange, Target},
-    grpc, header_rules, in_flight,
+    exchange::Exchange,
+    grpc, in_flight,
     respond::{self, Code, Rejection},
     scrub,
     secrets::Secrets,
@@ -85,96 +88,18 @@ pub struct Forwarder {
 }
 
 impl Forwarder {
-    /// Forwards the request and returns the upstream's response, whose body still streams.
-    ///
-    /// `keeps_headers`: whether a rule reads headers. The exchange keeps a copy of them then, as rules may be evaluated
-    /// again while the response streams.
+    /// Sends a request to an endpoint of its configuration, with retries. The response's body still streams.
     ///
     /// # Errors
-    /// If there is no upstream, no credential for it, or no answer.
-    pub async fn send(
+    /// If there is no response.
+    pub async fn deliver(
         &self,
         exchange: &mut Exchange,
         route: &Route,
-        config: Option<&Arc<EffectiveConfig>>,
         routes: &Routes,
-        keeps_headers: bool,
+        prepared: Prepared<'_>,
     ) -> Result<Response, Rejection> {
-        let config = config.ok_or_else(|| Rejection::new(Code::UpstreamMissing, "no configuration applies"))?;
-        let upstream = config.upstream.as_ref().ok_or_else(|| match config.awaits_container {
-            true => Rejection::new(Code::UpstreamNotReady, format!("config `{}` has no ready replica", config.name)),
-            false => Rejection::new(Code::UpstreamMissing, format!("config `{}` has no upstream", config.name)),
-        })?;
-
-        // The credential comes first, as getting it may take time. It is boxed, or this future would hold memory for it
-        // until the response arrives.
-        let credential = match &config.auth {
-            Some(auth) => Some(Box::new(self.credential(auth, exchange, route, routes).await?)),
-            None => None,
-        };
-        empty_body::detect(exchange).await?;
-        let mut headers = std::mem::take(&mut exchange.request.headers);
-        exchange.request.has_headers = keeps_headers;
-        let span = exchange.request.timeline.next_span();
-        if keeps_headers {
-            exchange.request.headers = headers.clone();
-        } else if self.access_log.is_on() || span.is_some() {
-            exchange.request.headers = logged_headers(&headers);
-        }
-        let rules = config.headers.as_ref();
-        // Some upstreams refuse a request without `Content-Length: 0` (411).
-        let says_empty = exchange.request.body.is_end() && headers.contains_key(header::CONTENT_LENGTH);
-        // With retries, the gateway reads the body itself before it asks any upstream.
-        let retries = config.delivery.as_ref().is_some_and(|delivery| delivery.retry.is_some());
-        let expects_continue = headers.contains_key(header::EXPECT)
-            && exchange.request.version != Version::HTTP_10
-            && !upstream.is_grpc
-            && !retries;
-        // `TE` is a hop-by-hop header, but gRPC servers require `TE: trailers`.
-        let takes_trailers =
-            upstream.is_http2 && (exchange.request.grpc.is_some() || headers.get_one("te") == Some(b"trailers"));
-        if let Some(call) = exchange.request.grpc {
-            call.set_upstream_headers(&mut headers);
-        }
-        exchange.outcome.effects.edits.apply(&mut headers);
-        scrub::request(&mut headers, header_rules::kept_headers(rules, route.access));
-        exchange.request.trace.set_request_headers(exchange.request.id, span, &mut headers);
-        header_rules::request(rules, exchange, route, &mut headers);
-        headers.append_with(&CDN_LOOP, |value| {
-            value.extend_from_slice(b"octelium-");
-            value.extend_from_slice(route.uid.as_bytes());
-        });
-        if let Some(credential) = &credential {
-            credential.set(&mut headers);
-        }
-        header_rules::set_host(rules, exchange, route, upstream, &mut headers);
-        if !headers.contains_key(header::USER_AGENT) {
-            headers.append(&header::USER_AGENT, &HeaderValue::from_static("octelium"));
-        }
-
-        if says_empty {
-            headers.append(&header::CONTENT_LENGTH, &HeaderValue::from_static("0"));
-        }
-        if takes_trailers {
-            headers.append(&header::TE, &HeaderValue::from_static("trailers"));
-        }
-        let target = target(exchange, route, config);
-        let method = exchange.outcome.effects.edits.method().unwrap_or(&exchange.request.method).clone();
-        if let Some(credential) = &credential {
-            credential.sign(&method, &target, &mut headers);
-        }
-        let mut request = Request {
-            method,
-            host: String::new(),
-            target,
-            version: Version::HTTP_11,
-            headers,
-            body: std::mem::take(&mut exchange.request.body),
-            wants_websocket: exchange.request.wants_websocket,
-            interims: std::mem::take(&mut exchange.request.interims),
-        };
-        interims::choose(&mut request, exchange.request.version, header_rules::allows_early_hints(rules));
-        let expectation = expects_continue.then(|| interims::hold_body(&mut request)).flatten();
+        let Prepared { mut request, config, upstream, credential, expectation } = prepared;
         let sent = if let Some(delivery) = &config.delivery {
             let attempt = Attempt { route, config, routes, credential: credential.as_deref() };
             // Boxed: few requests need it, and the others shouldn't hold memory for it.
@@ -276,47 +201,12 @@ fn for_upgrade(upstream: &Upstream, request: &Request) -> Option<Box<Upstream>> 
     (request.wants_websocket && upstream.is_http2).then(|| Box::new(upstream.over_http1()))
 }
 
-/// Copies the headers that the access log shows. The originals move on to the upstream.
-fn logged_headers(headers: &Headers) -> Headers {
-    const LOGGED: [HeaderName; 3] = [header::USER_AGENT, header::REFERER, header::ORIGIN];
-    let mut kept = Headers::new();
-    for name in &LOGGED {
-        kept.copy(name, headers);
-    }
-    kept
-}
-
 /// The path that the upstream was sent, after plugins and the configuration's rules.
 pub(crate) fn upstream_path(exchange: &Exchange) -> Cow<'_, str> {
     let edited = exchange.outcome.effects.edits.target().and_then(|target| target.split('?').next());
     let path = edited.unwrap_or_else(|| exchange.request.escaped_path());
     let rules = exchange.outcome.config.as_ref().and_then(|config| config.path.as_ref());
     rules.and_then(|rules| path::rewrite(path, rules)).map_or(Cow::Borrowed(path), Cow::Owned)
-}
-
-fn target(exchange: &Exchange, route: &Route, config: &EffectiveConfig) -> String {
-    let edited = exchange.outcome.effects.edits.target().map(|target| Target::from(target.to_owned()));
-    let target = edited.as_ref().unwrap_or(&exchange.request.target);
-    let rewritten = config.path.as_ref().and_then(|rules| path::rewrite(target.path(), rules));
-    let query = target.query().map(|query| match exchange.request.has_readings && goes_by_query(route, config) {
-        true => Cow::Owned(query.replace(';', "%3B")),
-        false => Cow::Borrowed(query),
-    });
-    match (rewritten, query) {
-        (None, None | Some(Cow::Borrowed(_))) => target.as_str().to_owned(),
-        (path, Some(query)) => format!("{}?{query}", path.as_deref().unwrap_or(target.path())),
-        (Some(path), None) => path,
-    }
-}
-
-/// Whether query parameters decided where the request goes or what is sent with it. The upstream must then read the
-/// query as the rules did, but some upstreams also split it at `;`.
-fn goes_by_query(route: &Route, config: &EffectiveConfig) -> bool {
-    let chosen_by = route.rules.iter().map(|rule| match &rule.choice {
-        Choice::Named(_) => rule.condition.reads(),
-        Choice::Generated(expression) => rule.condition.reads() | expression.reads(),
-    });
-    chosen_by.chain([config.reads()]).any(|reads| reads.query)
 }
 
 /// How an attempt ended, for its span.

@@ -1,5 +1,7 @@
 //! Applies the `header` block of the chosen configuration.
 
+use std::sync::Arc;
+
 use http::{HeaderValue, header};
 use octelium_actors::router::{
     Access, Choice, EffectiveConfig, HeaderRules, Route, Upstream,
@@ -9,6 +11,8 @@ use octelium_http::Headers;
 use octelium_policy::{Budget, Context, Expression, Value};
 
 use super::{
+    Now, body,
+    context::RequestContext,
     exchange::Exchange,
     forwarded::{self, Caller},
     respond::{Code, Rejection},
@@ -72,6 +76,24 @@ pub fn evaluate(config: &EffectiveConfig, context: &Context<'_>) -> Result<Evalu
     Ok(evaluated)
 }
 
+/// Makes `config` the exchange's configuration after the decision, and evaluates its expressions. The exchange must have
+/// kept its headers.
+///
+/// # Errors
+/// Those of [`evaluate`].
+pub fn switch_config(exchange: &mut Exchange, route: &Route, config: &Arc<EffectiveConfig>) -> Result<(), Rejection> {
+    let request = &exchange.request;
+    // A body that can't be read again is missing, for which expressions fail.
+    let reparsed = config.reads().body_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
+    let evaluated = {
+        let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
+        let (session, now) = (exchange.session().map(AsRef::as_ref), Now::at(request.started));
+        evaluate(config, &octelium_actors::context_of(route, session, Some(&context), now.unix_nanos))?
+    };
+    (exchange.outcome.config, exchange.outcome.headers) = (Some(config.clone()), evaluated);
+    Ok(())
+}
+
 /// Whether a text obeys the rules for values that are written in a configuration.
 fn is_value(text: &str) -> bool {
     text.bytes().all(|byte| matches!(byte, b' '..=b'~')) && text.trim_matches(' ') == text
@@ -81,7 +103,7 @@ fn invalid(name: &str, cause: &str) -> Rejection {
     Rejection::new(Code::HeaderInvalid, format!("the expression for the header `{name}`: {cause}"))
 }
 
-fn text(expression: &Expression, context: &Context<'_>, budget: &mut Budget) -> Result<std::sync::Arc<str>, String> {
+fn text(expression: &Expression, context: &Context<'_>, budget: &mut Budget) -> Result<Arc<str>, String> {
     match expression.evaluate(context, None, budget) {
         Ok(Value::String(text)) if text.len() > VALUE_BYTES_MAX => {
             Err(format!("makes {} bytes; at most {VALUE_BYTES_MAX}", text.len()))

@@ -218,7 +218,9 @@ async fn run(
         proxy.access_log.open_stream(exchange, &ResponseSummary::default());
     }
     // Path, headers, the upstream's credential, connection.
-    proxy.forwarder.send(exchange, route, config.as_ref(), routes, reads.headers).await
+    let config = config.ok_or_else(|| Rejection::new(Code::UpstreamMissing, "no configuration applies"))?;
+    let prepared = proxy.forwarder.prepare(exchange, route, &config, routes, reads.headers).await?;
+    proxy.forwarder.deliver(exchange, route, routes, prepared).await
 }
 
 /// The plugins that run before the caller is known.

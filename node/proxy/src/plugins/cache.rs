@@ -126,5 +126,6 @@ async fn send(
     }
     // Rules about the Session that serves it may read its headers.
     let keeps_headers = crate::in_flight::reads(exchange.session(), route).headers;
-    proxy.forwarder.send(exchange, route, Some(&config), routes, keeps_headers).await.map(Some)
+    let prepared = proxy.forwarder.prepare(exchange, route, &config, routes, keeps_headers).await?;
+    proxy.forwarder.deliver(exchange, route, routes, prepared).await.map(Some)
 }
