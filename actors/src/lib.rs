@@ -1,6 +1,7 @@
 //! Owners of changing state. Each follows the replicated state and publishes a view that requests read without waiting.
 
 pub mod cache;
+mod follow;
 pub mod membership;
 pub mod plans;
 pub mod policies;

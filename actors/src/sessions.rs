@@ -172,7 +172,7 @@ impl Actor for SessionsActor {
     }
 
     async fn post_start(&self, myself: ActorRef<Msg>, state: &mut OwnState) -> Result<(), ActorProcessingErr> {
-        crate::supervisor::follow(myself, state.args.feed.clone(), Msg::Follow);
+        crate::follow::start(myself, state.args.feed.clone(), Msg::Follow);
         Ok(())
     }
 

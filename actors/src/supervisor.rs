@@ -20,7 +20,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent
 use tokio::sync::watch;
 
 use crate::{
-    StateFeed, Views,
+    Views,
     membership::{self, MembershipActor},
     policies::PolicyCache,
     rate_limiter::actor::{self as rate_limiter, RateLimiterActor},
@@ -36,8 +36,6 @@ const GOSSIP_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a node that stops waits for its leases to be given back. Between regions this is enough for two requests,
 /// one of which may come while another node begins to lead.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long one change may take to be published before the follower says so.
-const FOLLOW_TIMEOUT_MS: u64 = 60_000;
 
 /// The running actors of a node. Clones are handles to the same ones.
 #[derive(Clone)]
@@ -158,26 +156,6 @@ impl Supervisor {
         // A stopped supervisor stops its children; one that doesn't in time ends with the process.
         self.actor.stop_and_wait(None, Some(Duration::from_secs(5))).await.ok();
     }
-}
-
-/// Tells an actor whenever the replicated state moved on: one message at a time, so that its mailbox stays short.
-pub(crate) fn follow<M: ractor::Message>(
-    actor: ActorRef<M>,
-    mut feed: StateFeed,
-    message: impl Fn(RpcReplyPort<u64>) -> M + Send + Sync + 'static,
-) {
-    feed.mark_changed(); // what was published between start and here must not be missed
-    #[allow(clippy::disallowed_methods, reason = "ends with its actor, which is supervised")]
-    tokio::spawn(async move {
-        while feed.changed().await.is_ok() {
-            feed.borrow_and_update();
-            match actor.call(&message, Some(Duration::from_millis(FOLLOW_TIMEOUT_MS))).await {
-                Ok(CallResult::Success(_)) => {}
-                Ok(CallResult::Timeout) => tracing::warn!("a view takes long to follow the replicated state"),
-                _ => return, // the actor ended; its successor follows on its own
-            }
-        }
-    });
 }
 
 struct SupervisorActor;

@@ -2,7 +2,7 @@
 
 use tonic::Code;
 
-use crate::{UsageError, connect, output, rpc};
+use crate::{UsageError, channel, output, rpc};
 
 /// The text below the program's help.
 pub const HELP: &str = "\
@@ -119,8 +119,8 @@ fn of_rpc(error: &rpc::Error) -> Exit {
     }
 }
 
-fn is_unreachable(error: &connect::Error) -> bool {
-    matches!(error, connect::Error::Tcp { .. } | connect::Error::Timeout { .. })
+fn is_unreachable(error: &channel::Error) -> bool {
+    matches!(error, channel::Error::Tcp { .. } | channel::Error::Timeout { .. })
 }
 
 #[cfg(test)]

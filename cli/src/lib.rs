@@ -3,11 +3,11 @@
 
 #![allow(clippy::disallowed_methods, reason = "a command reads the clock; nothing here decides about access")]
 
+mod channel;
 mod client;
 mod columns;
 mod commands;
 mod config;
-mod connect;
 mod diff;
 mod exit;
 mod files;

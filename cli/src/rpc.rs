@@ -5,7 +5,7 @@ use std::{error::Error as _, fmt, sync::Arc};
 use octelium_api::status::{BadRequest, ErrorInfo, FieldViolation, details};
 use tonic::{Code, Status};
 
-use crate::{connect, output::plain};
+use crate::{channel, output::plain};
 
 /// A call that failed: the server answered an error, or there was no connection.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl Error {
     }
 
     /// Why there was no connection, if there was none.
-    pub fn connection(&self) -> Option<&connect::Error> {
+    pub fn connection(&self) -> Option<&channel::Error> {
         not_connected(&self.status)
     }
 
@@ -130,10 +130,10 @@ pub fn perhaps_done(error: anyhow::Error) -> anyhow::Error {
 }
 
 /// The connection's error, if the call failed because there was no connection.
-pub fn not_connected(status: &Status) -> Option<&connect::Error> {
+pub fn not_connected(status: &Status) -> Option<&channel::Error> {
     let mut cause = status.source();
     while let Some(error) = cause {
-        if let Some(error) = error.downcast_ref::<connect::Error>() {
+        if let Some(error) = error.downcast_ref::<channel::Error>() {
             return Some(error);
         }
         cause = error.source();

@@ -27,8 +27,8 @@ use tonic::{
 
 use crate::{
     UsageError,
+    channel::{self, LONG_TIMEOUT, REQUEST_TIMEOUT},
     config::{self, Settings},
-    connect::{self, LONG_TIMEOUT, REQUEST_TIMEOUT},
     exit::{self, Exit},
     lockout::{self, Forced},
     output,
@@ -107,7 +107,7 @@ impl Cluster {
     /// # Errors
     /// If the trusted certificates can't be read.
     pub fn new(settings: Settings) -> anyhow::Result<Self> {
-        let channel = connect::channel(&settings, REQUEST_TIMEOUT)?;
+        let channel = channel::open(&settings, REQUEST_TIMEOUT)?;
         Ok(Self {
             settings,
             channel,
@@ -132,7 +132,7 @@ impl Cluster {
     /// # Errors
     /// If nobody can be authenticated.
     pub async fn reconnect(&mut self, was_refused: bool) -> anyhow::Result<User> {
-        self.channel = connect::channel(&self.settings, REQUEST_TIMEOUT)?;
+        self.channel = channel::open(&self.settings, REQUEST_TIMEOUT)?;
         let refused = self.access.take().filter(|_| was_refused).and_then(|access| access.token);
         let token = self.access(refused.as_deref()).await?.token;
         let caller = token.as_deref().map(Caller::by_access_token).transpose().map_err(rpc::Error::from)?;
@@ -237,7 +237,7 @@ impl Cluster {
         &mut self,
         call: impl AsyncFn(&mut Control) -> Result<Response<T>, Status>,
     ) -> anyhow::Result<T> {
-        let channel = connect::channel(&self.settings, LONG_TIMEOUT)?;
+        let channel = channel::open(&self.settings, LONG_TIMEOUT)?;
         self.call_by(channel, async |channel| call(&mut Control::new(channel)).await).await
     }
 
@@ -685,7 +685,7 @@ mod tests {
             let address = "127.0.0.1:1".to_owned();
             let mut status = Status::unavailable("no connection");
             let source = std::io::ErrorKind::ConnectionRefused.into();
-            status.set_source(std::sync::Arc::new(connect::Error::Tcp { address, source }));
+            status.set_source(std::sync::Arc::new(channel::Error::Tcp { address, source }));
             status
         };
         for (sent_first, expected) in [(true, false), (false, true)] {

@@ -4,7 +4,7 @@ use std::{process, thread};
 
 use tokio::sync::watch;
 
-use crate::{config::Settings, connect, session};
+use crate::{channel, config::Settings, session};
 
 /// Holds the refresh token of the Session to end.
 pub struct SignalLogout(watch::Sender<Option<String>>);
@@ -25,7 +25,7 @@ impl SignalLogout {
                 let code = signalled(handles_interrupts).await;
                 let token = shared.borrow().clone();
                 if let Some(token) = token
-                    && let Ok(channel) = connect::channel(&settings, session::LOGOUT_TIMEOUT)
+                    && let Ok(channel) = channel::open(&settings, session::LOGOUT_TIMEOUT)
                 {
                     // If this fails, the Session expires soon.
                     session::end(channel, &token).await.ok();

@@ -192,7 +192,7 @@ impl Node {
             worker.map_err(|_| anyhow!("a worker panicked"))??;
         }
         tokio::join!(
-            sources.tunnels.gateway.stopped(),
+            sources.tunnels.table.stopped(),
             self.writer.finish(),
             exporter.finish(),
             self.supervisor.release_leases()

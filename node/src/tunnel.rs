@@ -21,7 +21,7 @@ use anyhow::{Context, Result};
 use octelium_actors::Views;
 use octelium_control::{
     Control,
-    connect::{self, Gateway, Udp},
+    connect::{self, TunnelTable, Udp},
 };
 use octelium_proxy::view_age::ViewAge;
 use octelium_tunnel::{Budget, Endpoint, PrivateKey};
@@ -56,7 +56,7 @@ pub enum Work {
 /// What all tunnels and workers of the node share.
 pub struct Tunnels {
     /// The tunnels that end here.
-    pub gateway: Arc<Gateway>,
+    pub table: Arc<TunnelTable>,
     /// The way to those that end at other nodes; `None` on a node that stays alone.
     pub relay: Option<Relay>,
     /// `None` without a UDP port.
@@ -126,7 +126,7 @@ impl Tunnels {
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..config.workers).map(|_| mpsc::channel(WORK_MAX)).unzip();
         let inlet = Arc::new(Inlet { workers: senders, next: AtomicUsize::new(0), spoofed: AtomicU64::new(0) });
         let budget = Budget::new(config.tunnel.buffer_bytes_max.unwrap_or_else(memory::for_tunnels));
-        let (gateway, running) = control.start_gateway(connect::Settings {
+        let (table, running) = control.start_tunnels(connect::Settings {
             wireguard,
             budget: budget.clone(),
             // A call on which nothing is sent for `bodyIdleTimeout` is cut.
@@ -144,12 +144,12 @@ impl Tunnels {
         let is_stopping = watch::Sender::new(false);
         let part = |work| WorkerPart { socket: sockets.next(), work, is_stopping: is_stopping.subscribe() };
         let of_workers = receivers.into_iter().map(part).collect();
-        Ok((Arc::new(Self { gateway, relay, endpoint, budget, inlet, dns, node, is_stopping }), of_workers))
+        Ok((Arc::new(Self { table, relay, endpoint, budget, inlet, dns, node, is_stopping }), of_workers))
     }
 
     /// Begins to drain the tunnels. Afterwards the workers may be told to drain too.
     pub async fn stop(&self) {
-        self.gateway.stop();
+        self.table.stop();
         self.is_stopping.send_replace(true);
         self.is_stopping.closed().await;
     }

@@ -1,20 +1,20 @@
 //! A shared HTTP cache (RFC 9111) in the node's memory.
 //!
 //! A request gets its [`key`] and is looked up in the [`store`] ([`lookup`]). If nothing there answers it, it goes on,
-//! and its response passes [`fetch`], which stores it. What a hit needs of an [`entry`] is computed then.
+//! and its response passes [`pending`], which stores it. What a hit needs of an [`entry`] is computed then.
 
 mod bypass;
 mod capture;
 mod entry;
 mod eviction;
 mod failure;
-mod fetch;
 pub mod fields;
 mod flight;
 pub mod freshness;
 mod invalidation;
 mod key;
 mod lookup;
+mod pending;
 mod scope;
 mod share;
 mod stats;
@@ -34,10 +34,10 @@ use self::{
     bypass::Bypass,
     fields::CacheControl,
     key::{Digest, Hasher},
-    lookup::Lookup,
+    lookup::{Attempt, Lookup},
 };
 pub use self::{
-    fetch::is_upstream_failure,
+    pending::is_upstream_failure,
     scope::{Scope, may_cache},
     share::Permit,
     store::Store,
@@ -198,9 +198,9 @@ impl PluginType for Cache {
         };
         call.effects.has_cache = true;
         match lookup.attempt(call)? {
-            Ok(verdict) => Ok(verdict),
+            Attempt::Done(verdict) => Ok(verdict),
             // Boxed: few requests wait.
-            Err(follower) => Box::pin(lookup.follow(follower, call)).await,
+            Attempt::Wait(follower) => Box::pin(lookup.follow(follower, call)).await,
         }
     }
 }

@@ -116,7 +116,7 @@ impl Actor for RateLimiterActor {
     }
 
     async fn post_start(&self, myself: ActorRef<Msg>, state: &mut OwnState) -> Result<(), ActorProcessingErr> {
-        crate::supervisor::follow(myself.clone(), state.args.feed.clone(), Msg::Follow);
+        crate::follow::start(myself.clone(), state.args.feed.clone(), Msg::Follow);
         wake(myself.clone(), state.args.counters.clone());
         state.arm(&myself);
         Ok(())

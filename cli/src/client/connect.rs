@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{
     UsageError,
+    channel::Error as Failure,
     commands::login,
-    connect::Error as Failure,
     exit::{self, Exit},
     output, rpc,
     session::Cluster,

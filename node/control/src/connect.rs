@@ -82,7 +82,7 @@ pub struct Arrival {
 }
 
 /// The tunnels that end at this node.
-pub struct Gateway {
+pub struct TunnelTable {
     settings: Settings,
     node: u64,
     /// Each with the client's address.
@@ -96,10 +96,10 @@ pub struct Gateway {
 
 impl Control {
     /// Makes this node take tunnels, while the returned future runs.
-    pub fn start_gateway(&self, settings: Settings) -> (Arc<Gateway>, impl Future<Output = ()> + Send + use<>) {
+    pub fn start_tunnels(&self, settings: Settings) -> (Arc<TunnelTable>, impl Future<Output = ()> + Send + use<>) {
         let (reports, writer) = Reports::new(self.inner.clone());
         let node = self.inner.store.replica.node_id();
-        let gateway = Gateway {
+        let table = TunnelTable {
             settings,
             node,
             tunnels: RwLock::default(),
@@ -107,15 +107,15 @@ impl Control {
             reports,
             is_stopping: Sender::new(false),
         };
-        let gateway = self.inner.gateway.get_or_init(|| Arc::new(gateway)).clone();
-        let sweeper = sweep::run(self.inner.clone(), gateway.clone());
-        (gateway, async move {
+        let table = self.inner.tunnels.get_or_init(|| Arc::new(table)).clone();
+        let sweeper = sweep::run(self.inner.clone(), table.clone());
+        (table, async move {
             tokio::join!(writer, sweeper);
         })
     }
 }
 
-impl Gateway {
+impl TunnelTable {
     /// A tunnel that ends here, and the client's address in it.
     pub fn tunnel(&self, id: ConnectionId) -> Option<(Tunnel, Ipv4Addr)> {
         self.tunnels.read().get(&id).cloned()
@@ -157,8 +157,8 @@ pub(crate) async fn open(
     session: &SessionEntry,
     request: Request<Streaming<ConnectRequest>>,
 ) -> Result<Call, Status> {
-    let gateway = inner.gateway.get().filter(|gateway| !*gateway.is_stopping.borrow());
-    let gateway = gateway.ok_or_else(|| Status::unavailable("this node starts or stops; connect again"))?;
+    let table = inner.tunnels.get().filter(|table| !*table.is_stopping.borrow());
+    let table = table.ok_or_else(|| Status::unavailable("this node starts or stops; connect again"))?;
     let (metadata, mut extensions, mut requests) = request.into_parts();
     let (Some(arrival), Some(call)) = (extensions.remove::<Arrival>(), extensions.remove::<Arc<lockout::Call>>())
     else {
@@ -166,7 +166,7 @@ pub(crate) async fn open(
     };
     let options = Options::receive(&mut requests).await?;
     check_kind(session)?;
-    if gateway.settings.wireguard.is_none() && !options.carries_packets {
+    if table.settings.wireguard.is_none() && !options.carries_packets {
         let text = "this node has no UDP port for WireGuard: its administrator has to set `tunnelListen`";
         return Err(Status::permission_denied(text));
     }
@@ -190,12 +190,12 @@ pub(crate) async fn open(
         upstreams: served.upstreams(),
         addresses: vec![v4((address, 32))],
         x25519_public_key: key.public().to_vec(),
-        node_id: format!("{:016x}", gateway.node),
+        node_id: format!("{:016x}", table.node),
         ..options.connection()
     };
-    gateway.reports.write(id, Change::Open(Box::new(connection))).await?;
+    table.reports.write(id, Change::Open(Box::new(connection))).await?;
 
-    let wireguard = gateway.settings.wireguard.as_ref();
+    let wireguard = table.settings.wireguard.as_ref();
     let (services, prefix) = network::SERVICES;
     let tunnel = Tunnel::new(octelium_tunnel::Settings {
         address: network::GATEWAY,
@@ -208,14 +208,14 @@ pub(crate) async fn open(
             peer_address: None,
         }),
         has_stream: options.carries_packets,
-        budget: gateway.share_of(&session.user.reference.uid),
-        host: (gateway.settings.host)(id, address),
+        budget: table.share_of(&session.user.reference.uid),
+        host: (table.settings.host)(id, address),
     });
     let state = ConnectionState {
         mtu: MTU as i32,
         x25519_key: key.as_bytes().to_vec(),
         addresses: vec![v4((address, 32))],
-        gateways: vec![describe(gateway, arrival.local)],
+        gateways: vec![describe(table, arrival.local)],
         dns: Some(user::Dns { servers: vec![network::GATEWAY.to_string()] }),
         // Clients that ask for IPv6 accept this too.
         l3_mode: connection_state::L3Mode::V4.into(),
@@ -229,22 +229,22 @@ pub(crate) async fn open(
     for event in [Event::State(state)].into_iter().chain(warnings) {
         events.try_send(Ok(Some(Box::new(event)))).ok(); // fewer than fit
     }
-    gateway.tunnels.write().insert(id, (tunnel.clone(), address));
+    table.tunnels.write().insert(id, (tunnel.clone(), address));
     let (withdraw, withdrawn) = oneshot::channel();
     let watch = Watch {
         inner: inner.clone(),
-        gateway: gateway.clone(),
+        table: table.clone(),
         id,
         tunnel: tunnel.clone(),
         events,
         served,
         call,
         token: arrival.token,
-        is_stopping: gateway.is_stopping.subscribe(),
+        is_stopping: table.is_stopping.subscribe(),
         moves: metadata.contains_key(MOVES),
         withdrawn,
     };
-    #[allow(clippy::disallowed_methods, reason = "it ends with the call, and `Gateway::stopped` waits for it")]
+    #[allow(clippy::disallowed_methods, reason = "it ends with the call, and `TunnelTable::stopped` waits for it")]
     tokio::spawn(watch.run());
     Ok(Call::new(requests, received, options.carries_packets.then_some(tunnel), withdraw))
 }
@@ -252,11 +252,8 @@ pub(crate) async fn open(
 /// Answers `Disconnect`, at any node. The node at which the tunnel ends sees the change and tells the client.
 pub(crate) async fn disconnect(inner: &Inner, session: &SessionEntry) -> Result<(), Status> {
     check_kind(session)?;
-    let Some(gateway) = inner.gateway.get() else { return Ok(()) };
-    gateway
-        .reports
-        .write(ConnectionId { session: session.uid, number: 0 }, Change::CloseAny(Reason::Disconnected))
-        .await
+    let Some(table) = inner.tunnels.get() else { return Ok(()) };
+    table.reports.write(ConnectionId { session: session.uid, number: 0 }, Change::CloseAny(Reason::Disconnected)).await
 }
 
 /// Refuses with a code after which clients stop and show the sentence.
@@ -270,11 +267,11 @@ fn check_kind(session: &SessionEntry) -> Result<(), Status> {
 }
 
 /// This node, as the client is to reach it.
-fn describe(gateway: &Gateway, reached_at: IpAddr) -> user::Gateway {
-    let udp = gateway.settings.wireguard.as_ref();
+fn describe(table: &TunnelTable, reached_at: IpAddr) -> user::Gateway {
+    let udp = table.settings.wireguard.as_ref();
     let ip = udp.map(|udp| Some(udp.address.ip()).filter(|ip| !ip.is_unspecified()).unwrap_or(reached_at));
     user::Gateway {
-        id: format!("{:016x}", gateway.node),
+        id: format!("{:016x}", table.node),
         addresses: ip.iter().map(|ip| ip.to_canonical().to_string()).collect(),
         cid_rs: vec![v4(network::SERVICES).v4],
         wireguard: udp.map(|udp| user::gateway::WireGuard {

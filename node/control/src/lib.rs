@@ -112,7 +112,7 @@ pub(crate) struct Inner {
     recent: Arc<OnceLock<Box<dyn access_log::Source>>>,
     silent_nodes: tokio::sync::Mutex<access_log::SilentNodes>,
     /// Set once this node takes tunnels.
-    gateway: OnceLock<Arc<connect::Gateway>>,
+    tunnels: OnceLock<Arc<connect::TunnelTable>>,
     linter: OnceLock<Arc<dyn lint::Linter>>,
 }
 
@@ -176,7 +176,7 @@ impl Control {
                 pages: Arc::default(),
                 recent,
                 silent_nodes: tokio::sync::Mutex::default(),
-                gateway: OnceLock::new(),
+                tunnels: OnceLock::new(),
                 linter: OnceLock::new(),
             }),
         }

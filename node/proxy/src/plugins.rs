@@ -72,7 +72,7 @@ pub async fn on_request(
     let watched = in_flight::Watched { request, caller, is_decided: decision.is_some() };
     let session = caller.map(|caller| &caller.session);
     let mut call =
-        Call::new(Gateway { proxy, route, routes, caller, session, request, config, evaluated }, &mut body, effects);
+        Call::new(PluginHost { proxy, route, routes, caller, session, request, config, evaluated }, &mut body, effects);
     let result =
         in_flight::until_revoked(guard, watched, pin!(octelium_plugins::run(plugins, selected, &mut call))).await;
     exchange.request.body = body;
@@ -135,7 +135,7 @@ pub fn refusal(ConfiguredResponse { fixed, retry_after }: &ConfiguredResponse, r
 }
 
 /// The gateway, for the plugins of one request.
-struct Gateway<'a> {
+struct PluginHost<'a> {
     proxy: &'a Rc<Proxy>,
     route: &'a Arc<Route>,
     routes: &'a Arc<Routes>,
@@ -147,7 +147,7 @@ struct Gateway<'a> {
     evaluated: &'a header_rules::EvaluatedHeaders,
 }
 
-impl Host for Gateway<'_> {
+impl Host for PluginHost<'_> {
     fn service(&self) -> &str {
         &self.route.reference.name
     }

@@ -18,7 +18,7 @@ impl Tunnels {
     /// # Errors
     /// If there is no such tunnel, or the client doesn't accept the connection.
     pub async fn connect(&self, id: ConnectionId, port: u16) -> io::Result<Stream> {
-        let (tunnel, address) = self.gateway.tunnel(id).ok_or_else(|| io::Error::other("its tunnel has ended"))?;
+        let (tunnel, address) = self.table.tunnel(id).ok_or_else(|| io::Error::other("its tunnel has ended"))?;
         tunnel.connect(SocketAddrV4::new(address, port)).await
     }
 }
@@ -27,7 +27,7 @@ impl tunnel::Tunnels for Dialer {
     fn is_responsive(&self, listener: &Listener) -> bool {
         match listener.node {
             Some(node) if node == self.0.node => {
-                self.0.gateway.tunnel(listener.connection).is_some_and(|(tunnel, _)| tunnel.is_responsive())
+                self.0.table.tunnel(listener.connection).is_some_and(|(tunnel, _)| tunnel.is_responsive())
             }
             node => node.is_some(),
         }

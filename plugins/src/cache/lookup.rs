@@ -13,11 +13,11 @@ use super::{
     Environment, Options, Revalidation,
     entry::Entry,
     failure::Failure,
-    fetch::Fetch,
     fields::CacheControl,
     flight::{Follower, Outcome},
     freshness::Reuse,
     key::{Digest, Hasher, Selectors},
+    pending::PendingResponse,
     share::Holder,
     status::CacheStatus,
 };
@@ -78,10 +78,16 @@ pub(super) fn holder<H: Host>(call: &Call<'_, H>, environment: &Environment<'_>)
     environment.store.holder(environment.scope, &sharer(call.host.caller(), environment.ip))
 }
 
+/// What one look into the store leads to.
+pub(super) enum Attempt {
+    Done(Verdict),
+    /// Another request is fetching the response.
+    Wait(Follower),
+}
+
 impl Lookup {
-    /// The verdict, or the request to wait for.
-    pub fn attempt<H: Host>(&self, call: &mut Call<'_, H>) -> Result<Result<Verdict, Follower>, Rejection> {
-        let Some(environment) = call.host.cache() else { return Ok(Ok(Verdict::Pass)) };
+    pub fn attempt<H: Host>(&self, call: &mut Call<'_, H>) -> Result<Attempt, Rejection> {
+        let Some(environment) = call.host.cache() else { return Ok(Attempt::Done(Verdict::Pass)) };
         let (headers, now) = (request_headers(call, &environment), Instant::now());
         let found = self.find(&headers, &environment);
         let reuse = found.entry.as_ref().map(|entry| entry.freshness.reuse(&self.control, now));
@@ -99,14 +105,14 @@ impl Lookup {
             if revalidates && let Some(revalidation) = self.revalidation(found, call, environment) {
                 call.host.revalidate(revalidation);
             }
-            return Ok(Ok(Verdict::Respond(response)));
+            return Ok(Attempt::Done(Verdict::Respond(response)));
         }
         if self.control.only_if_cached {
             counters.misses.add(1);
             let mut response = Response::new(StatusCode::GATEWAY_TIMEOUT);
             let status = CacheStatus { detail: Some("only-if-cached"), ..CacheStatus::default() };
             status.write(&mut response.headers, self.options.uses_x_cache);
-            return Ok(Ok(Verdict::Respond(response)));
+            return Ok(Attempt::Done(Verdict::Respond(response)));
         }
         if let Some(failure) = self.waited.as_ref().and_then(|waited| waited.failure.as_ref()) {
             let mut status = CacheStatus { forward: Some("miss"), is_collapsed: true, ..CacheStatus::default() };
@@ -122,14 +128,14 @@ impl Lookup {
                 }
             };
             status.write(&mut response.headers, self.options.uses_x_cache);
-            return Ok(Ok(Verdict::Respond(response)));
+            return Ok(Attempt::Done(Verdict::Respond(response)));
         }
         let wants_own = self.control.no_cache || self.control.max_age == Some(0);
         let may_wait = self.waited.as_ref().is_none_or(|waited| !waited.is_late && waited.responses < RESPONSES_MAX);
         let collapses = found.is_worth_waiting && !wants_own && may_wait;
         let leader = match collapses.then(|| environment.store.flights.join(self.flight(&found))).transpose() {
             Ok(leader) => leader,
-            Err(follower) => return Ok(Err(follower)),
+            Err(follower) => return Ok(Attempt::Wait(follower)),
         };
         // Another worker may have stored the response and ended its flight since the lookup.
         if leader.is_some()
@@ -147,10 +153,10 @@ impl Lookup {
             None if found.variant == Digest::default() => "uri-miss",
             None => "vary-miss",
         };
-        let fetch = Fetch::new(self, reason, found.entry, leader, call, environment);
-        fetch.add_validators(call.edits())?;
-        call.on_response(fetch);
-        Ok(Ok(Verdict::Pass))
+        let pending = PendingResponse::new(self, reason, found.entry, leader, call, environment);
+        pending.add_validators(call.edits())?;
+        call.on_response(pending);
+        Ok(Attempt::Done(Verdict::Pass))
     }
 
     /// Waits for other requests, within the bounds.
@@ -170,8 +176,8 @@ impl Lookup {
                 Err(_) => waited.is_late = true,
             }
             match self.attempt(call)? {
-                Ok(verdict) => return Ok(verdict),
-                Err(next) => follower = next,
+                Attempt::Done(verdict) => return Ok(verdict),
+                Attempt::Wait(next) => follower = next,
             }
         }
     }
@@ -209,11 +215,11 @@ impl Lookup {
         for name in [header::RANGE, header::IF_RANGE, header::IF_NONE_MATCH, header::IF_MODIFIED_SINCE] {
             effects.edits.remove(name).ok()?;
         }
-        let mut fetch = Fetch::new(self, "stale", found.entry, Some(leader), call, environment);
-        effects.steps.degraded().set(fetch.degraded.get());
-        fetch.degraded = effects.steps.degraded().clone();
-        fetch.add_validators(&mut effects.edits).ok()?;
-        effects.steps.add(call.settings, Box::new(fetch));
+        let mut pending = PendingResponse::new(self, "stale", found.entry, Some(leader), call, environment);
+        effects.steps.degraded().set(pending.degraded.get());
+        pending.degraded = effects.steps.degraded().clone();
+        pending.add_validators(&mut effects.edits).ok()?;
+        effects.steps.add(call.settings, Box::new(pending));
         Some(Revalidation { effects, rank: call.settings.rank, body_bytes_max: self.options.body_bytes_max, permit })
     }
 }

@@ -15,9 +15,9 @@ use octelium_api::{
 
 use super::{named, tell};
 use crate::{
-    UsageError,
+    UsageError, channel,
     config::Settings,
-    connect, input,
+    input,
     output::{self, Format},
     rpc::perhaps_done,
     session::Cluster,
@@ -101,7 +101,7 @@ impl Content {
                     return Err(UsageError(message).into());
                 }
                 if name.starts_with(CALLERS_PREFIX) {
-                    connect::check_future_chain(settings, &chain).context(
+                    channel::check_future_chain(settings, &chain).context(
                         "this would lock you out: the API would present this certificate, and octeliumctl doesn't trust it; \
                          add its CA to the file of --ca-file first",
                     )?;

@@ -10,7 +10,7 @@ use octelium_tunnel::Tunnel;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
 
-use super::{Gateway, report::Change};
+use super::{TunnelTable, report::Change};
 
 /// How long a report may hold up a node that stops. Without it, the leader sweeps the tunnel.
 pub(super) const REPORT_WITHIN: Duration = Duration::from_secs(1);
@@ -22,10 +22,10 @@ const RESUME: Duration = Duration::from_secs(2);
 const LAST_HOLD: Duration = Duration::from_secs(3);
 
 /// The client has asked to stop. It has its own time limit, after which it ends the call.
-pub(super) async fn for_client(gateway: &Gateway, id: ConnectionId, tunnel: &Tunnel) {
+pub(super) async fn for_client(table: &TunnelTable, id: ConnectionId, tunnel: &Tunnel) {
     tunnel.drain();
     let is_unwritten = |status: tonic::Status| status.code() == Code::Unavailable;
-    while gateway.reports.write(id, Change::Serve(Vec::new())).await.is_err_and(is_unwritten) {
+    while table.reports.write(id, Change::Serve(Vec::new())).await.is_err_and(is_unwritten) {
         sleep(REPORT_WITHIN).await;
     }
     tunnel.idle().await;
@@ -35,16 +35,16 @@ pub(super) async fn for_client(gateway: &Gateway, id: ConnectionId, tunnel: &Tun
 ///
 /// Other clients reconnect only after this tunnel has ended, and one WebSocket may keep it to the last. So that their new
 /// requests don't fail during all that time, the tunnel is offered again between attempts to find it idle.
-pub(super) async fn for_node(gateway: &Gateway, id: ConnectionId, tunnel: &Tunnel, moves: bool) {
-    let deadline = Instant::now() + gateway.settings.drain_timeout;
-    let report = async |change| matches!(timeout(REPORT_WITHIN, gateway.reports.write(id, change)).await, Ok(Ok(())));
+pub(super) async fn for_node(table: &TunnelTable, id: ConnectionId, tunnel: &Tunnel, moves: bool) {
+    let deadline = Instant::now() + table.settings.drain_timeout;
+    let report = async |change| matches!(timeout(REPORT_WITHIN, table.reports.write(id, change)).await, Ok(Ok(())));
     tunnel.drain();
     while report(Change::Release).await
         && !moves
         && Instant::now() + HOLD + RESUME + LAST_HOLD < deadline
         && timeout(HOLD, tunnel.idle()).await.is_err()
     {
-        report(Change::Resume(gateway.node)).await;
+        report(Change::Resume(table.node)).await;
         sleep(RESUME).await;
     }
     timeout_at(deadline, tunnel.idle()).await.ok(); // what is left is cut

@@ -6,7 +6,7 @@ use octelium_actors::sessions::{Connection, ConnectionId};
 use octelium_api::core::session::status::last_connection::Reason;
 use tokio::{task::JoinSet, time::Instant};
 
-use super::{Gateway, report::Change};
+use super::{TunnelTable, report::Change};
 use crate::Inner;
 
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
@@ -16,14 +16,14 @@ const GRACE: Duration = Duration::from_secs(10);
 const NODE_SILENCE: Duration = Duration::from_secs(5);
 
 /// Each node closes its own, and the leader those of nodes that are gone.
-pub(super) async fn run(inner: Arc<Inner>, gateway: Arc<Gateway>) {
+pub(super) async fn run(inner: Arc<Inner>, table: Arc<TunnelTable>) {
     let mut since: HashMap<ConnectionId, Instant> = HashMap::new();
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
         let replica = &inner.store.replica;
         let members = replica.is_leader().then(|| replica.known_members());
         let is_abandoned = |connection: &&Arc<Connection>| match (connection.node, &members) {
-            (Some(node), _) if node == gateway.node => gateway.tunnel(connection.id).is_none(),
+            (Some(node), _) if node == table.node => table.tunnel(connection.id).is_none(),
             (node, Some(members)) => !members
                 .iter()
                 .any(|member| Some(member.id) == node && member.silent.is_some_and(|silent| silent < NODE_SILENCE)),
@@ -35,8 +35,8 @@ pub(super) async fn run(inner: Arc<Inner>, gateway: Arc<Gateway>) {
         since = abandoned.map(|id| (id, since.get(&id).copied().unwrap_or(now))).collect();
         let mut closing = JoinSet::new();
         for (&id, _) in since.iter().filter(|(_, since)| now >= **since + GRACE) {
-            let gateway = gateway.clone();
-            closing.spawn(async move { gateway.reports.write(id, Change::Close(Reason::Lost)).await });
+            let table = table.clone();
+            closing.spawn(async move { table.reports.write(id, Change::Close(Reason::Lost)).await });
         }
         // What fails is found again.
         closing.join_all().await;

@@ -15,7 +15,7 @@ use tokio::{
 };
 use tonic::Status;
 
-use super::{Gateway, call::Outgoing, drain, report::Change, served::Served};
+use super::{TunnelTable, call::Outgoing, drain, report::Change, served::Served};
 use crate::{Inner, lockout};
 
 const CONNECT: Grpc<'static> = Grpc {
@@ -38,7 +38,7 @@ const REPLACED: &str = "another client has connected with this Session";
 
 pub(super) struct Watch {
     pub(super) inner: Arc<Inner>,
-    pub(super) gateway: Arc<Gateway>,
+    pub(super) table: Arc<TunnelTable>,
     pub(super) id: ConnectionId,
     pub(super) tunnel: Tunnel,
     pub(super) events: mpsc::Sender<Outgoing>,
@@ -69,22 +69,22 @@ enum Ending {
 
 impl Watch {
     pub(super) async fn run(self) {
-        let Self { inner, gateway, id, tunnel, events, served, call, token, mut is_stopping, moves, withdrawn } = self;
+        let Self { inner, table, id, tunnel, events, served, call, token, mut is_stopping, moves, withdrawn } = self;
         let name = inner.store.views.sessions.get(id.session).map(|session| session.reference.name.clone());
         let stopped = async {
-            is_stopping.wait_for(|is_stopping| *is_stopping).await.ok(); // the gateway holds the sender
+            is_stopping.wait_for(|is_stopping| *is_stopping).await.ok(); // the table holds the sender
             if moves {
-                let gone = DeleteGateway { id: format!("{:016x}", gateway.node) };
+                let gone = DeleteGateway { id: format!("{:016x}", table.node) };
                 events.try_send(Ok(Some(Box::new(Event::DeleteGateway(gone))))).ok(); // or it moves afterwards
             }
-            drain::for_node(&gateway, id, &tunnel, moves).await;
+            drain::for_node(&table, id, &tunnel, moves).await;
         };
         let serving = async {
             tokio::select! {
-                ending = serve(&inner, &gateway, id, served, &events) => return ending,
+                ending = serve(&inner, &table, id, served, &events) => return ending,
                 Ok(()) = withdrawn => {}
             }
-            drain::for_client(&gateway, id, &tunnel).await;
+            drain::for_client(&table, id, &tunnel).await;
             Ending::Drained
         };
         // A tunnel that drains outlives its place in the state, which the Session's next one may take, or the leader clear.
@@ -95,14 +95,14 @@ impl Watch {
         };
         // A report may wait for a majority. That must not delay a revocation, so the two run side by side.
         let ending = tokio::select! {
-            ending = guard(&inner, &gateway, id, &call, token, is_kept) => ending,
+            ending = guard(&inner, &table, id, &call, token, is_kept) => ending,
             ending = serving => ending,
-            ending = heartbeat(&events, gateway.settings.heartbeat) => ending,
-            end = tunnel.run() => lost(end, name.as_deref(), &gateway),
+            ending = heartbeat(&events, table.settings.heartbeat) => ending,
+            end = tunnel.run() => lost(end, name.as_deref(), &table),
             () = stopped => Ending::Released,
         };
         tunnel.close();
-        gateway.tunnels.write().remove(&id);
+        table.tunnels.write().remove(&id);
         let (last, reason) = match ending {
             Ending::Dismissed(text) => {
                 (Ok(Some(Box::new(Event::Disconnect(Disconnect { message: text.into() })))), None)
@@ -118,13 +118,13 @@ impl Watch {
         events.try_send(last).ok(); // the client may be gone, or not read
         drop(events);
         if let Some(reason) = reason {
-            gateway.reports.write(id, Change::Close(reason)).await.ok(); // or it is swept
+            table.reports.write(id, Change::Close(reason)).await.ok(); // or it is swept
         }
     }
 }
 
-fn lost(end: End, session: Option<&str>, gateway: &Gateway) -> Ending {
-    match (end, &gateway.settings.wireguard) {
+fn lost(end: End, session: Option<&str>, table: &TunnelTable) -> Ending {
+    match (end, &table.settings.wireguard) {
         (End::Unreached, Some(udp)) => tracing::warn!(
             session,
             address = %udp.address,
@@ -139,7 +139,7 @@ fn lost(end: End, session: Option<&str>, gateway: &Gateway) -> Ending {
 /// Resolves when the connection isn't the Session's any more, or the call would be refused now.
 async fn guard(
     inner: &Inner,
-    gateway: &Gateway,
+    table: &TunnelTable,
     id: ConnectionId,
     call: &lockout::Call,
     mut token: LiveToken,
@@ -150,7 +150,7 @@ async fn guard(
     let mut published = views.follow();
     let mut decided = None;
     loop {
-        if (gateway.settings.is_view_too_old)() {
+        if (table.settings.is_view_too_old)() {
             return Ending::Lost("this node has not heard from the cluster's leader for too long".to_owned());
         }
         let now = inner.store.now();
@@ -201,7 +201,7 @@ fn closed(session: &SessionEntry, id: ConnectionId) -> Option<Ending> {
 /// Keeps the client's listeners, and the status that lists them, in step with the Services.
 async fn serve(
     inner: &Inner,
-    gateway: &Gateway,
+    table: &TunnelTable,
     id: ConnectionId,
     mut served: Served,
     events: &mpsc::Sender<Outgoing>,
@@ -224,7 +224,7 @@ async fn serve(
         }
         drop(routes);
         if Instant::now() >= report_at {
-            let is_written = gateway.reports.write(id, Change::Serve(served.upstreams())).await.is_ok();
+            let is_written = table.reports.write(id, Change::Serve(served.upstreams())).await.is_ok();
             report_at = Instant::now() + if is_written { SEEN_EVERY } else { EXPIRY_EVERY };
         }
         tokio::time::timeout_at(report_at, published.changed()).await.ok();

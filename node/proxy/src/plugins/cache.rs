@@ -6,7 +6,7 @@ use octelium_actors::router::{Access, EffectiveConfig, Route, Routes, header_rul
 use octelium_http::Response;
 use octelium_plugins::cache::{self, Environment, Revalidation};
 
-use super::Gateway;
+use super::PluginHost;
 use crate::{
     Now, Proxy,
     context::RequestContext,
@@ -20,17 +20,17 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The configuration that the request is forwarded by. In phase PRE_AUTH that is known only if nothing is left to
 /// decide or to evaluate.
-fn config<'a>(gateway: &Gateway<'a>) -> Option<&'a Arc<EffectiveConfig>> {
-    gateway.config.or_else(|| {
-        let Route { config, access, rules, .. } = &**gateway.route;
+fn config<'a>(host: &PluginHost<'a>) -> Option<&'a Arc<EffectiveConfig>> {
+    host.config.or_else(|| {
+        let Route { config, access, rules, .. } = &**host.route;
         let config = config.as_ref().filter(|_| *access == Access::Anonymous && rules.is_empty())?;
         config.headers.as_ref().is_none_or(|rules| !rules.has_evals).then_some(config)
     })
 }
 
-pub(super) fn environment<'a>(gateway: &Gateway<'a>) -> Option<Environment<'a>> {
-    let Gateway { proxy, route, request, evaluated, .. } = *gateway;
-    let config = config(gateway)?;
+pub(super) fn environment<'a>(host: &PluginHost<'a>) -> Option<Environment<'a>> {
+    let PluginHost { proxy, route, request, evaluated, .. } = *host;
+    let config = config(host)?;
     let forwarded = config.headers.as_ref().map(|rules| rules.forwarded);
     Some(Environment {
         store: &proxy.views.cache,
@@ -42,7 +42,7 @@ pub(super) fn environment<'a>(gateway: &Gateway<'a>) -> Option<Environment<'a>> 
         forwarded_for: (forwarded == Some(Forwarded::Set)).then_some(&request.peer.ip),
         keeps_forwarded: forwarded == Some(Forwarded::Transparent),
         // With a Session, authentication has checked that.
-        is_cut_off: gateway.session.is_none() && proxy.view_age.is_too_old(),
+        is_cut_off: host.session.is_none() && proxy.view_age.is_too_old(),
         path: request.path(),
         started: request.started,
     })
@@ -70,12 +70,12 @@ pub fn finish(proxy: &Proxy, exchange: &mut Exchange, response: &mut Response) {
 }
 
 /// Sends a copy of the request in a task of its own. Nobody gets its response but the cache.
-pub(super) fn revalidate(gateway: &Gateway<'_>, Revalidation { effects, rank, body_bytes_max, permit }: Revalidation) {
-    let (proxy, route, routes) = (gateway.proxy.clone(), gateway.route.clone(), gateway.routes.clone());
-    let (config, headers) = (config(gateway).cloned(), gateway.evaluated.clone());
+pub(super) fn revalidate(host: &PluginHost<'_>, Revalidation { effects, rank, body_bytes_max, permit }: Revalidation) {
+    let (proxy, route, routes) = (host.proxy.clone(), host.route.clone(), host.routes.clone());
+    let (config, headers) = (config(host).cloned(), host.evaluated.clone());
     let mut exchange = Exchange {
-        request: gateway.request.copy(),
-        caller: gateway.caller.cloned(),
+        request: host.request.copy(),
+        caller: host.caller.cloned(),
         outcome: Outcome { config, headers, effects, ..Outcome::default() },
         epoch: proxy.in_flight.epoch(),
         guard: None,

@@ -7,7 +7,7 @@ use octelium_http::Body;
 use octelium_plugins::{Host, RequestEdits, RequestHead, Snapshot};
 use octelium_policy::{Context, Reads, Request, Value};
 
-use super::Gateway;
+use super::PluginHost;
 use crate::{Now, body, context::RequestContext, exchange};
 
 pub(super) struct RequestCopy {
@@ -18,9 +18,9 @@ pub(super) struct RequestCopy {
 }
 
 impl RequestCopy {
-    pub(super) fn new(gateway: &Gateway<'_>, edited: Option<(&RequestEdits, &Body)>) -> Self {
-        let mut request = gateway.request.copy();
-        gateway.replace_claims(&mut request.headers);
+    pub(super) fn new(host: &PluginHost<'_>, edited: Option<(&RequestEdits, &Body)>) -> Self {
+        let mut request = host.request.copy();
+        host.replace_claims(&mut request.headers);
         if let Some((edits, body)) = edited {
             edits.apply(&mut request.headers);
             if let Some(method) = edits.method() {
@@ -36,7 +36,7 @@ impl RequestCopy {
             }
         }
         request.buffered.take_if(|bytes| bytes.len() > body::POLICY_BYTES_MAX);
-        Self { request, route: gateway.route.clone(), session: gateway.session.cloned(), body_map: OnceCell::new() }
+        Self { request, route: host.route.clone(), session: host.session.cloned(), body_map: OnceCell::new() }
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) async fn serve(server: Rc<Server>, WorkerPart { socket, mut work, mut
         is_stopping.wait_for(|is_stopping| *is_stopping).await.ok(); // the worker holds the sender
         let _guard = ConnectionGuard::new(&server);
         drop(is_stopping);
-        server.parts.tunnels.gateway.stopped().await;
+        server.parts.tunnels.table.stopped().await;
     };
     let receiving = async {
         if let (Some(endpoint), Some(socket)) = (&server.parts.tunnels.endpoint, socket)

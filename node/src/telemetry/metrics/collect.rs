@@ -113,7 +113,7 @@ impl Sources {
         out.gauge(
             "octelium.tunnels",
             "Connected Sessions whose tunnel ends at this node",
-            whole(tunnels.gateway.count()),
+            whole(tunnels.table.count()),
         );
         out.gauge(
             "octelium.tunnel_buffer_bytes",

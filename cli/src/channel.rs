@@ -90,7 +90,7 @@ impl Error {
 ///
 /// # Errors
 /// If the trusted certificates can't be read, or a variable names no proxy that can be used.
-pub fn channel(settings: &Settings, request_timeout: Duration) -> anyhow::Result<Channel> {
+pub fn open(settings: &Settings, request_timeout: Duration) -> anyhow::Result<Channel> {
     if let Some(path) = &settings.proxy_socket {
         return socket(settings, path, request_timeout);
     }

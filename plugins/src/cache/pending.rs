@@ -29,7 +29,7 @@ use crate::{Answer, Call, EditError, Host, Origin, RequestEdits, Responding, Res
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// A request on its way to the upstream.
-pub(super) struct Fetch {
+pub(super) struct PendingResponse {
     store: Arc<Store>,
     scope: Arc<Scope>,
     key: Digest,
@@ -67,7 +67,7 @@ pub fn is_upstream_failure(code: Code) -> bool {
     )
 }
 
-impl Fetch {
+impl PendingResponse {
     pub fn new<H: Host>(
         lookup: &Lookup,
         reason: &'static str,
@@ -286,7 +286,7 @@ impl Fetch {
     }
 }
 
-impl ResponseStep for Fetch {
+impl ResponseStep for PendingResponse {
     fn respond<'a>(self: Box<Self>, answer: &'a mut Answer<'_>) -> Responding<'a> {
         self.finish(answer);
         Box::pin(std::future::ready(Ok(())))
