@@ -6,6 +6,9 @@ use prost::{Message, Name};
 use prost_types::Any;
 use tonic::{Code, Status};
 
+/// The [`ErrorInfo`] reason of a change that another one overtook. It may be sent again, with a new request id.
+pub const CONFLICT: &str = "CONFLICT";
+
 /// `google.rpc.Status`, as the trailer `grpc-status-details-bin` carries it.
 #[derive(Clone, PartialEq, Message)]
 struct RpcStatus {

@@ -201,9 +201,7 @@ async fn send(cluster: &mut Cluster, request: &mut ApplyRequest) -> anyhow::Resu
 }
 
 fn is_overtaken(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<rpc::Error>().is_some_and(|error| {
-        error.code() == tonic::Code::OutOfRange && error.to_string().contains("try again with another request id")
-    })
+    error.downcast_ref::<rpc::Error>().is_some_and(|error| error.reason() == Some(octelium_api::status::CONFLICT))
 }
 
 fn put(document: &Document) -> Change {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use octelium_actors::Views;
-use octelium_api::Object;
+use octelium_api::{Object, status};
 use octelium_consensus::{Command, Outcome, Replica, SealingKey, State};
 use tokio::sync::Mutex;
 use tonic::Code;
@@ -15,7 +15,7 @@ use crate::{
     clock::{Clock, Now, counted::Counted},
     containers::Runtime,
     plan::{Actor, Id, Plan, Proposal},
-    rejection::Rejection,
+    rejection::{Rejection, Violation},
 };
 
 /// How often a change is planned at most, if others come first.
@@ -165,9 +165,12 @@ impl Store {
                 Ok(Done { value, index, proposal })
             }
             Outcome::Conflict { kind, name, reason } => {
+                // Clients of 0.2.0 recognize it by this sentence.
                 let message =
                     format!("{kind} `{name}`: {reason}; nothing was changed, try again with another request id");
-                Err(Rejection::new(Code::OutOfRange, message).into())
+                let conflict =
+                    Violation { reason: status::CONFLICT, ..Violation::coded(Code::OutOfRange, "", message) };
+                Err(Rejection::from(conflict).into())
             }
         }
     }
