@@ -1,5 +1,6 @@
 //! Owners of changing state. Each follows the replicated state and publishes a view that requests read without waiting.
 
+pub mod access;
 pub mod cache;
 mod follow;
 pub mod membership;

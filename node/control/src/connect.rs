@@ -28,6 +28,7 @@ use octelium_api::{
     network,
     user::{self, ConnectRequest, ConnectionState, connect_response::Event, connection_state},
 };
+use octelium_policy::OwnedRequest;
 use octelium_tunnel::{Budget, Endpoint, Host, MOVES, MTU, PrivateKey, Tunnel, WireGuard};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot, watch::Sender};
@@ -40,7 +41,7 @@ use self::{
     served::Served,
     watch::Watch,
 };
-use crate::{Control, Inner, lockout};
+use crate::{Control, Inner};
 
 /// The operation of changes that tell of tunnels.
 pub(crate) const REPORT: &str = "connect";
@@ -160,8 +161,7 @@ pub(crate) async fn open(
     let table = inner.tunnels.get().filter(|table| !*table.is_stopping.borrow());
     let table = table.ok_or_else(|| Status::unavailable("this node starts or stops; connect again"))?;
     let (metadata, mut extensions, mut requests) = request.into_parts();
-    let (Some(arrival), Some(call)) = (extensions.remove::<Arrival>(), extensions.remove::<Arc<lockout::Call>>())
-    else {
+    let (Some(arrival), Some(call)) = (extensions.remove::<Arrival>(), extensions.remove::<Arc<OwnedRequest>>()) else {
         return Err(Status::unauthenticated("log in first"));
     };
     let options = Options::receive(&mut requests).await?;

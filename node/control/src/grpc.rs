@@ -15,9 +15,12 @@ use octelium_api::{
     user::main_service_server::MainServiceServer as UserServer,
 };
 use octelium_consensus::Replica;
+use octelium_policy::OwnedRequest;
 use tonic::{Status, body::Body, metadata::MetadataMap};
-use tonic_health::pb::health_server::HealthServer;
-use tonic_health::server::{HealthReporter, HealthService};
+use tonic_health::{
+    pb::health_server::HealthServer,
+    server::{HealthReporter, HealthService},
+};
 use tower::{Service, util::BoxCloneSyncService};
 
 use crate::{
@@ -180,7 +183,7 @@ pub fn actor<T>(request: &tonic::Request<T>, service: &str, method: &str) -> Res
         session: Some(caller.session_ref.clone()),
         user_uid: caller.user_uid.clone(),
         operation: format!("{service}/{method}"),
-        call: request.extensions().get::<Arc<lockout::Call>>().cloned(),
+        call: request.extensions().get::<Arc<OwnedRequest>>().cloned(),
         allows_lockout: flag(request.metadata(), lockout::ALLOWED)?,
         overrides_owner: false,
     })

@@ -3,13 +3,13 @@
 //! The author's next calls are decided as the gateway would decide them after the change, for the same Session and
 //! request and at the present time.
 
-use std::{borrow::Cow, cell::LazyCell, collections::HashSet, sync::Arc};
+use std::{cell::LazyCell, collections::HashSet, sync::Arc};
 
 use octelium_actors::{
+    access::{self, AccessDecision, Reason},
     context_of,
-    plans::policies_of,
     policies::PolicyCache,
-    router::{Access, Route, table},
+    router::{Route, table},
     sessions::{self, SessionEntry, gate},
 };
 use octelium_api::{
@@ -17,7 +17,7 @@ use octelium_api::{
     name::{self, API_NAMESPACE, API_SERVICE},
 };
 use octelium_consensus::{Command, State, Write, state};
-use octelium_policy::{Effect, Grpc, Map, Origin, Reason, Request, RuleId, Value, decide};
+use octelium_policy::{Grpc, Origin, OwnedRequest, RuleId};
 use tonic::Code;
 
 use crate::{
@@ -44,132 +44,6 @@ const READ: Grpc<'static> = Grpc {
     method: "GetClusterConfig",
 };
 
-/// What policies see of a call, apart from its caller and its method.
-#[derive(Debug)]
-pub struct Call {
-    ip: String,
-    host: String,
-    scheme: String,
-    protocol: String,
-    headers: Value,
-    headers_all: Value,
-}
-
-impl Call {
-    /// Copies what stays the same in later calls of the client.
-    pub fn of(request: &dyn Request) -> Self {
-        Self {
-            ip: request.ip().to_owned(),
-            host: request.host().to_owned(),
-            scheme: request.scheme().to_owned(),
-            protocol: request.protocol().to_owned(),
-            headers: request.headers().clone(),
-            headers_all: request.headers_all().clone(),
-        }
-    }
-
-    /// Whether gates and policies would allow the client to call `method` now. `api` is the API's Service.
-    pub(crate) fn is_allowed(&self, method: Grpc<'_>, api: &Route, session: &SessionEntry, now: Now) -> bool {
-        let call = NextCall::new(self, method);
-        let context = context_of(api, Some(session), Some(&call), now.unix_nanos());
-        gate::closed_for_request(session, api.is_public, &api.reference.name, Some(method)).is_none()
-            && decide(policies_of(api, Some(session)).into_iter().map(AsRef::as_ref), &context).effect == Effect::Allow
-    }
-}
-
-/// The client's next call: the present one, with another method.
-struct NextCall<'a> {
-    call: &'a Call,
-    method: Grpc<'a>,
-    path: String,
-    nothing: Value,
-}
-
-impl<'a> NextCall<'a> {
-    fn new(call: &'a Call, method: Grpc<'a>) -> Self {
-        let path = format!("/{}/{}", method.service_full_name, method.method);
-        Self { call, method, path, nothing: Value::Map(Arc::new(Map::default())) }
-    }
-}
-
-impl Request for NextCall<'_> {
-    fn ip(&self) -> &str {
-        &self.call.ip
-    }
-
-    fn method(&self) -> &'static str {
-        "POST"
-    }
-
-    fn path(&self) -> &str {
-        &self.path
-    }
-
-    fn uri(&self) -> &str {
-        &self.path
-    }
-
-    fn host(&self) -> &str {
-        &self.call.host
-    }
-
-    fn scheme(&self) -> &str {
-        &self.call.scheme
-    }
-
-    fn protocol(&self) -> &str {
-        &self.call.protocol
-    }
-
-    fn size(&self) -> i64 {
-        -1
-    }
-
-    fn header(&self, name: &str) -> Option<Cow<'_, str>> {
-        let Value::Map(headers) = &self.call.headers else { return None };
-        match headers.get(name)? {
-            Value::String(text) => Some(Cow::Borrowed(text)),
-            _ => None,
-        }
-    }
-
-    fn headers(&self) -> &Value {
-        &self.call.headers
-    }
-
-    fn headers_all(&self) -> &Value {
-        &self.call.headers_all
-    }
-
-    fn query_param(&self, _: &str) -> Option<Cow<'_, str>> {
-        None
-    }
-
-    fn query_params(&self) -> &Value {
-        &self.nothing
-    }
-
-    fn query_params_all(&self) -> &Value {
-        &self.nothing
-    }
-
-    fn shows_body(&self) -> bool {
-        false
-    }
-
-    fn body(&self) -> Option<&[u8]> {
-        None
-    }
-
-    fn body_map(&self) -> Option<&Value> {
-        None
-    }
-
-    fn grpc(&self) -> Option<Grpc<'_>> {
-        Some(self.method)
-    }
-}
-
 /// Refuses a change after which its author couldn't call a method any more that it may call now: the method of this
 /// very call, `Apply`, or `GetClusterConfig`.
 ///
@@ -188,7 +62,7 @@ pub fn check(before: &State, change: &Proposal, actor: &Actor, now: Now, domain:
     let access_after = ApiAccess::at(&after, session, domain);
     let access_before = LazyCell::new(|| ApiAccess::at(before, session, domain));
     for method in [Some(APPLY), Some(READ), own].into_iter().flatten() {
-        let next = NextCall::new(call, method);
+        let next = call.calling(method);
         // A call that is denied already isn't lost by this change.
         let Err(denial) = access_after.decide(&next, now) else { continue };
         let Ok(allowed_by) = access_before.decide(&next, now) else { continue };
@@ -297,33 +171,25 @@ impl ApiAccess {
     }
 
     /// The rule that allows the call; `None` if it is allowed without one.
-    fn decide(&self, request: &NextCall<'_>, now: Now) -> Result<Option<String>, Denial> {
+    fn decide(&self, request: &OwnedRequest, now: Now) -> Result<Option<String>, Denial> {
         let denied = |text: String| Err(Denial { text, is_by_default: false });
         let Some(route) = &self.route else { return denied("as the Service of the API is gone".to_owned()) };
         let Some(session) = &self.session else { return denied("as your Session is gone".to_owned()) };
-        if route.access == Access::Anonymous {
-            return Ok(None);
-        }
-        if let Some(why) = gate::ended(session, now.unix()).map(gate::End::reason) {
-            return denied(format!("as {why}"));
-        }
-        if let Some(gate) = gate::closed_for_request(session, route.is_public, &route.reference.name, request.grpc()) {
-            return denied(format!("for {}", gate.name()));
-        }
-        let context = context_of(route, Some(session.as_ref()), Some(request), now.unix_nanos());
-        let policies = policies_of(route, Some(session.as_ref()));
-        let decision = decide(policies.iter().map(|policy| &***policy), &context);
-        match (decision.effect, decision.reason) {
-            (Effect::Allow, Reason::PolicyMatch { rule, .. }) => Ok(Some(of_rule(&rule))),
-            (Effect::Allow, _) => Ok(None),
-            (Effect::Deny, Reason::PolicyMatch { rule, error }) => {
+        let context = context_of(route, Some(session), Some(request), now.unix_nanos());
+        let AccessDecision { is_allowed, reason } = access::decide(route, Some(session), &context);
+        match (reason, gate::ended(session, now.unix())) {
+            (Reason::Anonymous | Reason::CorsPreflight, _) => Ok(None),
+            (_, Some(end)) => denied(format!("as {}", end.reason())),
+            (Reason::Gate(gate), _) => denied(format!("for {}", gate.name())),
+            (Reason::PolicyMatch { rule, .. }, _) if is_allowed => Ok(Some(of_rule(&rule))),
+            (Reason::PolicyMatch { rule, error }, _) => {
                 let error = error.map(|error| format!(", which fails: {error}")).unwrap_or_default();
                 denied(format!("by {}{error}", of_rule(&rule)))
             }
-            (Effect::Deny, Reason::BudgetExceeded { origin, .. }) => {
+            (Reason::PolicyBudget { origin, .. }, _) => {
                 denied(format!("as the policies cost too much to evaluate, at {}", of_policy(&origin)))
             }
-            (Effect::Deny, Reason::NoPolicyMatch) => {
+            (Reason::NoPolicyMatch { .. }, _) => {
                 Err(Denial { text: "as no rule would allow it".to_owned(), is_by_default: true })
             }
         }

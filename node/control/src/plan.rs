@@ -14,22 +14,21 @@ use std::{
 
 use octelium_api::{Kind, Object, kubernetes, meta::ObjectReference};
 use octelium_consensus::{Expected, State, Stored, Write};
+use octelium_policy::OwnedRequest;
 use tonic::Code;
 use uuid::Uuid;
 use zeroize::Zeroizing;
-
-pub use derive::{MANAGED_PORT, lasting_reference};
-pub use guard::MISSING_REFERENCE;
-pub use ownership::is_untouched_config;
-pub use proposal::Proposal;
 
 use crate::{
     clock::Now,
     containers::{Runtime, admission},
     draft::Draft,
-    lockout,
     rejection::{Rejection, Violation},
 };
+pub use derive::{MANAGED_PORT, lasting_reference};
+pub use guard::MISSING_REFERENCE;
+pub use ownership::is_untouched_config;
+pub use proposal::Proposal;
 
 /// Who changes something.
 #[derive(Debug, Clone, Default)]
@@ -41,7 +40,7 @@ pub struct Actor {
     /// The full gRPC method without the leading slash.
     pub operation: String,
     /// The present call, as policies see it; `None` where nobody calls.
-    pub call: Option<Arc<lockout::Call>>,
+    pub call: Option<Arc<OwnedRequest>>,
     /// Whether it may shut its own User out.
     pub allows_lockout: bool,
     /// Whether it may change and delete what Kubernetes owns. What it puts loses its owner.

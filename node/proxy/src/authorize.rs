@@ -1,18 +1,26 @@
-//! Gates in their order, then policies; nothing allows by default.
+//! Authenticates, strips credentials and decides: the steps that requests to Services, calls of the control API and
+//! the gateway's own endpoints share.
 
 use std::{cell::RefCell, sync::Arc};
 
 use octelium_actors::{
-    plans::{Plans, policies_of},
-    router::{Access, Route},
-    sessions::{SessionEntry, gate},
+    access::{self, AccessDecision},
+    context_of,
+    plans::Plans,
+    router::{Access, Route, Routes},
+    sessions::SessionEntry,
     subject,
 };
-use octelium_policy::{Context, Effect, decide};
+use octelium_http::Headers;
+use octelium_policy::{Context, Grpc};
 
 use super::{
+    Now, Proxy, authenticate,
     context::RequestContext,
-    decision::{AccessDecision, Reason},
+    exchange::Exchange,
+    respond::{Code, Rejection},
+    scrub, strip_credentials,
+    view_age::ViewAge,
 };
 
 thread_local! {
@@ -20,41 +28,69 @@ thread_local! {
     static PLANS: RefCell<Plans> = RefCell::default();
 }
 
-/// The decision for an anonymous Service.
-pub const ANONYMOUS: AccessDecision = AccessDecision { is_allowed: true, reason: Reason::Anonymous };
+/// Finds the caller's Session, if `access` asks for one. Nobody after this sees the credential.
+#[inline]
+pub(crate) fn identify(
+    proxy: &Proxy,
+    exchange: &mut Exchange,
+    access: Access,
+    routes: &Routes,
+    view_age: &ViewAge,
+    now: Now,
+) -> Result<(), Rejection> {
+    authenticate::identify(exchange, access, routes, &proxy.views.sessions, &proxy.token_verifier, view_age, now.unix)?;
+    hide_credentials(&mut exchange.request.headers, proxy, routes);
+    Ok(())
+}
+
+/// Takes away what no rule, expression or upstream may see of a request.
+pub(crate) fn hide_credentials(headers: &mut Headers, proxy: &Proxy, routes: &Routes) {
+    strip_credentials::from_request(headers, &proxy.token_verifier, routes);
+    // Rules must not depend on headers that the upstream won't get.
+    scrub::remove_connection_options(headers);
+}
 
 /// Decides about a request whose caller is known (or needn't be).
-pub fn decide_request(
-    session: Option<&Arc<SessionEntry>>,
-    route: &Arc<Route>,
-    context: &RequestContext<'_>,
-    now_unix_nanos: i64,
-) -> AccessDecision {
-    use octelium_policy::Request;
-    if route.access == Access::Anonymous {
-        return ANONYMOUS;
-    }
-    if let Some(session) = session
-        && let Some(gate) = gate::closed_for_request(session, route.is_public, &route.reference.name, context.grpc())
-    {
-        return AccessDecision { is_allowed: false, reason: Reason::Gate(gate) };
-    }
-    let seen = octelium_actors::context_of(route, session.map(AsRef::as_ref), Some(context), now_unix_nanos);
-    PLANS.with_borrow_mut(|plans| plans.decide(route, session, &seen)).into()
+pub(crate) fn decide(route: &Arc<Route>, session: Option<&Arc<SessionEntry>>, context: &Context<'_>) -> AccessDecision {
+    PLANS.with_borrow_mut(|plans| access::decide_by_plan(plans, route, session, context))
+}
+
+/// Notes a decision for the record, and refuses unless it allows.
+#[inline]
+pub(crate) fn enforce(exchange: &mut Exchange, decision: AccessDecision) -> Result<(), Rejection> {
+    let decision = exchange.outcome.decision.insert(decision);
+    if decision.is_allowed { Ok(()) } else { Err(Rejection::new(Code::Denied, decision.reason.name())) }
+}
+
+/// Admits a request as a call of `method` of the control API, whose Service is `api`.
+///
+/// # Errors
+/// [`Code::Denied`] if the caller may not call it; another code if there is no valid Session.
+pub fn api_call(
+    proxy: &Proxy,
+    exchange: &mut Exchange,
+    (api, method): (&Arc<Route>, Grpc<'_>),
+    routes: &Routes,
+    view_age: &ViewAge,
+    now: Now,
+) -> Result<(), Rejection> {
+    identify(proxy, exchange, Access::Session, routes, view_age, now)?;
+    let decision = {
+        let (request, session) = (RequestContext::new(&exchange.request, Some(method)), exchange.session());
+        decide(api, session, &context_of(api, session.map(AsRef::as_ref), Some(&request), now.unix_nanos))
+    };
+    enforce(exchange, decision)
 }
 
 /// Decides an allowed request again, with `ctx.upstream` set to the connected Session that would serve it.
-pub fn allows_upstream(
+pub(crate) fn allows_upstream(
     session: Option<&Arc<SessionEntry>>,
     route: &Route,
-    context: &RequestContext<'_>,
+    request: &RequestContext<'_>,
     upstream: &SessionEntry,
     now_unix_nanos: i64,
 ) -> bool {
     let (session, upstream) = (session.map(AsRef::as_ref), subject::upstream_of(upstream));
-    let seen = octelium_actors::context_of(route, session, Some(context), now_unix_nanos);
-    // Without a plan, which has taken `ctx.upstream` for missing.
-    let policies = policies_of(route, session).into_iter().map(AsRef::as_ref);
-    route.access == Access::Anonymous
-        || decide(policies, &Context { upstream: Some(&upstream), ..seen }).effect == Effect::Allow
+    let context = context_of(route, session, Some(request), now_unix_nanos);
+    access::decide(route, session, &Context { upstream: Some(&upstream), ..context }).is_allowed
 }

@@ -3,12 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
-use octelium_actors::router::{Route, Routes};
+use octelium_actors::{
+    access::{AccessDecision, Reason},
+    router::{Route, Routes},
+};
 use octelium_api::origin::Origin;
 use octelium_http::{Headers, Response};
 
 use super::{
-    decision::{AccessDecision, Reason},
     exchange::Exchange,
     respond::{Code, Rejection},
 };

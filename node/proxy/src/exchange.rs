@@ -4,6 +4,7 @@ use std::{borrow::Cow, cell::OnceCell, net::IpAddr, rc::Rc, sync::Arc, time::Sys
 
 use http::{Method, Version};
 use octelium_actors::{
+    access::AccessDecision,
     router::{EffectiveConfig, Route, Routes},
     sessions::{ConnectionId, SessionEntry, entry::LiveToken},
 };
@@ -22,7 +23,6 @@ use super::{
     body::Reservation,
     canonicalize,
     cors::CorsRequest,
-    decision::AccessDecision,
     header_rules::EvaluatedHeaders,
     hex,
     in_flight::RevocationGuard,

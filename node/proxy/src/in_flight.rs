@@ -404,7 +404,8 @@ fn decide(
         None
     };
     let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
-    let decision = authorize::decide_request(session, route, &context, now.unix_nanos);
+    let seen = octelium_actors::context_of(route, session.map(AsRef::as_ref), Some(&context), now.unix_nanos);
+    let decision = authorize::decide(route, session, &seen);
     if !decision.is_allowed {
         return Err(withdrawn(decision.reason.name()));
     }

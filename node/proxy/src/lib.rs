@@ -12,7 +12,6 @@ pub mod configure;
 pub mod context;
 mod cors;
 pub mod counts;
-pub mod decision;
 pub mod downstream;
 pub mod exchange;
 pub mod forward;

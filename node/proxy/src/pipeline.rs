@@ -3,7 +3,10 @@
 use std::{rc::Rc, sync::Arc};
 
 use http::{HeaderValue, header};
-use octelium_actors::router::{Access, Route, Routes};
+use octelium_actors::{
+    access,
+    router::{Access, Route, Routes},
+};
 use octelium_http::{Body, Request, Response};
 use octelium_http1::{Handler, MalformedRequest};
 use tokio::time::{Instant, timeout_at};
@@ -11,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy,
     access_log::capture,
-    authenticate, authorize, body, configure,
+    authorize, body, configure,
     context::RequestContext,
     cors,
     exchange::{self, Exchange, Outcome},
@@ -20,7 +23,7 @@ use super::{
     plugins,
     respond::{self, Code, Rejection},
     response_guard::{self, ResponseGuard, ResponseSummary},
-    scrub, strip_credentials,
+    strip_credentials,
     telemetry::timeline::Timeline,
     trace::Trace,
 };
@@ -155,12 +158,10 @@ async fn run(
         return Ok(response);
     }
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
-    let Proxy { views, token_verifier, view_age, .. } = &**proxy;
-    authenticate::identify(exchange, route.access, routes, &views.sessions, token_verifier, view_age, now.unix)?;
+    authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now)?;
     exchange.charge()?;
     // From here on the guard ends the request when its caller loses access.
     exchange.guard = Some(proxy.in_flight.enter(exchange, route));
-    hide_credentials(&mut exchange.request.headers, proxy, routes);
     // Only now: an unauthenticated caller can't make us buffer.
     let reads = exchange.session().map_or(route.reads, |session| route.reads | session.reads);
     grpc::check_encoding(&exchange.request, route, reads)?;
@@ -169,12 +170,12 @@ async fn run(
     let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
     // Gates, then policies, then which configuration: all on the same request.
     let (decision, config, headers, selected) = if is_settled(route) {
-        (authorize::ANONYMOUS, Ok(route.config.clone()), Ok(EvaluatedHeaders::default()), Ok(Vec::new()))
+        (access::ANONYMOUS, Ok(route.config.clone()), Ok(EvaluatedHeaders::default()), Ok(Vec::new()))
     } else {
         let context = RequestContext::new(&exchange.request, None);
-        let decision = authorize::decide_request(exchange.session(), route, &context, now.unix_nanos);
         let session = exchange.session().map(AsRef::as_ref);
         let seen = octelium_actors::context_of(route, session, Some(&context), now.unix_nanos);
+        let decision = authorize::decide(route, exchange.session(), &seen);
         let config =
             if decision.is_allowed { configure::choose(route, &seen, &proxy.generated_configs) } else { Ok(None) };
         let (headers, selected) = match &config {
@@ -187,11 +188,7 @@ async fn run(
     };
     // The rest may take long, and others need the room.
     body::drop_map(exchange);
-    let (is_allowed, cause) = (decision.is_allowed, decision.reason.name());
-    exchange.outcome.decision = Some(decision);
-    if !is_allowed {
-        return Err(Rejection::new(Code::Denied, cause));
-    }
+    authorize::enforce(exchange, decision)?;
     let config = config?;
     exchange.outcome.config = config.clone();
     if let Some(config) = config.as_ref().filter(|_| proxy.access_log.is_on()) {
@@ -243,7 +240,7 @@ async fn pre_auth(
     let reads_headers = route.pre_auth.iter().any(octelium_plugins::Plugin::sees_headers);
     let received = reads_headers.then(|| exchange.request.headers.clone());
     if reads_headers {
-        hide_credentials(&mut exchange.request.headers, proxy, routes);
+        authorize::hide_credentials(&mut exchange.request.headers, proxy, routes);
     }
     let selected = {
         let context = RequestContext::new(&exchange.request, None);
@@ -256,16 +253,9 @@ async fn pre_auth(
     }
     if response.is_some() {
         // For everybody: nobody was asked who he is.
-        exchange.outcome.decision = Some(authorize::ANONYMOUS);
+        exchange.outcome.decision = Some(access::ANONYMOUS);
     }
     Ok(response)
-}
-
-/// Takes away what no rule, expression or upstream may see of a request.
-fn hide_credentials(headers: &mut octelium_http::Headers, proxy: &Proxy, routes: &Routes) {
-    strip_credentials::from_request(headers, &proxy.token_verifier, routes);
-    // Rules must not depend on headers that the upstream won't get.
-    scrub::remove_connection_options(headers);
 }
 
 /// Whether nothing has to be evaluated: nobody is asked for anything, and there is one configuration without expressions.

@@ -20,11 +20,12 @@ use futures_util::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use http_body::Frame;
-use octelium_actors::router::Access;
+use octelium_actors::access::ANONYMOUS;
 use octelium_api::descriptor;
-use octelium_control::{Caller, ClientInfo, PrivateCause, connect::Arrival, lockout};
+use octelium_control::{Caller, ClientInfo, PrivateCause, connect::Arrival};
 use octelium_http::{Body, BodyError, Request, Response, Source};
 use octelium_http1::{Drain, Handler, MalformedRequest};
+use octelium_policy::OwnedRequest;
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy, authenticate, authorize,
     context::RequestContext,
@@ -32,7 +33,6 @@ use octelium_proxy::{
     grpc,
     respond::{self, Rejection},
     response_guard::{self, ResponseGuard},
-    strip_credentials,
 };
 use tokio::{
     sync::{Semaphore, mpsc},
@@ -131,7 +131,7 @@ async fn call(api: &Api, request: Request) -> Response {
     // The control plane refuses a change that would lock its author out. It tests this with a call like the present
     // one.
     let lockout_call = (!is_login && !is_read)
-        .then(|| Arc::new(lockout::Call::of(&RequestContext::new(&exchange.request, grpc::parse_path(&path)))));
+        .then(|| Arc::new(OwnedRequest::of(&RequestContext::new(&exchange.request, grpc::parse_path(&path)))));
     let client = ClientInfo { ip: exchange.request.peer.ip.to_string(), user_agent: user_agent.unwrap_or_default() };
     scrub(&mut headers);
     let (sender, arriving) = mpsc::channel(1);
@@ -319,27 +319,17 @@ fn admit(proxy: &Proxy, exchange: &mut Exchange, path: &str, now: Now) -> Result
     };
     exchange.request.route = Some(route.clone());
     if name.package == AUTH_PACKAGE {
-        let reason = octelium_proxy::decision::Reason::Anonymous;
-        exchange.outcome.decision = Some(octelium_proxy::decision::AccessDecision { is_allowed: true, reason });
+        exchange.outcome.decision = Some(ANONYMOUS);
         return Ok(None);
     }
-    let unauthenticated = |rejection| {
-        refused(Code::Unauthenticated, "a valid access token is needed: log in with `octeliumctl login`", rejection)
-    };
-    let Proxy { views, token_verifier, .. } = proxy;
-    authenticate::identify(exchange, Access::Session, &routes, &views.sessions, token_verifier, view_age, now.unix)
-        .map_err(unauthenticated)?;
-    strip_credentials::from_request(&mut exchange.request.headers, &proxy.token_verifier, &routes);
-    let decision = {
-        let context = RequestContext::new(&exchange.request, Some(name));
-        authorize::decide_request(exchange.session(), &route, &context, now.unix_nanos)
-    };
-    let is_allowed = decision.is_allowed;
-    let cause = decision.reason.name();
-    exchange.outcome.decision = Some(decision);
-    if !is_allowed {
-        let message = format!("a policy does not allow this (decision {})", exchange.request.id);
-        return Err(refused(Code::PermissionDenied, &message, Rejection::new(respond::Code::Denied, cause)));
+    if let Err(rejection) = authorize::api_call(proxy, exchange, (&route, name), &routes, view_age, now) {
+        let (code, message) = match rejection.code {
+            respond::Code::Denied => {
+                (Code::PermissionDenied, &*format!("a policy does not allow this (decision {})", exchange.request.id))
+            }
+            _ => (Code::Unauthenticated, "a valid access token is needed: log in with `octeliumctl login`"),
+        };
+        return Err(refused(code, message, rejection));
     }
     let session = exchange.session().map(|session| Caller {
         session_uid: session.reference.uid.clone(),

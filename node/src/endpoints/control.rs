@@ -4,18 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, Version};
-use octelium_actors::router::{Access, Routes};
+use octelium_actors::{access::ANONYMOUS, router::Routes};
 use octelium_control::{ClientInfo, Control, PrivateCause, oauth2};
 use octelium_http::{Body, CollectError, Response};
 use octelium_proxy::{
-    BUILT_IN_TIMEOUT, Now, Proxy, authenticate, authorize,
+    BUILT_IN_TIMEOUT, Now, Proxy, authorize,
     built_in::{BuiltInEndpoints, ResponseFuture},
-    context::RequestContext,
-    decision::{AccessDecision, Reason},
     exchange::Exchange,
     grpc,
     respond::{Code, Rejection},
-    strip_credentials,
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -104,7 +101,7 @@ impl ControlEndpoints {
         if endpoint != Endpoint::Metadata {
             proxy.view_age.check()?;
         }
-        exchange.outcome.decision = Some(AccessDecision { is_allowed: true, reason: Reason::Anonymous });
+        exchange.outcome.decision = Some(ANONYMOUS);
         match (&exchange.request.method, endpoint) {
             (&Method::GET, Endpoint::Metadata) => Ok(self.control.oauth2_metadata().map(Body::full).into()),
             (&Method::POST, Endpoint::Introspect) => match may_introspect_all(proxy, exchange, routes, now) {
@@ -235,17 +232,10 @@ fn may_introspect_all(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, n
     let route = routes.api.clone().ok_or_else(missing)?;
     exchange.request.route = Some(route.clone());
     exchange.outcome.decision = None;
-    let Proxy { views, token_verifier, view_age, .. } = proxy;
-    authenticate::identify(exchange, Access::Session, routes, &views.sessions, token_verifier, view_age, now.unix)?;
+    let method = grpc::parse_path(INTROSPECT).expect("it names a method");
     let received = exchange.request.headers.clone();
-    strip_credentials::from_request(&mut exchange.request.headers, &proxy.token_verifier, routes);
-    let decision = {
-        let context = RequestContext::new(&exchange.request, grpc::parse_path(INTROSPECT));
-        authorize::decide_request(exchange.session(), &route, &context, now.unix_nanos)
-    };
+    authorize::api_call(proxy, exchange, (&route, method), routes, &proxy.view_age, now)?;
     // The endpoint itself reads the credentials again.
     exchange.request.headers = received;
-    let (is_allowed, cause) = (decision.is_allowed, decision.reason.name());
-    exchange.outcome.decision = Some(decision);
-    if is_allowed { Ok(true) } else { Err(Rejection::new(Code::Denied, cause)) }
+    Ok(true)
 }

@@ -2,12 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use octelium_actors::sessions::{ConnectionId, SessionEntry, entry::LiveToken, gate};
+use octelium_actors::{
+    access, context_of,
+    sessions::{ConnectionId, SessionEntry, entry::LiveToken, gate},
+};
 use octelium_api::{
     core::session::status::last_connection::Reason,
     user::connect_response::{DeleteGateway, Disconnect, Event},
 };
-use octelium_policy::Grpc;
+use octelium_policy::{Grpc, OwnedRequest};
 use octelium_tunnel::{End, Tunnel};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -16,7 +19,7 @@ use tokio::{
 use tonic::Status;
 
 use super::{TunnelTable, call::Outgoing, drain, report::Change, served::Served};
-use crate::{Inner, lockout};
+use crate::Inner;
 
 const CONNECT: Grpc<'static> = Grpc {
     package: "octelium.api.main.user.v1",
@@ -44,7 +47,7 @@ pub(super) struct Watch {
     pub(super) events: mpsc::Sender<Outgoing>,
     pub(super) served: Served,
     /// What policies see of the call, and its access token.
-    pub(super) call: Arc<lockout::Call>,
+    pub(super) call: Arc<OwnedRequest>,
     pub(super) token: LiveToken,
     pub(super) is_stopping: watch::Receiver<bool>,
     /// See [`octelium_tunnel::MOVES`].
@@ -141,7 +144,7 @@ async fn guard(
     inner: &Inner,
     table: &TunnelTable,
     id: ConnectionId,
-    call: &lockout::Call,
+    call: &OwnedRequest,
     mut token: LiveToken,
     is_kept: impl Fn(&Ending) -> bool,
 ) -> Ending {
@@ -171,7 +174,9 @@ async fn guard(
             Arc::ptr_eq(known, &session) && Arc::ptr_eq(of, &api) && at.elapsed() < DECIDE_EVERY
         });
         if !is_decided {
-            if !call.is_allowed(CONNECT, &api, &session, now) {
+            let call = call.calling(CONNECT);
+            let context = context_of(&api, Some(&session), Some(&call), now.unix_nanos());
+            if !access::decide(&api, Some(&session), &context).is_allowed {
                 return Ending::Revoked(Status::permission_denied("this Session may not be connected any more"));
             }
             decided = Some((session, api, Instant::now()));

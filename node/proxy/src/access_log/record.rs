@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use http::Version;
-use octelium_actors::{router::Access, sessions::Gate};
+use octelium_actors::{access::Reason, router::Access, sessions::Gate};
 use octelium_api::Reference;
 use octelium_http::Headers;
 use octelium_http1::MalformedRequest;
@@ -11,7 +11,6 @@ use octelium_policy::{EvalError, Origin, RuleId};
 
 use super::members::Members;
 use crate::{
-    decision::Reason,
     exchange::{Exchange, Id, Peer},
     grpc::{
         self,

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use http::{Method, Version};
-use octelium_actors::router::{Scheme, Upstream};
+use octelium_actors::{
+    access::Reason,
+    router::{Scheme, Upstream},
+};
 use octelium_api::name::API_SERVICE;
 use octelium_policy::Origin;
 use octelium_telemetry::{
@@ -18,7 +21,7 @@ use super::{
     timeline::{Ending, Operation},
     unix_nanos,
 };
-use crate::{decision::Reason, forward, grpc};
+use crate::{forward, grpc};
 
 /// Whether the exchange is sampled, or was denied, failed or slow.
 pub(super) fn are_wanted(finished: &Finished<'_>, slow: Duration) -> bool {

@@ -1,9 +1,53 @@
-//! What was decided about a request and why, for its access-log record.
+//! The one way in which access is decided: gates in their order, then policies. Nothing allows by default.
 
 use std::sync::Arc;
 
-use octelium_actors::sessions::Gate;
-use octelium_policy::{Decision, Effect, EvalError, Origin, RuleId};
+use octelium_policy::{Context, Decision, Effect, EvalError, Origin, Request, RuleId};
+
+use crate::{
+    plans::{Plans, policies_of},
+    router::{Access, Route},
+    sessions::{Gate, SessionEntry, gate},
+};
+
+/// The decision for a Service or an endpoint that anybody may use.
+pub const ANONYMOUS: AccessDecision = AccessDecision { is_allowed: true, reason: Reason::Anonymous };
+
+/// Decides about a request. `context` is what [`crate::context_of`] makes of it, its Service and its Session.
+pub fn decide(route: &Route, session: Option<&SessionEntry>, context: &Context<'_>) -> AccessDecision {
+    gates_then(route, session, context, || {
+        octelium_policy::decide(policies_of(route, session).into_iter().map(AsRef::as_ref), context)
+    })
+}
+
+/// The same, faster for callers who ask often. Plans take `ctx.upstream` for missing.
+#[inline]
+pub fn decide_by_plan(
+    plans: &mut Plans,
+    route: &Arc<Route>,
+    session: Option<&Arc<SessionEntry>>,
+    context: &Context<'_>,
+) -> AccessDecision {
+    gates_then(route, session.map(AsRef::as_ref), context, || plans.decide(route, session, context))
+}
+
+#[inline]
+fn gates_then(
+    route: &Route,
+    session: Option<&SessionEntry>,
+    context: &Context<'_>,
+    policies: impl FnOnce() -> Decision,
+) -> AccessDecision {
+    if route.access == Access::Anonymous {
+        return ANONYMOUS;
+    }
+    let method = context.request.and_then(Request::grpc);
+    match session.and_then(|session| gate::closed_for_request(session, route.is_public, &route.reference.name, method))
+    {
+        Some(gate) => AccessDecision { is_allowed: false, reason: Reason::Gate(gate) },
+        None => policies().into(),
+    }
+}
 
 /// Whether a request is allowed, and why.
 #[derive(Debug, Clone)]
