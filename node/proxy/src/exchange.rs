@@ -26,6 +26,7 @@ use super::{
     header_rules::EvaluatedHeaders,
     hex,
     in_flight::RevocationGuard,
+    protocol::Protocol,
     respond::{Code, ErrorFormat, Rejection},
     share::{self, Owner},
     telemetry::timeline::Timeline,
@@ -127,8 +128,8 @@ pub struct Request {
     pub body_map: Option<Value>,
     /// Set if a page of another origin asks.
     pub cors: Option<Box<CorsRequest>>,
-    /// Set if it is a gRPC call to a Service of that mode.
-    pub grpc: Option<super::grpc::Call>,
+    /// Its protocol.
+    pub protocol: Protocol,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
     /// The connected Session that it was sent to last.
@@ -175,6 +176,10 @@ pub struct Outcome {
     pub capture: Option<Box<Capture>>,
     /// Whether it is a WebSocket, an event stream or a forwarded gRPC call. These have an opening record.
     pub is_stream: bool,
+    /// Whether a plugin gave the response.
+    pub is_from_plugin: bool,
+    /// Whether it is a copy that a plugin sends. That has no records.
+    pub is_background: bool,
 }
 
 /// A request's target, and where its path ends.

@@ -11,7 +11,7 @@ pub mod timeout;
 pub mod web;
 
 use http::{Method, Version, header};
-use octelium_actors::router::{Route, Routes};
+use octelium_actors::router::Routes;
 use octelium_api::core::service::spec::Mode;
 use octelium_http::Headers;
 use octelium_policy::{Grpc, Reads};
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 pub(crate) use self::response::respond;
 use crate::{
     exchange::Request,
+    protocol::Protocol,
     respond::{Code, ErrorFormat, Rejection},
 };
 
@@ -30,7 +31,7 @@ const PREFIX_BYTES: usize = 5;
 #[derive(Debug, Clone, Copy)]
 pub struct Call {
     /// How the caller wants its response.
-    protocol: Protocol,
+    variant: Variant,
     /// When its `grpc-timeout` is over.
     deadline: Option<Instant>,
     /// The HTTP/2 error code with which the upstream or the caller reset it.
@@ -38,14 +39,14 @@ pub struct Call {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Protocol {
+enum Variant {
     Native,
     Web,
     /// gRPC-Web in base64.
     WebText,
 }
 
-impl Protocol {
+impl Variant {
     fn media_type(self) -> &'static [u8] {
         match self {
             Self::Native => b"application/grpc",
@@ -54,21 +55,21 @@ impl Protocol {
         }
     }
 
-    /// The protocol that a header names, and what follows, such as `+proto`.
+    /// The variant that a header names, and what follows, such as `+proto`.
     fn of<'a>(headers: &'a Headers, name: &str) -> Option<(Self, &'a [u8])> {
         let value = headers.get(name)?;
         // Nearly every call spells it like this, and comparing without case is slow.
         if let Some(suffix @ ([] | [b'+', ..])) = value.strip_prefix(Self::Native.media_type()) {
             return Some((Self::Native, suffix));
         }
-        [Self::Native, Self::Web, Self::WebText].into_iter().find_map(|protocol| {
-            let (start, suffix) = value.split_at_checked(protocol.media_type().len())?;
+        [Self::Native, Self::Web, Self::WebText].into_iter().find_map(|variant| {
+            let (start, suffix) = value.split_at_checked(variant.media_type().len())?;
             let is_whole = matches!(suffix.first(), None | Some(b'+' | b';'));
-            (is_whole && start.eq_ignore_ascii_case(protocol.media_type())).then_some((protocol, suffix))
+            (is_whole && start.eq_ignore_ascii_case(variant.media_type())).then_some((variant, suffix))
         })
     }
 
-    /// Makes the content type that of this protocol. The format of the messages stays.
+    /// Makes the content type that of this variant. The format of the messages stays.
     fn set_content_type(self, headers: &mut Headers) {
         let value = match Self::of(headers, "content-type") {
             Some((found, _)) if found == self => return,
@@ -83,7 +84,7 @@ impl Protocol {
 impl Call {
     /// Edits the headers for the upstream, which gets plain gRPC and the time that is left.
     pub(crate) fn set_upstream_headers(self, headers: &mut Headers) {
-        Protocol::Native.set_content_type(headers);
+        Variant::Native.set_content_type(headers);
         if let Some(deadline) = self.deadline {
             let left = timeout::format(deadline.saturating_duration_since(Instant::now()));
             headers.remove(timeout::HEADER);
@@ -97,34 +98,31 @@ pub(crate) fn begin(request: &mut Request, routes: &Routes) -> Option<Instant> {
     if request.method != Method::POST {
         return None;
     }
-    let (mut protocol, _) = Protocol::of(&request.headers, "content-type")?;
+    let (mut variant, _) = Variant::of(&request.headers, "content-type")?;
     routes.route(request.service_host()).filter(|route| route.mode == Mode::Grpc)?;
-    if protocol == Protocol::WebText {
+    if variant == Variant::WebText {
         request.body = web::decode_text(std::mem::take(&mut request.body));
     }
-    if protocol == Protocol::Web && matches!(Protocol::of(&request.headers, "accept"), Some((Protocol::WebText, _))) {
-        protocol = Protocol::WebText;
+    if variant == Variant::Web && matches!(Variant::of(&request.headers, "accept"), Some((Variant::WebText, _))) {
+        variant = Variant::WebText;
     }
     let timeout = request.headers.get_one("grpc-timeout").and_then(timeout::parse);
     let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-    request.grpc = Some(Call { protocol, deadline, reset: None });
+    request.protocol = Protocol::Grpc(Call { variant, deadline, reset: None });
     deadline
 }
 
 /// Notes the HTTP/2 error code of a reset, which decides the status of a call.
 pub(crate) fn note_reset(request: &mut Request, code: u32) {
-    if let Some(call) = &mut request.grpc {
+    if let Protocol::Grpc(call) = &mut request.protocol {
         call.reset = Some(code);
     }
 }
 
 /// Refuses what a Service of mode GRPC can't serve. Every request to one must name a method, whatever its content type:
 /// the policies are written about methods.
-pub(crate) fn check(request: &mut Request, route: &Route) -> Result<(), Rejection> {
-    if route.mode != Mode::Grpc {
-        return Ok(());
-    }
-    if request.grpc.is_none()
+pub(crate) fn check(request: &mut Request) -> Result<(), Rejection> {
+    if request.protocol.grpc().is_none()
         && let Some(kind) = connect::kind(request)
     {
         request.error_format = ErrorFormat::Connect(kind);
@@ -132,8 +130,8 @@ pub(crate) fn check(request: &mut Request, route: &Route) -> Result<(), Rejectio
     if parse_path(if connect::is_get(request) { request.target.path() } else { request.target.as_str() }).is_none() {
         return Err(Rejection::new(Code::NotFound, "the target is not /package.Service/Method"));
     }
-    match request.grpc {
-        Some(call) if call.protocol == Protocol::Native && request.version != Version::HTTP_2 => {
+    match request.protocol.grpc() {
+        Some(call) if call.variant == Variant::Native && request.version != Version::HTTP_2 => {
             Err(Rejection::new(Code::Http2Needed, "only gRPC-Web works over HTTP/1.1"))
         }
         Some(call) if call.deadline.is_none() && request.headers.contains_key(timeout::HEADER) => {
@@ -144,8 +142,8 @@ pub(crate) fn check(request: &mut Request, route: &Route) -> Result<(), Rejectio
 }
 
 /// Refuses messages that are compressed or in the query if a rule reads the body: it wouldn't see what the upstream sees.
-pub(crate) fn check_encoding(request: &Request, route: &Route, reads: Reads) -> Result<(), Rejection> {
-    if route.mode != Mode::Grpc || !(reads.body || reads.body_map) {
+pub(crate) fn check_encoding(request: &Request, reads: Reads) -> Result<(), Rejection> {
+    if !(reads.body || reads.body_map) {
         return Ok(());
     }
     if connect::is_get(request) {

@@ -8,7 +8,9 @@ pub mod body;
 pub mod built_in;
 pub mod canonicalize;
 pub mod client_address;
+mod compress;
 pub mod configure;
+mod connection;
 pub mod context;
 mod cors;
 pub mod counts;
@@ -23,6 +25,7 @@ pub mod in_flight;
 mod json_body;
 mod pipeline;
 mod plugins;
+pub mod protocol;
 pub mod random;
 mod readings;
 pub mod respond;
@@ -40,29 +43,18 @@ pub mod upstream_tokens;
 pub mod view_age;
 
 use std::{
-    cell::{Cell, OnceCell},
-    net::IpAddr,
+    cell::Cell,
     rc::Rc,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use octelium_actors::{Views, rate_limiter::local::LocalLimits, router::Routes};
-use octelium_http::Headers;
 
+pub use self::connection::{Connection, TrustedProxy};
 use self::{
-    access_log::AccessLog,
-    admission::ConnectionPermit,
-    authenticate::TokenVerifier,
-    built_in::BuiltInEndpoints,
-    client_address::Networks,
-    configure::GeneratedConfigs,
-    exchange::{Exchange, Id, Peer},
-    forward::Forwarder,
-    in_flight::InFlight,
-    random::Random,
-    respond::{Code, Rejection},
-    view_age::ViewAge,
+    access_log::AccessLog, authenticate::TokenVerifier, built_in::BuiltInEndpoints, configure::GeneratedConfigs,
+    exchange::Id, forward::Forwarder, in_flight::InFlight, random::Random, view_age::ViewAge,
 };
 
 /// How long a caller may take to send what a built-in endpoint reads, and to receive a response of the gateway itself.
@@ -112,52 +104,6 @@ impl Proxy {
         let low = self.id_low.get();
         self.id_low.set(low.wrapping_add(1));
         Id(self.id_high, low)
-    }
-}
-
-/// The requests of one connection.
-pub struct Connection {
-    /// The worker's proxy.
-    pub proxy: Rc<Proxy>,
-    /// Who is at the other end.
-    pub peer: Rc<Peer>,
-    /// Counts the connection and its requests.
-    pub permit: Rc<ConnectionPermit>,
-    /// Set if the other end is a proxy whose `X-Forwarded-For` is believed.
-    pub trusted_proxy: Option<TrustedProxy>,
-}
-
-/// A connection from a trusted proxy.
-pub struct TrustedProxy {
-    /// Its address.
-    pub address: IpAddr,
-    /// The networks of all trusted proxies.
-    pub trusted: Arc<Networks>,
-}
-
-impl Connection {
-    /// Who sent a request with these headers.
-    pub fn peer_of(&self, headers: &Headers) -> Rc<Peer> {
-        let Some(TrustedProxy { address, trusted }) = &self.trusted_proxy else { return self.peer.clone() };
-        let ip = client_address::client(*address, headers, trusted).to_string().into();
-        let is_tls = self.peer.is_tls;
-        Rc::new(Peer {
-            ip,
-            is_tls,
-            is_https: is_tls || client_address::is_https(headers),
-            tls_name: OnceCell::new(),
-            tunnel: None,
-        })
-    }
-
-    /// Counts a request among those under way. It must be [charged](Exchange::charge) before it waits for anything.
-    ///
-    /// # Errors
-    /// If there are too many.
-    pub fn admit_request(&self, exchange: &mut Exchange) -> Result<(), Rejection> {
-        let permit = self.permit.request().map_err(|setting| Rejection::new(Code::Overloaded, setting))?;
-        exchange.request.permit = Some(permit);
-        Ok(())
     }
 }
 

@@ -1,31 +1,34 @@
 //! One request, one straight line: the only place that knows the order of the stages.
 
-use std::{rc::Rc, sync::Arc};
+use std::{
+    ops::ControlFlow::{self, Break, Continue},
+    rc::Rc,
+    sync::Arc,
+};
 
 use http::{HeaderValue, header};
 use octelium_actors::{
     access,
-    router::{Access, Route, Routes},
+    router::{Access, EffectiveConfig, Route, Routes},
 };
 use octelium_http::{Body, Request, Response};
 use octelium_http1::{Handler, MalformedRequest};
+use octelium_plugins::{Plugin, Selected};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy,
     access_log::capture,
-    authorize, body, configure,
+    authorize, body, compress, configure,
     context::RequestContext,
     cors,
-    exchange::{self, Exchange, Outcome},
-    forward, grpc,
+    exchange::Exchange,
+    forward,
     header_rules::{self, EvaluatedHeaders},
-    plugins,
+    in_flight, plugins, protocol,
     respond::{self, Code, Rejection},
-    response_guard::{self, ResponseGuard, ResponseSummary},
+    response_guard::ResponseGuard,
     strip_credentials,
-    telemetry::timeline::Timeline,
-    trace::Trace,
 };
 
 impl Handler for Connection {
@@ -35,7 +38,7 @@ impl Handler for Connection {
         let mut pending = ResponseGuard::new(&self.proxy.access_log, || self.exchange(request, &now));
         let routes = self.proxy.routes();
         let deadline = self.proxy.request_timeout.map(|timeout| Instant::now() + timeout);
-        let deadline = deadline.into_iter().chain(grpc::begin(&mut pending.exchange().request, &routes)).min();
+        let deadline = deadline.into_iter().chain(protocol::begin(&mut pending.exchange().request, &routes)).min();
         let result = match (self.admit_request(pending.exchange()), deadline) {
             (Err(rejection), _) => Err(rejection),
             (Ok(()), None) => run(&self.proxy, pending.exchange(), &routes, now).await,
@@ -53,25 +56,12 @@ impl Handler for Connection {
         let exchange = pending.exchange();
         // Drops the rest of the request's body, so that the engine knows that nobody reads it.
         exchange.request.body = Body::empty();
-        // A cache must not store what header rules make for one caller: with one, they come after the plugins.
-        let has_cache = exchange.outcome.effects.has_cache;
-        if !has_cache {
-            header_rules::response(exchange, &mut response.headers);
-        }
-        if !exchange.outcome.effects.steps.is_empty() {
-            Box::pin(plugins::on_response(exchange, &mut response, deadline)).await;
-        }
-        if has_cache {
-            plugins::cache::finish(&self.proxy, exchange, &mut response);
-        }
+        plugins::on_response(&self.proxy, exchange, &mut response, deadline).await;
         if self.proxy.access_log.is_on() {
             capture::response(exchange, &mut response);
         }
         // After the plugins, which read and store plain bodies.
-        if let Some(compression) = exchange.outcome.compression() {
-            compression.apply(exchange.outcome.coding, &mut response, || body::reserve(&exchange.request));
-            exchange.outcome.known_tags.confirm(&mut response);
-        }
+        compress::response(exchange, &mut response);
         // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
         let is_own = exchange.outcome.rejection.is_some() || exchange.request.route.is_none();
         let deadline = if is_own { Some(Instant::now() + BUILT_IN_TIMEOUT) } else { deadline };
@@ -81,12 +71,9 @@ impl Handler for Connection {
             cors::respond(exchange, route, &mut response.headers);
         }
         exchange.request.trace.set_response_headers(exchange.request.id, &mut response.headers);
-        // The record is written when the guard is dropped, at the end of the body.
-        match exchange.request.grpc {
-            // Last, so that whatever answered or refused, the caller gets a status.
-            Some(call) => grpc::respond(call, pending, response, deadline),
-            None => response_guard::observe(pending, response, deadline),
-        }
+        // Last, so that whatever answered or refused, the caller gets it in its protocol. The record is written when the
+        // guard is dropped, at the end of the body.
+        protocol::respond(pending, response, deadline)
     }
 
     fn given_up(&self, request: Request) {
@@ -126,11 +113,34 @@ async fn run(
     routes: &Arc<Routes>,
     now: Now,
 ) -> Result<Response, Rejection> {
+    let route = match admit(proxy, exchange, routes, now).await? {
+        Continue(route) => route,
+        Break(response) => return Ok(response),
+    };
+    // Only now: an unauthenticated caller can't make us buffer.
+    let reads = in_flight::reads(exchange.session(), route);
+    protocol::read(exchange, route, reads).await?;
+    // The body may have taken a while.
+    let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
+    let selected = decide(proxy, exchange, route, now)?;
+    let Some(config) = exchange.outcome.config.clone() else {
+        return Err(Rejection::new(Code::UpstreamMissing, "no configuration applies"));
+    };
+    serve(proxy, exchange, route, routes, &config, (&config.plugins, selected)).await
+}
+
+/// Finds the Service and the caller, or answers what needs neither a caller nor a decision.
+async fn admit<'r>(
+    proxy: &Rc<Proxy>,
+    exchange: &mut Exchange,
+    routes: &'r Arc<Routes>,
+    now: Now,
+) -> Result<ControlFlow<Response, &'r Arc<Route>>, Rejection> {
     // Before anything reads it: policy and upstream see one path.
     exchange.request.canonicalize()?;
     if exchange.request.peer.tunnel.is_none() && proxy.built_in.serves(exchange, routes) {
         exchange.charge()?;
-        return proxy.built_in.answer(proxy, exchange, routes, now).await;
+        return proxy.built_in.answer(proxy, exchange, routes, now).await.map(Break);
     }
     let route = routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?;
     exchange.request.route = Some(route.clone());
@@ -147,28 +157,26 @@ async fn run(
     // Preflights carry no credential, so they are answered before authentication.
     exchange.request.cors = cors::request_of(exchange, route, routes);
     if let Some(answer) = cors::preflight(exchange, route) {
-        return answer;
+        return answer.map(Break);
     }
-    // Before any rule: in mode GRPC they are about the method that the path names.
-    grpc::check(&mut exchange.request, route)?;
+    // Before any rule: they may be about what the protocol reads in the path.
+    protocol::check(&mut exchange.request, route)?;
     // Plugins that need no caller run before the token is verified, which costs more.
     if !route.pre_auth.is_empty()
-        && let Some(response) = Box::pin(pre_auth(proxy, exchange, route, routes, now)).await?
+        && let Some(response) = Box::pin(plugins::pre_auth(proxy, exchange, route, routes, now)).await?
     {
-        return Ok(response);
+        return Ok(Break(response));
     }
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
     authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now)?;
     exchange.charge()?;
     // From here on the guard ends the request when its caller loses access.
     exchange.guard = Some(proxy.in_flight.enter(exchange, route));
-    // Only now: an unauthenticated caller can't make us buffer.
-    let reads = exchange.session().map_or(route.reads, |session| route.reads | session.reads);
-    grpc::check_encoding(&exchange.request, route, reads)?;
-    body::buffer(exchange, route, reads).await?;
-    // The body may have taken a while.
-    let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
-    // Gates, then policies, then which configuration: all on the same request.
+    Ok(Continue(route))
+}
+
+/// Gates, then policies, then which configuration: all on the same request. Returns the plugins that it passes.
+fn decide(proxy: &Proxy, exchange: &mut Exchange, route: &Arc<Route>, now: Now) -> Result<Vec<Selected>, Rejection> {
     let (decision, config, headers, selected) = if is_settled(route) {
         (access::ANONYMOUS, Ok(route.config.clone()), Ok(EvaluatedHeaders::default()), Ok(Vec::new()))
     } else {
@@ -190,72 +198,34 @@ async fn run(
     body::drop_map(exchange);
     authorize::enforce(exchange, decision)?;
     let config = config?;
-    exchange.outcome.config = config.clone();
     if let Some(config) = config.as_ref().filter(|_| proxy.access_log.is_on()) {
         capture::request(exchange, config);
     }
+    exchange.outcome.config = config;
     exchange.outcome.headers = headers?;
-    if let Some(compression) = exchange.outcome.compression() {
-        exchange.outcome.coding = compression.negotiate(&exchange.request.headers);
-    }
-    let exchange::Request { method, headers, .. } = &mut exchange.request;
-    exchange.outcome.known_tags.decode(method, exchange.outcome.coding, headers);
-    let selected = selected?;
-    if let Some(config) = config.as_ref().filter(|_| !selected.is_empty())
-        && let Some(response) =
-            Box::pin(plugins::on_request(proxy, exchange, route, routes, &config.plugins, selected)).await?
-    {
-        return Ok(response);
-    }
-    if let Some(fixed) = config.as_ref().and_then(|config| config.direct.as_ref()) {
-        return Ok(fixed.response());
-    }
-    // A call is open from here on: its response's head may come only with the last message.
-    if exchange.request.grpc.is_some() {
-        proxy.access_log.open_stream(exchange, &ResponseSummary::default());
-    }
-    // Path, headers, the upstream's credential, connection.
-    let config = config.ok_or_else(|| Rejection::new(Code::UpstreamMissing, "no configuration applies"))?;
-    let prepared = proxy.forwarder.prepare(exchange, route, &config, routes, reads.headers).await?;
-    proxy.forwarder.deliver(exchange, route, routes, prepared).await
+    compress::request(exchange);
+    selected
 }
 
-/// The plugins that run before the caller is known.
-async fn pre_auth(
+/// Gets the response to an allowed request: from one of the selected plugins, from the configuration, or from upstream.
+pub(crate) async fn serve(
     proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
     route: &Arc<Route>,
     routes: &Arc<Routes>,
-    now: Now,
-) -> Result<Option<Response>, Rejection> {
-    // Plugins may wait. Until the User is known, the caller's address stands for it.
-    exchange.charge()?;
-    // A cache in this phase compares tags too. It works only where there is one configuration.
-    let config = route.config.as_ref().filter(|_| route.rules.is_empty());
-    if let Some(compression) = config.and_then(|config| config.compression.as_ref()) {
-        let exchange::Request { method, headers, .. } = &mut exchange.request;
-        exchange.outcome.known_tags.decode(method, compression.negotiate(headers), headers);
+    config: &Arc<EffectiveConfig>,
+    (all, selected): (&[Plugin], Vec<Selected>),
+) -> Result<Response, Rejection> {
+    if !selected.is_empty()
+        && let Some(response) = Box::pin(plugins::on_request(proxy, exchange, route, routes, all, selected)).await?
+    {
+        return Ok(response);
     }
-    // Plugins don't see credentials. Authentication still needs the headers as received, so they are put back.
-    let reads_headers = route.pre_auth.iter().any(octelium_plugins::Plugin::sees_headers);
-    let received = reads_headers.then(|| exchange.request.headers.clone());
-    if reads_headers {
-        authorize::hide_credentials(&mut exchange.request.headers, proxy, routes);
+    if let Some(fixed) = &config.direct {
+        return Ok(fixed.response());
     }
-    let selected = {
-        let context = RequestContext::new(&exchange.request, None);
-        let seen = octelium_actors::context_of(route, None, Some(&context), now.unix_nanos);
-        plugins::select(&route.pre_auth, route, None, &seen)
-    };
-    let response = plugins::on_request(proxy, exchange, route, routes, &route.pre_auth, selected?).await?;
-    if let Some(received) = received {
-        exchange.request.headers = received;
-    }
-    if response.is_some() {
-        // For everybody: nobody was asked who he is.
-        exchange.outcome.decision = Some(access::ANONYMOUS);
-    }
-    Ok(response)
+    let reads = in_flight::reads(exchange.session(), route);
+    protocol::send(proxy, exchange, route, config, routes, reads).await
 }
 
 /// Whether nothing has to be evaluated: nobody is asked for anything, and there is one configuration without expressions.
@@ -265,56 +235,4 @@ fn is_settled(route: &Route) -> bool {
         return false;
     }
     route.access == Access::Anonymous && route.rules.is_empty() && headers.is_none_or(|rules| !rules.has_evals)
-}
-
-impl Connection {
-    /// The exchange that a request begins.
-    #[inline]
-    pub fn exchange(&self, mut request: Request, now: &Now) -> Exchange {
-        let options = self.proxy.access_log.options();
-        let declared_bytes = request.body.length();
-        let port = exchange::port(&request.headers, &request.host);
-        // Rules may read the header too, and must find the Service in it that is really asked.
-        if let Some(tunnel) = &self.peer.tunnel {
-            request.headers.remove(header::HOST);
-            request.headers.try_append(&header::HOST, tunnel.host.as_bytes());
-        }
-        Exchange {
-            request: exchange::Request {
-                id: self.proxy.next_id(),
-                trace: Trace::of(&request.headers, self.trusted_proxy.is_some(), &self.proxy.random)
-                    .sampled_by(options.sampler),
-                timeline: Timeline::new(&options, &mut request.body),
-                started: now.time,
-                peer: self.peer_of(&request.headers),
-                port,
-                host: request.host,
-                method: request.method,
-                decoded_path: None,
-                target: request.target.into(),
-                has_readings: false,
-                version: request.version,
-                error_format: respond::ErrorFormat::of(&request.headers),
-                headers: request.headers,
-                has_headers: true,
-                declared_bytes,
-                body: request.body,
-                wants_websocket: request.wants_websocket,
-                interims: request.interims,
-                buffered: None,
-                reservation: None,
-                body_map: None,
-                cors: None,
-                grpc: None,
-                route: None,
-                upstream_session: None,
-                permit: None,
-                user: None,
-            },
-            caller: None,
-            outcome: Outcome { received_bytes: declared_bytes.unwrap_or_default(), ..Outcome::default() },
-            epoch: self.proxy.in_flight.epoch(),
-            guard: None,
-        }
-    }
 }

@@ -1,6 +1,6 @@
 //! Runs the plugins of a phase, and gives them what they ask of the gateway.
 
-pub mod cache;
+mod cache;
 #[cfg(feature = "ext-proc")]
 mod ext_proc;
 #[cfg(feature = "lua")]
@@ -12,6 +12,7 @@ use std::{pin::pin, rc::Rc, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use octelium_actors::{
+    access,
     rate_limiter::{CounterId, CounterName, Owner, Rule, SpendError},
     router::{EffectiveConfig, Route, Routes},
     sessions::SessionEntry,
@@ -27,7 +28,8 @@ use octelium_policy::Context;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Proxy, body, canonicalize,
+    Now, Proxy, authorize, body, canonicalize, compress,
+    context::RequestContext,
     exchange::{self, Exchange},
     header_rules, in_flight,
     respond::{self, Code, Rejection},
@@ -50,6 +52,39 @@ pub fn select(
 
 fn caller(session: &SessionEntry) -> Caller<'_> {
     Caller { session: session.uid, user: &session.user.reference.uid }
+}
+
+/// Runs the plugins that come before the caller is known.
+pub async fn pre_auth(
+    proxy: &Rc<Proxy>,
+    exchange: &mut Exchange,
+    route: &Arc<Route>,
+    routes: &Arc<Routes>,
+    now: Now,
+) -> Result<Option<Response>, Rejection> {
+    // Plugins may wait. Until the User is known, the caller's address stands for it.
+    exchange.charge()?;
+    compress::before_authentication(exchange, route);
+    // Plugins don't see credentials. Authentication still needs the headers as received, so they are put back.
+    let reads_headers = route.pre_auth.iter().any(Plugin::sees_headers);
+    let received = reads_headers.then(|| exchange.request.headers.clone());
+    if reads_headers {
+        authorize::hide_credentials(&mut exchange.request.headers, proxy, routes);
+    }
+    let selected = {
+        let context = RequestContext::new(&exchange.request, None);
+        let seen = octelium_actors::context_of(route, None, Some(&context), now.unix_nanos);
+        select(&route.pre_auth, route, None, &seen)
+    };
+    let response = on_request(proxy, exchange, route, routes, &route.pre_auth, selected?).await?;
+    if let Some(received) = received {
+        exchange.request.headers = received;
+    }
+    if response.is_some() {
+        // For everybody: nobody was authenticated.
+        exchange.outcome.decision = Some(access::ANONYMOUS);
+    }
+    Ok(response)
 }
 
 /// Has a request pass those that were selected; the answer, if one of them gives it.
@@ -76,7 +111,9 @@ pub async fn on_request(
     let result =
         in_flight::until_revoked(guard, watched, pin!(octelium_plugins::run(plugins, selected, &mut call))).await;
     exchange.request.body = body;
-    match result?? {
+    let verdict = result??;
+    exchange.outcome.is_from_plugin = !matches!(verdict, Verdict::Pass);
+    match verdict {
         Verdict::Pass => Ok(None),
         Verdict::Respond(mut response) => {
             scrub::response(&mut response.headers);
@@ -90,9 +127,23 @@ pub async fn on_request(
     }
 }
 
-/// Has the response pass the plugins that have seen its request. Where one refuses it, or takes longer than the request may, the refusal passes
-/// the rest.
-pub async fn on_response(exchange: &mut Exchange, response: &mut Response, deadline: Option<Instant>) {
+/// Applies the response's header rules, and has it pass the plugins that have seen its request.
+pub async fn on_response(proxy: &Proxy, exchange: &mut Exchange, response: &mut Response, deadline: Option<Instant>) {
+    // A cache must not store what header rules make for one caller: with one, they come after the plugins.
+    let has_cache = exchange.outcome.effects.has_cache;
+    if !has_cache {
+        header_rules::response(exchange, &mut response.headers);
+    }
+    if !exchange.outcome.effects.steps.is_empty() {
+        Box::pin(pass_all(exchange, response, deadline)).await;
+    }
+    if has_cache {
+        cache::finish(proxy, exchange, response);
+    }
+}
+
+/// Where a plugin refuses the response, or takes longer than the request may, the refusal passes the rest.
+async fn pass_all(exchange: &mut Exchange, response: &mut Response, deadline: Option<Instant>) {
     while let Err(rejection) = pass(exchange, response, deadline).await {
         *response = respond::refuse(exchange, rejection);
         if !exchange.outcome.effects.has_cache {

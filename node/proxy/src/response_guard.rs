@@ -89,7 +89,7 @@ impl Guarded {
             self.summary.content_type = response.headers.get("content-type").map(<[u8]>::to_vec);
         }
         let request = &mut self.exchange.request;
-        if request.grpc.is_some() {
+        if request.protocol.grpc().is_some() {
             request.timeline.responded();
         } else if (is_logged || request.timeline.is_on()) && (response.upgrade.is_some() || response.headers.is_live())
         {

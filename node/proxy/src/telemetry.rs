@@ -73,13 +73,13 @@ impl Finished<'_> {
 
     /// Whether it is a WebSocket or an event stream.
     fn is_open_ended(&self) -> bool {
-        self.exchange.outcome.is_stream && self.exchange.request.grpc.is_none()
+        self.exchange.outcome.is_stream && self.exchange.request.protocol.grpc().is_none()
     }
 
     /// The status of a gRPC call. A call without one was given up by its caller.
     fn grpc_status(&self) -> Option<u32> {
         let status = self.response.grpc_status.as_ref().map(|status| status.code);
-        status.or(self.exchange.request.grpc.map(|_| grpc::status::CANCELLED))
+        status.or(self.exchange.request.protocol.grpc().map(|_| grpc::status::CANCELLED))
     }
 
     /// `error.type`, if the exchange failed through no fault of the caller.

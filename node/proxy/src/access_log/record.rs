@@ -46,7 +46,7 @@ impl Record<'_> {
         });
         out.object("entry", |out| {
             out.object("common", |out| self.common(out));
-            out.object("info", |out| match request.grpc {
+            out.object("info", |out| match request.protocol.grpc() {
                 Some(_) => out.object("grpc", |out| self.call(out)),
                 None => self.http(out),
             });

@@ -9,6 +9,7 @@ use super::Forwarder;
 use crate::{
     exchange::{self, Caller, Exchange, Outcome},
     header_rules,
+    protocol::Protocol,
     respond::Rejection,
 };
 
@@ -44,7 +45,7 @@ impl Forwarder {
             body: request.body,
             buffered: None,
             wants_websocket: false,
-            grpc: None,
+            protocol: Protocol::Http,
             ..exchange.request
         };
         let prepared = self.prepare(&mut exchange, route, config, routes, true).await?;

@@ -71,9 +71,9 @@ impl Forwarder {
             && !upstream.is_grpc
             && !retries;
         // `TE` is a hop-by-hop header, but gRPC servers require `TE: trailers`.
-        let takes_trailers =
-            upstream.is_http2 && (exchange.request.grpc.is_some() || headers.get_one("te") == Some(b"trailers"));
-        if let Some(call) = exchange.request.grpc {
+        let takes_trailers = upstream.is_http2
+            && (exchange.request.protocol.grpc().is_some() || headers.get_one("te") == Some(b"trailers"));
+        if let Some(call) = exchange.request.protocol.grpc() {
             call.set_upstream_headers(&mut headers);
         }
         exchange.outcome.effects.edits.apply(&mut headers);

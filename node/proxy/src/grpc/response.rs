@@ -8,7 +8,7 @@ use octelium_http::{Body, BodyError, Headers, Response, Source};
 use tokio::time::Instant;
 
 use super::{
-    Call, Protocol,
+    Call, Variant,
     status::{MESSAGE, STATUS, Status},
     web,
 };
@@ -24,10 +24,10 @@ const EXPOSED: HeaderValue = HeaderValue::from_static("grpc-status, grpc-message
 /// Ties the guard to the response of a call, as [`response_guard::observe`] does for other requests.
 pub fn respond(call: Call, mut guard: ResponseGuard, mut response: Response, deadline: Option<Instant>) -> Response {
     let is_grpc = response.status == StatusCode::OK
-        && matches!(Protocol::of(&response.headers, "content-type"), Some((Protocol::Native, _)));
+        && matches!(Variant::of(&response.headers, "content-type"), Some((Variant::Native, _)));
     let early_status = Status::from_headers(&response.headers);
-    call.protocol.set_content_type(&mut response.headers);
-    if call.protocol != Protocol::Native && response.headers.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {
+    call.variant.set_content_type(&mut response.headers);
+    if call.variant != Variant::Native && response.headers.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {
         response.headers.append(&header::ACCESS_CONTROL_EXPOSE_HEADERS, &EXPOSED);
     }
     if !is_grpc
@@ -47,9 +47,9 @@ pub fn respond(call: Call, mut guard: ResponseGuard, mut response: Response, dea
     remove_status(&mut response.headers);
     let guarded = guard.hold_body(&mut response, deadline);
     let body = Body::from_source(CallBody { call, guarded, early_status, trailers: None });
-    response.body = match call.protocol {
-        Protocol::Native => body,
-        protocol => web::encode(body, protocol == Protocol::WebText),
+    response.body = match call.variant {
+        Variant::Native => body,
+        variant => web::encode(body, variant == Variant::WebText),
     };
     response
 }
@@ -84,7 +84,7 @@ fn failure(call: Call, exchange: &mut Exchange) -> Status {
     }
     let mut status = Status::of_refusal(rejection.code, exchange.request.id);
     if let (Code::UpstreamClosed | Code::BodyBroken, Some(Call { reset: Some(reset), .. })) =
-        (rejection.code, exchange.request.grpc)
+        (rejection.code, exchange.request.protocol.grpc())
     {
         status.code = Status::code_of_reset(reset);
     }

@@ -11,7 +11,7 @@ use crate::{
     Now, Proxy,
     context::RequestContext,
     exchange::{Exchange, Outcome},
-    header_rules,
+    header_rules, pipeline,
     respond::{self, Rejection},
 };
 
@@ -76,7 +76,7 @@ pub(super) fn revalidate(host: &PluginHost<'_>, Revalidation { effects, rank, bo
     let mut exchange = Exchange {
         request: host.request.copy(),
         caller: host.caller.cloned(),
-        outcome: Outcome { config, headers, effects, ..Outcome::default() },
+        outcome: Outcome { config, headers, effects, is_background: true, ..Outcome::default() },
         epoch: proxy.in_flight.epoch(),
         guard: None,
     };
@@ -110,22 +110,17 @@ async fn send(
     rank: u16,
 ) -> Result<Option<Response>, Rejection> {
     let Some(config) = exchange.outcome.config.clone() else { return Ok(None) };
-    for plugins in [&route.pre_auth, &config.plugins].map(|phase| cache::behind(phase, rank)) {
-        let selected = {
-            let (request, session) =
-                (RequestContext::new(&exchange.request, None), exchange.session().map(AsRef::as_ref));
-            let now = Now::at(exchange.request.started).unix_nanos;
-            super::select(plugins, route, session, &octelium_actors::context_of(route, session, Some(&request), now))?
-        };
-        if Box::pin(super::on_request(proxy, exchange, route, routes, plugins, selected)).await?.is_some() {
-            return Ok(None);
-        }
+    let [early, late] = [&route.pre_auth, &config.plugins].map(|phase| cache::behind(phase, rank));
+    let select = |exchange: &Exchange, plugins| {
+        let (request, session) = (RequestContext::new(&exchange.request, None), exchange.session().map(AsRef::as_ref));
+        let now = Now::at(exchange.request.started).unix_nanos;
+        super::select(plugins, route, session, &octelium_actors::context_of(route, session, Some(&request), now))
+    };
+    let selected = select(exchange, early)?;
+    if Box::pin(super::on_request(proxy, exchange, route, routes, early, selected)).await?.is_some() {
+        return Ok(None);
     }
-    if let Some(fixed) = &config.direct {
-        return Ok(Some(fixed.response()));
-    }
-    // Rules about the Session that serves it may read its headers.
-    let keeps_headers = crate::in_flight::reads(exchange.session(), route).headers;
-    let prepared = proxy.forwarder.prepare(exchange, route, &config, routes, keeps_headers).await?;
-    proxy.forwarder.deliver(exchange, route, routes, prepared).await.map(Some)
+    let selected = select(exchange, late)?;
+    let response = pipeline::serve(proxy, exchange, route, routes, &config, (late, selected)).await?;
+    Ok(Some(response).filter(|_| !exchange.outcome.is_from_plugin))
 }

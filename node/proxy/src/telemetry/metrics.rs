@@ -94,7 +94,7 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, by_user: bool
         let labels = [&session.user.reference.name, service, decision, error.unwrap_or_default()];
         recorder.measure(&USERS, &labels, Measurement::default());
     }
-    if let Some(status) = request.grpc.and(finished.grpc_status()) {
+    if let Some(status) = request.protocol.grpc().and(finished.grpc_status()) {
         recorder.measure(&CALLS, &[service, "grpc", grpc::status::name(status)], finished.total.into());
     }
     if finished.is_open_ended() {

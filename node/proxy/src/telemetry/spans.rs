@@ -108,7 +108,7 @@ fn whole_members(state: &str) -> &str {
 /// `GET my-api.default`, or the method of a gRPC call. The Service stands where the conventions have a route.
 fn name<'a>(finished: &Finished<'a>, method: &'a Method) -> [&'a str; 3] {
     let request = &finished.exchange.request;
-    if request.grpc.is_some() {
+    if request.protocol.grpc().is_some() {
         return [rpc_method(finished).map_or("grpc", truncate), "", ""];
     }
     let method = Some(known_method(method)).filter(|method| *method != OTHER).unwrap_or("HTTP");
@@ -184,7 +184,7 @@ fn method_attributes(out: &mut Attributes<'_>, finished: &Finished<'_>, method: 
         out.text("http.request.method_original", method.as_str());
     }
     let request = &finished.exchange.request;
-    if request.grpc.is_some() {
+    if request.protocol.grpc().is_some() {
         let method = rpc_method(finished);
         out.text("rpc.system.name", "grpc");
         out.text("rpc.method", method.unwrap_or(OTHER));
