@@ -11,6 +11,7 @@ pub mod join_token;
 pub mod listener;
 pub mod node;
 mod operator;
+pub mod outbound;
 #[cfg_attr(not(feature = "kubernetes"), path = "pod/absent.rs")]
 pub mod pod;
 pub mod quickstart;

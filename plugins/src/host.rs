@@ -41,7 +41,7 @@ pub trait Host {
 
     /// The HTTP client of scripts.
     #[cfg(feature = "lua")]
-    fn http_client(&self) -> Rc<dyn crate::lua::HttpClient>;
+    fn http_client(&self) -> Rc<dyn crate::lua::ScriptClient>;
 
     /// An empty share of the node's memory for bodies.
     fn reserve(&self) -> Box<dyn Reservation>;

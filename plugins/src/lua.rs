@@ -6,7 +6,6 @@
 
 mod bytecode;
 mod ctx;
-mod destinations;
 mod failure;
 mod fetch;
 mod hooks;
@@ -25,13 +24,12 @@ mod vm;
 use std::{fmt::Display, sync::Arc};
 
 use octelium_api::{core::service::spec::config::http::plugin, validate::Violation};
-use octelium_http::{Code, Rejection};
+use octelium_http::{Code, Rejection, client::Destinations};
 use octelium_policy::Reads;
 
 pub(crate) use self::lint::warnings;
 pub use self::{
-    destinations::Destinations,
-    fetch::{Fetch, Fetched, Fetching, HttpClient},
+    fetch::{Fetching, ScriptClient},
     json::json_round_trip,
 };
 use self::{library::cache::Cache, script::Script};
@@ -50,7 +48,7 @@ struct Shared {
     name: Box<str>,
     phase: Phase,
     script: Arc<Script>,
-    destinations: Destinations,
+    destinations: Arc<Destinations>,
     cache: Cache,
 }
 
@@ -73,7 +71,7 @@ impl PluginType for Lua {
         if phase == Phase::PreAuth && text.contains(".getRequestBody") {
             return Err(violation(".inline", NO_BODY_BEFORE_AUTH));
         }
-        let destinations = Destinations::parse(&block.allowed_destinations).map_err(|index| {
+        let destinations = Destinations::parse(&block.allowed_destinations).map(Arc::new).map_err(|index| {
             let message = "must be a name, `*.domain` or an address, each with an optional `:port`, or a network like `10.0.0.0/8`";
             violation(&format!(".allowedDestinations[{index}]"), message)
         })?;

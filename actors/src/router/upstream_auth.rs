@@ -49,8 +49,8 @@ pub struct TokenClient {
     pub scope: Box<str>,
     /// The server.
     pub server: Upstream,
-    /// Path and query of its token endpoint.
-    pub endpoint: Box<str>,
+    /// Its token endpoint.
+    pub endpoint: url::Url,
 }
 
 /// What requests to AWS are signed with.
@@ -123,7 +123,7 @@ impl TokenClient {
             secret: secret.into(),
             scope: block.scopes.join(" ").into(),
             server: compile::upstream(url.as_str(), &Tls::default(), false)?,
-            endpoint: url[url::Position::BeforePath..url::Position::AfterQuery].into(),
+            endpoint: url,
         })
     }
 }

@@ -12,7 +12,7 @@ mod interims;
 mod prepare;
 pub(crate) mod recording;
 pub mod resolver;
-pub(crate) mod retry;
+pub mod retry;
 pub mod tcp;
 pub mod tls;
 mod trailers;

@@ -23,6 +23,7 @@ mod header_rules;
 mod hex;
 pub mod in_flight;
 mod json_body;
+pub mod outbound;
 mod pipeline;
 mod plugins;
 pub mod protocol;

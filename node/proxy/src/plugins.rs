@@ -238,7 +238,7 @@ impl Host for PluginHost<'_> {
     }
 
     #[cfg(feature = "lua")]
-    fn http_client(&self) -> Rc<dyn octelium_plugins::lua::HttpClient> {
+    fn http_client(&self) -> Rc<dyn octelium_plugins::lua::ScriptClient> {
         self.proxy.clone()
     }
 

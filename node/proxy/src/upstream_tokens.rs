@@ -14,6 +14,7 @@ use tokio::{sync::watch, time::Instant};
 
 use self::fetch::{FetchError, IssuedToken, TokenFetcher};
 use super::{forward::connect::Dialer, random::Random};
+use crate::outbound::Outbound;
 
 /// The pause after a server gave no token, or one that the upstream refuses. Each further failure doubles it.
 const PAUSE_FIRST: Duration = Duration::from_secs(3);
@@ -84,7 +85,12 @@ pub struct UpstreamTokens {
 impl UpstreamTokens {
     /// Servers are asked over connections of `pool`.
     pub fn new(cache: Arc<UpstreamTokenCache>, pool: Pool, dialer: Rc<Dialer>) -> Self {
-        Self { cache, known: RefCell::default(), fetcher: TokenFetcher { pool, dialer }, random: Random::default() }
+        Self {
+            cache,
+            known: RefCell::default(),
+            fetcher: TokenFetcher(Outbound { pool, dialer }),
+            random: Random::default(),
+        }
     }
 
     /// The `Authorization` of a client whose Secret is `version`, opened as `secret`.

@@ -1,14 +1,17 @@
 //! The HTTP requests of scripts. The gateway sends them.
 
-use std::{pin::Pin, rc::Rc};
+use std::{pin::Pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use http::{HeaderName, HeaderValue, Method, header};
 use mlua::{Error, FromLua, Lua, Table, Value};
-use octelium_http::Headers;
+use octelium_http::{
+    Headers,
+    client::{Destinations, Fetch, Fetched},
+};
 use url::Url;
 
-use super::{Destinations, library::Text, meter, state};
+use super::{library::Text, meter, state};
 use crate::{CheckedHeaders, Reservation, pools::Account};
 
 const URL_BYTES_MAX: usize = 16 << 10;
@@ -17,55 +20,31 @@ const URL_BYTES_MAX: usize = 16 << 10;
 pub type Fetching<'a> = Pin<Box<dyn Future<Output = Result<Fetched, String>> + 'a>>;
 
 /// Sends the requests of scripts.
-pub trait HttpClient {
+pub trait ScriptClient {
     /// Sends a request and follows its redirects, dialling only what `destinations` allows. The response's body is
     /// counted by `reservation`, and the request by `account`.
     fn fetch<'a>(
         &'a self,
         fetch: Fetch,
-        destinations: &'a Destinations,
+        destinations: &'a Arc<Destinations>,
         account: &'a Rc<Account>,
         reservation: Box<dyn Reservation>,
     ) -> Fetching<'a>;
 }
 
-/// A request of a script.
-pub struct Fetch {
-    /// Its method.
-    pub method: Method,
-    /// Its URL, of any scheme.
-    pub url: Url,
-    /// Its headers, without `Host` and framing.
-    pub headers: Headers,
-    /// Its body.
-    pub body: Bytes,
-}
-
-/// The response to a request of a script.
-pub struct Fetched {
-    /// Its status.
-    pub status: StatusCode,
-    /// Its headers.
-    pub headers: Headers,
-    /// Its body.
-    pub body: Bytes,
-}
-
-impl Fetched {
-    /// The fields of the prelude's `Response`.
-    pub(super) fn to_table(&self, lua: &Lua) -> mlua::Result<Table> {
-        let headers = lua.create_table()?;
-        for (name, value) in self.headers.iter() {
-            let name = lua.create_string(name.to_ascii_lowercase())?;
-            let values = headers.raw_get::<Option<Table>>(&name)?.map_or_else(|| lua.create_table(), Ok)?;
-            values.raw_push(lua.create_string(value)?)?;
-            headers.raw_set(name, values)?;
-        }
-        let fields = lua.create_table_from([("headers", headers)])?;
-        fields.raw_set("status", self.status.as_u16())?;
-        fields.raw_set("content", lua.create_string(&self.body)?)?;
-        Ok(fields)
+/// The fields of the prelude's `Response`.
+pub(super) fn to_table(fetched: &Fetched, lua: &Lua) -> mlua::Result<Table> {
+    let headers = lua.create_table()?;
+    for (name, value) in fetched.headers.iter() {
+        let name = lua.create_string(name.to_ascii_lowercase())?;
+        let values = headers.raw_get::<Option<Table>>(&name)?.map_or_else(|| lua.create_table(), Ok)?;
+        values.raw_push(lua.create_string(value)?)?;
+        headers.raw_set(name, values)?;
     }
+    let fields = lua.create_table_from([("headers", headers)])?;
+    fields.raw_set("status", fetched.status.as_u16())?;
+    fields.raw_set("content", lua.create_string(&fetched.body)?)?;
+    Ok(fields)
 }
 
 /// Checks a request and leaves it in the state, for the thread's next pause.

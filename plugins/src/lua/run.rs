@@ -9,11 +9,11 @@ use std::{
 
 use bytes::Bytes;
 use mlua::{LuaString, Nil, Thread, Value};
-use octelium_http::{Code, Rejection};
+use octelium_http::{Code, Rejection, client::Fetched};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Fetched, HttpClient, NO_BODY_BEFORE_AUTH, Shared, failure,
+    NO_BODY_BEFORE_AUTH, ScriptClient, Shared, failure,
     json::LargeNumbers,
     meter::{self, Limit, Usage, WALL_TIME_MAX},
     share::{self, Share},
@@ -71,7 +71,7 @@ pub struct Run {
     request_body: Option<Bytes>,
     /// Lent to the VM while the thread runs.
     large_numbers: LargeNumbers,
-    client: Rc<dyn HttpClient>,
+    client: Rc<dyn ScriptClient>,
     /// Whether the thread is ready for another request.
     is_finished: bool,
     /// Dropped last, as it collects the garbage of the fields above.
@@ -83,7 +83,7 @@ impl Run {
         plugin: &Arc<Shared>,
         service: &str,
         snapshot: Rc<dyn Snapshot>,
-        client: Rc<dyn HttpClient>,
+        client: Rc<dyn ScriptClient>,
     ) -> Result<Self, Rejection> {
         let overloaded = |error| plugin.rejection(Code::Overloaded, failure::message(&error));
         let share = Share::new(&plugin.script, &Account::of(service));
@@ -144,7 +144,7 @@ impl Run {
                 Reply::Nothing => thread.resume::<Option<usize>>(()),
                 Reply::Value(value) => thread.resume(value),
                 Reply::Body(bytes) => thread.resume(lua.create_string(bytes)?),
-                Reply::Fetched(fetched) => thread.resume(fetched.to_table(lua)?),
+                Reply::Fetched(fetched) => thread.resume(super::fetch::to_table(&fetched, lua)?),
                 Reply::Error(message) => thread.resume((Nil, message)),
             };
             state::enter(state, || meter::measure(lua, usage, bytes_max, resume))

@@ -4,9 +4,9 @@ use std::{cell::RefCell, rc::Rc, sync::Arc};
 
 use http::StatusCode;
 use mlua::LuaString;
-use octelium_http::Headers;
+use octelium_http::{Headers, client::Fetch};
 
-use super::{Fetch, Shared, ctx::Tables};
+use super::{Shared, ctx::Tables};
 use crate::{RequestEdits, Snapshot};
 
 /// One request's state in one script.

@@ -40,7 +40,8 @@ impl Forwarder {
             attempts += 1;
             pause =
                 if attempts == 1 { retry.pause_first } else { pause.mul_f32(retry.multiplier) }.min(retry.pause_max);
-            let wait = self.jitter(pause).max(sent.as_ref().ok().and_then(retry_after).unwrap_or_default());
+            let asked = sent.as_ref().ok().and_then(|response| response.headers.get(header::RETRY_AFTER));
+            let wait = self.jitter(pause).max(asked.and_then(retry_after).unwrap_or_default());
             if attempts >= retry.attempts_max || began.elapsed() + wait > retry.elapsed_max {
                 return Ok(sent);
             }
@@ -84,12 +85,13 @@ fn should_retry(retry: &Retry, replayable: &ReplayableRequest, sent: &Result<Res
     (is_asked || is_harmless) && replayable.is_whole()
 }
 
-/// The pause that the upstream asks for by `Retry-After`: seconds, or until a date (RFC 9110 §10.2.3).
-pub(crate) fn retry_after(response: &Response) -> Option<Duration> {
-    let text = response.headers.get(header::RETRY_AFTER);
-    let seconds = text.and_then(|text| std::str::from_utf8(text).ok()).and_then(|text| match text.parse::<u32>() {
-        Ok(seconds) => Some(seconds.into()),
-        Err(_) => u64::try_from(DateTime::parse_from_rfc2822(text).ok()?.timestamp() - Now::read().unix).ok(),
-    });
-    seconds.map(Duration::from_secs)
+/// The pause that a value of `Retry-After` asks for: seconds, or until a date (RFC 9110 §10.2.3).
+pub fn retry_after(value: &[u8]) -> Option<Duration> {
+    let text = std::str::from_utf8(value).ok()?;
+    let seconds = match text.parse() {
+        Ok(seconds) => seconds,
+        Err(_) => u64::try_from(DateTime::parse_from_rfc2822(text).ok()?.timestamp() - Now::read().unix).ok()?,
+    };
+    // The bound keeps sums of times from overflowing.
+    Some(Duration::from_secs(seconds.min(u32::MAX.into())))
 }

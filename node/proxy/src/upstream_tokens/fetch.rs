@@ -1,17 +1,19 @@
 //! Asks an OAuth2 server for a token (RFC 6749 §4.4).
 
-use std::{rc::Rc, time::Duration};
+use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderValue, Method, StatusCode, header};
 use octelium_actors::router::TokenClient;
-use octelium_http::{Body, Request};
-use octelium_http1::Pool;
+use octelium_http::{
+    Headers,
+    client::{self, Fetch, Fetched, Limits},
+};
 use serde::Deserialize;
 use serde_json::Value;
 use url::form_urlencoded::{Serializer, byte_serialize};
 
-use crate::forward::{connect::Dialer, retry};
+use crate::{forward::retry, outbound::Outbound};
 
 /// The time limit for getting a token, with both attempts.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,10 +44,7 @@ const ERRORS: [&str; 12] = [
 
 /// Asks OAuth2 servers for tokens.
 #[derive(Clone)]
-pub struct TokenFetcher {
-    pub pool: Pool,
-    pub dialer: Rc<Dialer>,
-}
+pub struct TokenFetcher(pub Outbound);
 
 /// A token as a server issued it.
 pub struct IssuedToken {
@@ -100,22 +99,24 @@ impl TokenFetcher {
             }
         };
         let result = tokio::time::timeout(TIMEOUT, both).await;
-        let slow = |_| FetchError::failed(format!("gave no answer within {} seconds", TIMEOUT.as_secs()));
-        result.unwrap_or_else(|elapsed| Err(slow(elapsed))).map_err(|refused| {
+        result.unwrap_or_else(|_| Err(slow())).map_err(|refused| {
             let server = client.server.authority.to_str().unwrap_or_default();
             FetchError { cause: format!("the OAuth2 server at `{server}` {}", refused.cause), ..refused }
         })
     }
 
     async fn ask(&self, client: &TokenClient, secret: &[u8], in_body: bool) -> Result<IssuedToken, FetchError> {
-        let connector = self.dialer.without_certificate(&client.server);
-        let sent = self.pool.send(&client.server.pool_key, &connector, request(client, secret, in_body)).await;
-        let response = sent.map_err(|error| FetchError::failed(format!("can't be asked: {error}")))?;
-        let status = response.status;
-        let retry_after = retry::retry_after(&response);
-        let body = response.body.collect(ANSWER_BYTES_MAX).await;
-        let body =
-            body.map_err(|error| FetchError::failed(format!("answered {}, and then: {error}", status.as_u16())))?;
+        let limits =
+            Limits { timeout: TIMEOUT, body_bytes_max: ANSWER_BYTES_MAX, redirects_max: 0, destinations: None };
+        let fetched = self.0.fetch(request(client, secret, in_body), &limits, &client.id, None).await;
+        let Fetched { status, headers, body } = fetched.map_err(|error| match error {
+            client::FetchError::Timeout(_) => slow(),
+            client::FetchError::Body(status, cause) => {
+                FetchError::failed(format!("answered {}, and then: {cause}", status.as_u16()))
+            }
+            other => FetchError::failed(format!("can't be asked: {other}")),
+        })?;
+        let retry_after = headers.get(header::RETRY_AFTER).and_then(retry::retry_after);
         let answer = serde_json::from_slice::<TokenResponse>(&body).ok();
         let error = answer.as_ref().and_then(|answer| answer.error.as_ref()).and_then(Value::as_str);
         // Some servers send an empty `error` with a token.
@@ -136,16 +137,14 @@ impl TokenFetcher {
     }
 }
 
-fn request(client: &TokenClient, secret: &[u8], in_body: bool) -> Request {
+fn request(client: &TokenClient, secret: &[u8], in_body: bool) -> Fetch {
     let mut form = Serializer::new(String::new());
     form.append_pair("grant_type", "client_credentials");
     if !client.scope.is_empty() {
         form.append_pair("scope", &client.scope);
     }
     let mut form = form.finish();
-    let mut request = Request::new(Method::POST, &*client.endpoint);
-    let headers = &mut request.headers;
-    headers.append(header::HOST, &client.server.authority);
+    let mut headers = Headers::new();
     headers.append(header::ACCEPT, &HeaderValue::from_static("application/json"));
     headers.append(header::USER_AGENT, &HeaderValue::from_static("octelium"));
     headers.append(header::CONTENT_TYPE, &HeaderValue::from_static("application/x-www-form-urlencoded"));
@@ -156,8 +155,11 @@ fn request(client: &TokenClient, secret: &[u8], in_body: bool) -> Request {
         let basic = format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")));
         headers.append(header::AUTHORIZATION, &HeaderValue::try_from(basic).expect("base64 is a header value"));
     }
-    request.body = Body::full(form);
-    request
+    Fetch { method: Method::POST, url: client.endpoint.clone(), headers, body: form.into() }
+}
+
+fn slow() -> FetchError {
+    FetchError::failed(format!("gave no answer within {} seconds", TIMEOUT.as_secs()))
 }
 
 /// Reads the token in a successful response (RFC 6749 §5.1).

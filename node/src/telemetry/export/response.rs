@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use bytes::Bytes;
 use http::{HeaderMap, Response, header};
 use octelium_api::status;
-use octelium_proxy::{Now, grpc::status::Status};
+use octelium_proxy::{forward::retry::retry_after, grpc::status::Status};
 use prost::{Message, Name};
 use tonic::Code;
 
@@ -60,13 +60,14 @@ pub fn of_http(response: &Response<Bytes>) -> Outcome {
         _ => format!("HTTP {}", response.status()),
     };
     let content_type = response.headers().get(header::CONTENT_TYPE);
+    let after = response.headers().get(header::RETRY_AFTER).and_then(|value| retry_after(value.as_bytes()));
     match response.status().as_u16() {
         200..300 if content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html")) => {
             Outcome::Refused("the endpoint returns a web page: it is not an OTLP receiver".to_owned())
         }
         200..300 => accepted(response.body()),
         413 => Outcome::TooLarge(reason()),
-        429 | 502..=504 => Outcome::Retry { reason: reason(), after: retry_after(response.headers()) },
+        429 | 502..=504 => Outcome::Retry { reason: reason(), after },
         _ => Outcome::Refused(reason()),
     }
 }
@@ -97,12 +98,6 @@ pub fn of_grpc(response: &Response<Bytes>) -> Outcome {
 fn accepted(message: &[u8]) -> Outcome {
     let Explained { number, message } = ExportResponse::decode(message).unwrap_or_default().partial_success;
     Outcome::Accepted { rejected: number.try_into().unwrap_or(0), reason: short(&message) }
-}
-
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
-    let date = || httpdate::parse_http_date(text).ok()?.duration_since(Now::read().time).ok();
-    text.parse().ok().map(Duration::from_secs).or_else(date)
 }
 
 fn retry_info(trailers: &HeaderMap) -> Option<Duration> {

@@ -1,4 +1,4 @@
-//! Decides which addresses the HTTP client of a script may dial.
+//! Decides which addresses an outbound request may dial.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -32,7 +32,7 @@ fn networks(list: &str) -> Vec<IpNet> {
     list.split(' ').map(|network| network.parse().expect("the list has networks")).collect()
 }
 
-/// The `allowedDestinations` of a plugin.
+/// Public addresses, and the others that a list such as `allowedDestinations` names.
 pub struct Destinations {
     entries: Vec<(Pattern, Option<u16>)>,
     key: String,
@@ -47,13 +47,16 @@ enum Pattern {
 }
 
 impl Destinations {
-    /// The error is the index of an entry that can't be read.
-    pub(super) fn parse(list: &[String]) -> Result<Self, usize> {
+    /// Reads names, suffixes, addresses and networks.
+    ///
+    /// # Errors
+    /// The index of an entry that can't be read.
+    pub fn parse(list: &[String]) -> Result<Self, usize> {
         let entries = list.iter().enumerate().map(|(index, text)| parse_entry(text).ok_or(index));
         Ok(Self { entries: entries.collect::<Result<_, _>>()?, key: list.join(",") })
     }
 
-    /// Equal for plugins that may share connections.
+    /// Equal for lists whose requests may share connections.
     pub fn key(&self) -> &str {
         &self.key
     }

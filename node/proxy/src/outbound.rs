@@ -1,0 +1,193 @@
+//! The client for requests that the gateway sends to a URL, within limits on time, size, redirects and destinations.
+
+mod lookups;
+
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    rc::Rc,
+    sync::{Arc, LazyLock},
+};
+
+use bytes::Bytes;
+use http::{HeaderValue, Method, StatusCode, header};
+use octelium_actors::router::{Scheme, Upstream};
+use octelium_http::{
+    Body, Request, Response,
+    client::{Destinations, Fetch, FetchError, Fetched, Limits},
+};
+use octelium_http1::{Connect, Pool};
+use octelium_plugins::{Reservation, buffer};
+use tokio::{net::TcpStream, time::timeout};
+use url::{Position, Url};
+
+use crate::forward::{
+    connect::{Dialer, UpstreamIo},
+    resolver::Resolver,
+    tcp,
+};
+
+/// The headers that follow a redirect to another origin. Any other could hold a credential.
+const CROSS_ORIGIN_HEADERS: [&[u8]; 4] = [b"accept", b"accept-language", b"content-type", b"user-agent"];
+
+/// Callers may choose the names of requests with limited destinations. Slow ones must not hold up the names of upstreams.
+static RESOLVER: LazyLock<Arc<Resolver>> = LazyLock::new(Resolver::of_system);
+
+/// One thread's client.
+#[derive(Clone)]
+pub struct Outbound {
+    /// Its connections.
+    pub pool: Pool,
+    /// Opens new ones.
+    pub dialer: Rc<Dialer>,
+}
+
+impl Outbound {
+    /// Sends a request and reads the whole response, which `reservation` counts. `owner` names whose share of the name
+    /// lookups it takes.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn fetch(
+        &self,
+        fetch: Fetch,
+        limits: &Limits,
+        owner: &str,
+        reservation: Option<Box<dyn Reservation>>,
+    ) -> Result<Fetched, FetchError> {
+        let fetching = async {
+            let Response { status, headers, mut body, .. } = self.follow(fetch, limits, owner).await?;
+            let body = match reservation {
+                Some(reservation) => buffer::whole(&mut body, limits.body_bytes_max, || reservation)
+                    .await
+                    .map_err(|error| error.to_string()),
+                None => body.collect(limits.body_bytes_max).await.map_err(|error| error.to_string()),
+            };
+            Ok(Fetched { status, headers, body: body.map_err(|cause| FetchError::Body(status, cause))? })
+        };
+        timeout(limits.timeout, fetching).await.unwrap_or(Err(FetchError::Timeout(limits.timeout)))
+    }
+
+    /// Sends a request and follows its redirects (RFC 9110 §15.4).
+    async fn follow(&self, mut fetch: Fetch, limits: &Limits, owner: &str) -> Result<Response, FetchError> {
+        for _ in 0..=limits.redirects_max {
+            let response = self.send(&fetch, limits.destinations.as_deref(), owner).await?;
+            let is_followed = limits.redirects_max > 0 && matches!(response.status.as_u16(), 301..=303 | 307 | 308);
+            let Some(location) = response.headers.get(header::LOCATION).filter(|_| is_followed) else {
+                return Ok(response);
+            };
+            let url = fetch.url.join(&String::from_utf8_lossy(location)).map_err(FetchError::Redirect)?;
+            if url.origin() != fetch.url.origin() {
+                fetch.headers.retain(|name, _| CROSS_ORIGIN_HEADERS.contains(&name));
+            }
+            if !matches!(response.status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
+                (fetch.method, fetch.body) = (Method::GET, Bytes::new());
+                fetch.headers.remove(header::CONTENT_TYPE);
+            }
+            fetch.url = url;
+        }
+        Err(FetchError::Redirects(limits.redirects_max))
+    }
+
+    async fn send(
+        &self,
+        fetch: &Fetch,
+        destinations: Option<&Destinations>,
+        owner: &str,
+    ) -> Result<Response, FetchError> {
+        let server = server(&fetch.url, destinations).ok_or(FetchError::Url)?;
+        let mut request = Request::new(fetch.method.clone(), &fetch.url[Position::BeforePath..Position::AfterQuery]);
+        request.headers.append(header::HOST, &server.authority);
+        request.headers.extend(&fetch.headers);
+        request.body = Body::full(fetch.body.clone());
+        let connector = GuardedConnector { dialer: &self.dialer, server: &server, destinations, owner };
+        self.pool.send(&server.pool_key, &connector, request).await.map_err(|error| FetchError::Send(error.to_string()))
+    }
+}
+
+fn server(url: &Url, destinations: Option<&Destinations>) -> Option<Upstream> {
+    let scheme = match url.scheme() {
+        _ if !url.username().is_empty() || url.password().is_some() => return None,
+        "http" => Scheme::Http,
+        "https" => Scheme::Https,
+        _ => return None,
+    };
+    Some(Upstream {
+        user: None,
+        scheme,
+        is_http2: false,
+        host: url.host_str()?.trim_matches(['[', ']']).into(),
+        port: url.port_or_known_default()?,
+        authority: HeaderValue::from_str(url.authority()).ok()?,
+        tls: Arc::default(),
+        client_certificate: None,
+        is_grpc: false,
+        // A connection is checked when it is dialled, so only requests with the same destinations may reuse it.
+        pool_key: format!("outbound {} {:?}", &url[..Position::AfterPort], destinations.map(Destinations::key)).into(),
+    })
+}
+
+/// Dials only the addresses that it has checked, so a name can't be rebound in between.
+struct GuardedConnector<'a> {
+    dialer: &'a Dialer,
+    server: &'a Upstream,
+    destinations: Option<&'a Destinations>,
+    owner: &'a str,
+}
+
+impl GuardedConnector<'_> {
+    async fn dial(&self, destinations: &Destinations) -> io::Result<TcpStream> {
+        let Upstream { host, port, .. } = self.server;
+        if let Some(addresses) = self.dialer.overridden(self.server) {
+            return tcp::connect(addresses.iter().copied()).await;
+        }
+        let found = match host.parse::<IpAddr>() {
+            Ok(address) => Arc::from([address]),
+            Err(_) => {
+                let host = host.to_string();
+                lookups::within_share(self.owner, async move { RESOLVER.resolve(&host).await }).await?
+            }
+        };
+        let addresses = found.iter().map(|ip| SocketAddr::new(ip.to_canonical(), *port));
+        let allowed: Vec<_> =
+            addresses.filter(|address| destinations.allows(host, *address, || is_local(*address))).collect();
+        if allowed.is_empty() {
+            let cause = "the destination isn't allowed; name it in the plugin's allowedDestinations";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, cause));
+        }
+        tcp::connect(allowed.into_iter()).await
+    }
+}
+
+impl Connect for GuardedConnector<'_> {
+    type Io = UpstreamIo;
+
+    async fn connect(&self) -> io::Result<UpstreamIo> {
+        let connector = self.dialer.without_certificate(self.server);
+        match self.destinations {
+            Some(destinations) => connector.connect_by(|| self.dial(destinations)).await,
+            None => connector.connect().await,
+        }
+    }
+}
+
+/// Whether an address may belong to this machine, where the gateway's own ports are. The system chooses such an address
+/// as the source for itself. Connecting a UDP socket asks for that choice and sends nothing.
+fn is_local(address: SocketAddr) -> bool {
+    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source =
+        UdpSocket::bind((any, 0)).and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
+    match source {
+        Ok(source) => source.ip() == address.ip(),
+        Err(error) => !matches!(error.kind(), io::ErrorKind::NetworkUnreachable | io::ErrorKind::HostUnreachable),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_address_of_an_own_socket_is_local() {
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        assert!(super::is_local(socket.local_addr().unwrap()));
+    }
+}
