@@ -1,5 +1,6 @@
 """Running programs, waiting for conditions and reporting failures."""
 
+import os
 import shlex
 import signal
 import subprocess
@@ -19,6 +20,13 @@ class Failure(Exception):
 
 class Skipped(Exception):
     """This machine lacks what the command needs."""
+
+
+def skip(reason):
+    """Reports a skipped command or check, or exits with an error if OCTELIUM_TEST_TOOLS is set."""
+    if "OCTELIUM_TEST_TOOLS" in os.environ:
+        sys.exit(f"OCTELIUM_TEST_TOOLS forbids skipping: {reason}")
+    print(f"skipped: {reason}")
 
 
 def run(*command, stdin="", **options):
@@ -72,6 +80,6 @@ def run_main(main):
     try:
         main()
     except Skipped as reason:
-        print(f"skipped: {reason}")
+        skip(reason)
     except Failure as failure:
         sys.exit(f"{Path(sys.argv[0]).name}: {failure}")

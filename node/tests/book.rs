@@ -10,6 +10,8 @@ mod book {
     pub mod reader;
     pub mod sandbox;
 }
+#[path = "../../.ci/skip.rs"]
+mod skip;
 
 use std::fs;
 
@@ -44,9 +46,8 @@ fn page_of(test: &str) -> String {
 
 fn follow(name: &str) {
     let page = Page::read(name).unwrap();
-    if page.text.contains("\ngrpcurl ") && !repository().join("target/tools/grpc/bin/grpcurl").exists() {
-        sandbox::skip("there is no grpcurl; .ci/tools/grpc installs it");
-    } else if sandbox::is_available() {
+    let lacks_grpcurl = page.text.contains("\ngrpcurl ") && skip::tool("grpc/bin/grpcurl").is_none();
+    if !lacks_grpcurl && sandbox::is_available() {
         reader::follow(&page, Preparation::of(name)).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }

@@ -17,13 +17,14 @@ use std::{
 };
 
 use super::page::repository;
+use crate::skip::skip;
 
 const PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin";
 const PROGRAMS: [&str; 9] = ["bash", "curl", "ip", "jq", "openssl", "python3", "setpriv", "ss", "unshare"];
 /// Longer than `wait_until` of `library.sh` waits, since its message is the better one.
 const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Whether pages can run on this machine. If not, the test is skipped, or fails if `OCTELIUM_TEST_TOOLS` is set.
+/// Whether pages can run on this machine. If not, the test is skipped.
 pub fn is_available() -> bool {
     static LACK: OnceLock<Option<String>> = OnceLock::new();
     let lack = LACK.get_or_init(|| {
@@ -35,11 +36,6 @@ pub fn is_available() -> bool {
         (!tried.status.success()).then(|| format!("no namespaces: {}", String::from_utf8_lossy(&tried.stderr)))
     });
     lack.as_deref().inspect(|reason| skip(reason)).is_none()
-}
-
-pub fn skip(reason: &str) {
-    assert!(env::var_os("OCTELIUM_TEST_TOOLS").is_none(), "{reason}");
-    println!("skipped: {reason}");
 }
 
 /// When the calling thread ends, so do the namespaces and all of their processes.

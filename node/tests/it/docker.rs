@@ -18,6 +18,7 @@ use crate::support::{
     kubernetes::eventually,
     manifest::{managed, merge, secret, text},
     process::Process,
+    skip,
     upstream::{Authority, Upstream, answer},
 };
 
@@ -135,7 +136,7 @@ async fn run_isolated(test: &str, engine: &str) {
         command
     };
     if !isolated().args([engine, "--version"]).output().await.is_ok_and(|output| output.status.success()) {
-        return println!("skipped: it needs root and {engine}, which .ci/tools/podman installs");
+        return skip(&format!("it needs root and {engine}; .ci/tools/podman installs Podman"));
     }
     let directory = tempfile::tempdir().unwrap();
     let mut again = isolated();

@@ -9,7 +9,7 @@ use crate::{
     support::{
         http::{Connection, get},
         process::{Process, command},
-        until,
+        skip, until,
     },
 };
 
@@ -88,8 +88,7 @@ async fn a_node_that_is_named_late_gossips_all_the_same() {
     };
     let may_mount = unshare(&own).arg("true").stderr(std::process::Stdio::null()).status().await;
     if !may_mount.is_ok_and(|status| status.success()) {
-        println!("skipped: this machine doesn't let us mount");
-        return;
+        return skip("a mount namespace needs root");
     }
     let mut node = unshare(&own);
     node.arg(command(&[]).as_std().get_program()).env("NO_COLOR", "1").kill_on_drop(true);

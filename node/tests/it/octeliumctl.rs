@@ -1,11 +1,6 @@
-//! `octeliumctl` and a real node, as an administrator meets them. `cargo test --workspace` builds both; where only the node was
-//! built, these tests say so and pass.
+//! `octeliumctl` and a real node, as an administrator meets them. `cargo test --workspace` builds both.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Stdio,
-};
+use std::{fs, path::PathBuf, process::Stdio};
 
 use serde_json::json;
 use tokio::{io::AsyncWriteExt, process::Command};
@@ -14,6 +9,7 @@ use crate::support::{
     cluster::{Cluster, DOMAIN},
     http::get,
     manifest::service,
+    process::client_program,
     soon,
     upstream::Upstream,
 };
@@ -36,15 +32,6 @@ kind: Service
 metadata: {name: api}
 spec: {mode: HTTP, isPublic: true, config: {upstream: {url: 'http://127.0.0.1:9'}, http: {auth: {bearer: {fromSecret: api-key}}}}}
 ";
-
-/// The binary beside the node's.
-pub fn binary() -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_BIN_EXE_octelium-node")).with_file_name("octeliumctl");
-    if !path.exists() {
-        println!("skipped: {} isn't built", path.display());
-    }
-    path.exists().then_some(path)
-}
 
 /// Somebody at a terminal's prompt, without the terminal.
 pub struct Shell<'a> {
@@ -103,7 +90,7 @@ impl Shell<'_> {
 
 /// Logged in as root, with the manifest in a file; `None` where there is no `octeliumctl`.
 pub async fn shell(cluster: &Cluster) -> Option<Shell<'_>> {
-    let shell = Shell { cluster, binary: binary()?, home: tempfile::tempdir().unwrap() };
+    let shell = Shell { cluster, binary: client_program("octeliumctl")?, home: tempfile::tempdir().unwrap() };
     let token = cluster.node.root_token.clone().unwrap();
     shell.run_with(&["login", "--auth-token", "-"], &[], &token).await.ok();
     fs::write(shell.home.path().join("all.yaml"), MANIFEST).unwrap();

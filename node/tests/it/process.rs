@@ -15,7 +15,7 @@ use crate::support::{
     http::{Connection, get},
     manifest::{self, secret, service, workload},
     process::{Process, command, run, send},
-    soon, until,
+    skip, soon, until,
 };
 
 #[tokio::test]
@@ -472,13 +472,17 @@ async fn a_damaged_log_is_not_started_from() {
 struct Disk(tempfile::TempDir);
 
 impl Disk {
-    /// `None`: this machine doesn't let us mount.
+    /// `None` means that the test is skipped.
     fn mount(mebibytes: u32) -> Option<Self> {
         let directory = tempfile::tempdir().unwrap();
         let size = format!("size={mebibytes}m,mode=0700");
         let mut mount = std::process::Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(directory.path()).stderr(std::process::Stdio::null());
-        mount.status().is_ok_and(|status| status.success()).then(|| Self(directory))
+        if !mount.status().is_ok_and(|status| status.success()) {
+            skip("mounting a tmpfs needs root");
+            return None;
+        }
+        Some(Self(directory))
     }
 
     fn path(&self) -> &Path {
@@ -510,10 +514,7 @@ async fn lost_records(node: &Process) -> u64 {
 #[tokio::test]
 async fn a_full_disk_for_logs_loses_records_and_nothing_else() {
     crypto();
-    let (Some(disk), data) = (Disk::mount(8), tempfile::tempdir().unwrap()) else {
-        println!("skipped: a tmpfs can't be mounted here");
-        return;
-    };
+    let (Some(disk), data) = (Disk::mount(8), tempfile::tempdir().unwrap()) else { return };
     std::os::unix::fs::symlink(data.path(), disk.path().join("data")).unwrap();
     let node = Process::start(disk.path(), &["--metrics-listen", "127.0.0.1:0"], &[]).await.unwrap();
     let ask = async |path: &str| Connection::plain(node.http).await.call(&get("nobody", path)).await.status;
@@ -557,10 +558,7 @@ fn fill(disk: &Disk) -> PathBuf {
 #[tokio::test]
 async fn a_full_disk_refuses_changes_and_nothing_else() {
     crypto();
-    let Some(disk) = Disk::mount(48) else {
-        println!("skipped: a tmpfs can't be mounted here");
-        return;
-    };
+    let Some(disk) = Disk::mount(48) else { return };
     // Only the data is on the small disk.
     let directory = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(disk.path(), directory.path().join("data")).unwrap();
@@ -617,10 +615,7 @@ async fn a_full_disk_refuses_changes_and_nothing_else() {
 #[tokio::test]
 async fn the_access_log_leaves_room_for_the_state() {
     crypto();
-    let Some(disk) = Disk::mount(48) else {
-        println!("skipped: a tmpfs can't be mounted here");
-        return;
-    };
+    let Some(disk) = Disk::mount(48) else { return };
     let more = ["--metrics-listen", "127.0.0.1:0", "--access-log-free-bytes-min", "16000000"];
     let node = Process::start(disk.path(), &more, &[]).await.unwrap();
     let ask = async |path: &str| Connection::plain(node.http).await.call(&get("nobody", path)).await.status;

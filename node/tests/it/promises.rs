@@ -8,6 +8,7 @@ use tokio::process::Command;
 use crate::support::{
     cluster::Cluster,
     http::{Connection, get},
+    process::client_program,
     soon,
 };
 
@@ -69,13 +70,11 @@ async fn metrics(found: &mut BTreeSet<String>) {
 
 #[tokio::test]
 async fn what_a_release_offered_is_there() {
-    let node = Path::new(env!("CARGO_BIN_EXE_octelium-node"));
-    let client = node.with_file_name("octeliumctl");
+    let Some(octeliumctl) = client_program("octeliumctl") else { return };
+    let Some(octelium) = client_program("octelium") else { return };
     let mut found = BTreeSet::new();
-    commands(node, &mut Vec::new(), &mut found).await;
-    if client.exists() {
-        commands(&client, &mut Vec::new(), &mut found).await;
-        commands(&node.with_file_name("octelium"), &mut Vec::new(), &mut found).await;
+    for program in [Path::new(env!("CARGO_BIN_EXE_octelium-node")), &octeliumctl, &octelium] {
+        commands(program, &mut Vec::new(), &mut found).await;
     }
     metrics(&mut found).await;
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASED);
@@ -83,7 +82,6 @@ async fn what_a_release_offered_is_there() {
         return fs::write(path, found.into_iter().map(|line| line + "\n").collect::<String>()).unwrap();
     }
     let released = fs::read_to_string(path).unwrap();
-    let is_built = |line: &&str| client.exists() || !line.starts_with("octelium") || line.starts_with("octelium-node");
-    let gone: Vec<_> = released.lines().filter(is_built).filter(|line| !found.contains(*line)).collect();
+    let gone: Vec<_> = released.lines().filter(|line| !found.contains(*line)).collect();
     assert!(released.lines().count() > 200 && gone.is_empty(), "gone: {gone:#?}");
 }

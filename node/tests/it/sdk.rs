@@ -1,7 +1,5 @@
 //! The official Python SDK, as PyPI has it, against a node (`node/tests/sdk/flow.py`).
-//!
-//! `.ci/run` makes its environment; elsewhere:
-//! `python3 -m venv target/sdk-venv && target/sdk-venv/bin/pip install -r node/tests/sdk/requirements.txt`.
+//! `.ci/tools/sdk` installs it. `OCTELIUM_SDK_PYTHON` may name another interpreter that has it.
 
 use std::{env, path::PathBuf, process::Stdio, time::Duration};
 
@@ -12,30 +10,17 @@ use tokio::process::Command;
 use crate::support::{
     cluster::{Cluster, DOMAIN},
     manifest::resource,
+    tool,
     upstream::Upstream,
 };
 
 /// It makes, reads and deletes some hundred resources, each change on the disk before it is answered.
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// The interpreter that has the SDK: the one of the environment variable, else that of the workspace's `target`.
-fn python() -> Result<PathBuf, String> {
-    if let Some(path) = env::var_os("OCTELIUM_SDK_PYTHON") {
-        return Ok(path.into());
-    }
-    let workspace = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
-    let path = workspace.join("target/sdk-venv/bin/python");
-    path.exists().then_some(path).ok_or_else(|| {
-        "there is no target/sdk-venv (.ci/run makes it), and OCTELIUM_SDK_PYTHON names no other Python".to_owned()
-    })
-}
-
 #[tokio::test]
 async fn the_official_python_sdk_works_unchanged() {
-    let python = match python() {
-        Ok(python) => python,
-        Err(reason) => return println!("skipped: {reason}"),
-    };
+    let python = env::var_os("OCTELIUM_SDK_PYTHON").map(PathBuf::from);
+    let Some(python) = python.or_else(|| tool("sdk/bin/python")) else { return };
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let may = json!({ "policies": ["octelium-api-full-access", "allow-all"] });
     let spec = json!({ "type": "AUTH_TOKEN", "user": "root", "authorization": may });

@@ -12,9 +12,12 @@ use tonic::Code;
 
 use crate::{
     nodes::{Member, three, three_at, voters},
-    octeliumctl::binary,
     ports::free,
-    support::{cluster::DOMAIN, process::run, until},
+    support::{
+        cluster::DOMAIN,
+        process::{client_program, run},
+        until,
+    },
 };
 
 async fn status(member: &Member) -> Value {
@@ -71,7 +74,7 @@ async fn a_node_without_a_majority_tells_who_is_missing() {
     let forged = api.with("forged").control().get_cluster(GetClusterRequest {}).await.unwrap_err();
     assert_eq!(forged.code(), Code::Unauthenticated);
 
-    if let Some(binary) = binary() {
+    if let Some(binary) = client_program("octeliumctl") {
         let home = tempfile::tempdir().unwrap();
         let (process, mut octeliumctl) = (members[2].process(), Command::new(binary));
         octeliumctl.args(["cluster", "status"]).env_clear().env("OCTELIUM_HOME", home.path());

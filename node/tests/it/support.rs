@@ -8,12 +8,13 @@ pub mod http;
 pub mod kubernetes;
 pub mod manifest;
 pub mod process;
+#[path = "../../../.ci/skip.rs"]
+mod skip;
 pub mod upstream;
 
-use std::{
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+pub use skip::{skip, tool};
 
 /// Longer than anything here takes, on the slowest machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
@@ -33,17 +34,4 @@ pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> 
 /// Fails the test where `future` doesn't end in time.
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("waited in vain: {what}"))
-}
-
-/// A file below `target/tools`, where the scripts of `.ci/tools` install programs of others. Without it the test is skipped, or fails if
-/// `OCTELIUM_TEST_TOOLS` is set.
-pub fn tool(name: &str) -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/tools").join(name);
-    if !path.exists() {
-        let reason = format!("there is no target/tools/{name}; a script in .ci/tools installs it");
-        assert!(std::env::var_os("OCTELIUM_TEST_TOOLS").is_none(), "{reason}");
-        println!("skipped: {reason}");
-        return None;
-    }
-    Some(path)
 }

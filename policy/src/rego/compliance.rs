@@ -2,6 +2,9 @@
 //!
 //! A case has modules, data and any input, so it can't be a policy. Its query becomes a rule of one more module.
 
+#[path = "../../../.ci/skip.rs"]
+mod skip;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -131,11 +134,7 @@ fn read_cases(path: &Path, cases: &mut Vec<Case>) {
 #[test]
 fn official_cases_pass_or_are_listed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folder = root.join("../target/tools/opa/cases");
-    if !folder.exists() {
-        assert!(std::env::var_os("OCTELIUM_TEST_TOOLS").is_none(), "OPA's cases are missing: run .ci/tools/opa");
-        return println!("skipped: OPA's cases are missing; .ci/tools/opa fetches them");
-    }
+    let Some(folder) = skip::tool("opa/cases") else { return };
     let mut cases = Vec::new();
     read_cases(&folder, &mut cases);
     let list = fs::read_to_string(root.join("tests/cases/opa-exceptions.txt")).unwrap();

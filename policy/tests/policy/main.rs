@@ -15,6 +15,9 @@ mod plans;
 mod reads;
 #[cfg(feature = "opa")]
 mod rego;
+#[cfg(feature = "opa")]
+#[path = "../../../.ci/skip.rs"]
+mod skip;
 mod support;
 mod textproto;
 mod values;

@@ -1,6 +1,5 @@
 //! h2spec, the conformance suite for HTTP/2 and HPACK, against `serve` on a loopback socket.
 
-use std::path::Path;
 use std::process::Command;
 
 use http::Request;
@@ -11,16 +10,12 @@ use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
+use crate::skip::tool;
 use crate::support::{act, full, text};
 
 #[test]
 fn all_cases_of_h2spec_pass() {
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/h2spec/h2spec");
-    if !program.exists() {
-        let reason = "there is no target/tools/h2spec; .ci/tools/h2spec installs it";
-        assert!(std::env::var_os("OCTELIUM_TEST_TOOLS").is_none(), "{reason}");
-        return println!("skipped: {reason}");
-    }
+    let Some(program) = tool("h2spec/h2spec") else { return };
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     let output = LocalSet::new().block_on(&runtime, async {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -14,5 +14,7 @@ mod malformed;
 mod random;
 mod responses;
 mod silence;
+#[path = "../../../../.ci/skip.rs"]
+mod skip;
 mod support;
 mod upstream;

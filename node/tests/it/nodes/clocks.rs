@@ -1,12 +1,12 @@
 //! Nodes whose wall clock is wrong, by libfaketime.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use super::{ALONE, Member, nodes, voters};
 use crate::support::{
     http::{Connection, get},
     process::Process,
-    until,
+    tool, until,
 };
 
 const LIBRARY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tools/faketime/libfaketimeMT.so.1");
@@ -14,12 +14,7 @@ const DAY: f64 = 86_400.0;
 
 fn has_faketime() -> bool {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let is_there = Path::new(LIBRARY).exists();
-    assert!(is_there || std::env::var_os("OCTELIUM_TEST_TOOLS").is_none(), ".ci/tools/faketime installs {LIBRARY}");
-    if !is_there {
-        println!("skipped: there is no libfaketime");
-    }
-    is_there
+    tool("faketime/libfaketimeMT.so.1").is_some()
 }
 
 impl Member {

@@ -90,7 +90,7 @@ impl Server {
     /// A server for a test that stops it or changes CRDs. `None` means that the test is skipped.
     pub async fn own() -> Option<Arc<Self>> {
         if !program("kube-apiserver").exists() {
-            println!("skipped: there is no kube-apiserver; .ci/tools/kubernetes installs it with micromamba");
+            super::skip("there is no kube-apiserver; .ci/tools/kubernetes installs it");
             return None;
         }
         let directory = tempfile::tempdir().unwrap();

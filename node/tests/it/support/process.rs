@@ -9,7 +9,7 @@ use std::{
 
 use tokio::process::{Child, Command};
 
-use super::{api::Api, cluster::DOMAIN, soon, until};
+use super::{api::Api, cluster::DOMAIN, skip, soon, until};
 
 /// A node that serves, as its own process; killed when dropped.
 pub struct Process {
@@ -36,6 +36,16 @@ pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_octelium-node"));
     command.args(arguments).env_clear().env("NO_COLOR", "1").stdin(Stdio::null()).kill_on_drop(true);
     command
+}
+
+/// The path of `octeliumctl` or `octelium`. Skips the test if the program isn't built.
+pub fn client_program(name: &str) -> Option<PathBuf> {
+    let path = Path::new(env!("CARGO_BIN_EXE_octelium-node")).with_file_name(name);
+    if !path.exists() {
+        skip(&format!("there is no {}; `cargo build` and `cargo test --workspace` build it", path.display()));
+        return None;
+    }
+    Some(path)
 }
 
 /// Sends a signal, by its name.

@@ -12,7 +12,7 @@ use crate::support::{
     cluster::DOMAIN,
     http::{Connection, get},
     process::Process,
-    tool, until,
+    skip, tool, until,
 };
 
 /// This machine, a router, and a host behind it, at addresses that are kept for tests (RFC 2544).
@@ -34,7 +34,7 @@ impl Network {
         let id = std::process::id();
         let (router, host, net) = (format!("oc-nat-{id}"), format!("oc-host-{id}"), format!("198.19.{}", id % 250));
         if !run(&format!("ip netns add {router}")) {
-            println!("skipped: network namespaces need root");
+            skip("a network namespace needs root and ip; .ci/tools/network installs ip");
             return None;
         }
         let network = Self { router, host, outside: format!("{net}.1").parse().unwrap() };

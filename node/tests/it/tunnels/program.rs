@@ -12,7 +12,12 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::of_clients;
-use crate::support::{cluster::Cluster, cluster::DOMAIN, process::send, soon, until};
+use crate::support::{
+    cluster::Cluster,
+    cluster::DOMAIN,
+    process::{client_program, send},
+    soon, until,
+};
 
 /// A machine with the program, a token, and a Session of its own.
 #[derive(Clone)]
@@ -36,7 +41,7 @@ pub struct Connected {
 impl Machine {
     /// `None` if the program isn't built.
     pub fn new(address: SocketAddr, ca_file: &Path, token: &str) -> Option<Self> {
-        let program = vec![crate::octeliumctl::binary()?.with_file_name("octelium")];
+        let program = vec![client_program("octelium")?];
         let home = Arc::new(tempfile::tempdir().unwrap());
         Some(Self {
             program,

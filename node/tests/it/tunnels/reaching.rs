@@ -43,7 +43,8 @@ async fn both_programs_reach_the_node_through_a_proxy() {
         let mut machine = behind(&machine, variable, &format!("{scheme}://{CREDENTIALS}@{}", proxy.address));
         let client = machine.connect(&["--serve-all", "--transport", "tls"]).await;
         assert_eq!(cluster.call(&get("svc", "/")).await.status, 200);
-        machine.program = vec![crate::octeliumctl::binary().unwrap()];
+        let Some(octeliumctl) = crate::support::process::client_program("octeliumctl") else { return };
+        machine.program = vec![octeliumctl];
         let (code, output) = machine.run(&["whoami"]).await;
         assert!(code == 0 && output.contains("host"), "{output}");
         client.send("TERM").await;

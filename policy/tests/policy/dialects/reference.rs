@@ -2,7 +2,7 @@
 
 use std::{
     io::Write,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, Stdio},
 };
 
@@ -12,13 +12,7 @@ pub struct Reference(PathBuf);
 
 impl Reference {
     pub fn find() -> Option<Self> {
-        let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/tools/opa/oracle");
-        if !program.exists() {
-            assert!(std::env::var_os("OCTELIUM_TEST_TOOLS").is_none(), "OPA is missing: run .ci/tools/opa");
-            println!("skipped: OPA is missing; .ci/tools/opa builds it");
-            return None;
-        }
-        Some(Self(program))
+        crate::skip::tool("opa/oracle").map(Self)
     }
 
     /// One answer for each question, from one process.
