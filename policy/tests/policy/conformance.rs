@@ -1,22 +1,26 @@
-//! The published conformance cases of CEL, as they are published: `tests/data/cel-spec`.
+//! The published conformance cases of CEL, which `.ci/tools/cel` fetches.
 //!
-//! Each case passes, or is in `exceptions.txt` with a reason. A case that is there and passes is an error too, so the list says
-//! exactly where we differ.
+//! Each case passes, or is in `tests/cases/cel-exceptions.txt` with a reason. A case that is there and passes is an error too,
+//! so the list says exactly where we differ.
 
-use std::{collections::BTreeMap, fmt::Write, fs, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fmt::Write,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use octelium_policy::{Budget, Context, Expression, Type, Value};
 
-use crate::textproto::{self, Message};
+use crate::{
+    skip::tool,
+    textproto::{self, Message},
+};
 
 /// Refusals of what isn't offered here.
 const FOREIGN: &[&str] = &["messages can't be made", "keys of type", "unknown function", "unsupported syntax"];
-/// How many cases there are, as `docs/src/policies.md` says.
+/// How many cases there are, as the manual says.
 const CASES: usize = 2456;
-
-fn folder() -> PathBuf {
-    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/cel-spec"))
-}
 
 /// What a case expects.
 enum Expected {
@@ -44,8 +48,8 @@ impl Case {
     }
 }
 
-fn cases() -> Vec<Case> {
-    let mut files: Vec<PathBuf> = fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path()).collect();
+fn cases(folder: &Path) -> Vec<Case> {
+    let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     let mut cases = Vec::new();
@@ -177,7 +181,7 @@ fn check(case: &Case) -> Result<(), String> {
 
 /// Case → reason.
 fn exceptions() -> BTreeMap<String, String> {
-    let text = fs::read_to_string(folder().join("exceptions.txt")).unwrap_or_default();
+    let text = include_str!("../cases/cel-exceptions.txt");
     let mut reason = String::new();
     let mut exceptions = BTreeMap::new();
     for line in text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
@@ -193,8 +197,9 @@ fn exceptions() -> BTreeMap<String, String> {
 
 #[test]
 fn every_published_case_passes_or_is_a_known_exception() {
+    let Some(folder) = tool("cel/cases") else { return };
     let exceptions = exceptions();
-    let cases = cases();
+    let cases = cases(&folder);
     assert_eq!(cases.len(), CASES, "no case may get lost");
     let mut wrong = String::new();
     for case in &cases {

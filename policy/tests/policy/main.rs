@@ -15,7 +15,6 @@ mod plans;
 mod reads;
 #[cfg(feature = "opa")]
 mod rego;
-#[cfg(feature = "opa")]
 #[path = "../../../.ci/skip.rs"]
 mod skip;
 mod support;
