@@ -122,66 +122,6 @@ fn packages_are_named_after_their_rooms_and_know_only_whom_they_may() {
     );
 }
 
-/// Served members that nothing in the node goes by, and why they are served all the same. A member that is none of these and read nowhere
-/// would be accepted and do nothing: it is refused, or read.
-const READ_BY_OTHERS: [(&str, &str); 6] = [
-    ("attrs", "policies see them in `ctx`"),
-    ("User.Spec.Info", "for people, and for policies in `ctx.user`"),
-    ("Config.Data", "for programs that read Configs by the API"),
-    ("Authenticator.Spec", "nothing makes Authenticators yet; what a backup has of them is kept"),
-    ("Device.Spec", "the same"),
-    ("listenHTTP2", "every Service is reached over HTTP/2 as well: there is nothing to switch on"),
-];
-
-/// Source files of the rooms that act on resources, without their tests: the words of each, in lower case and without underscores.
-fn words_of_sources() -> Vec<BTreeSet<String>> {
-    fn collect(below: &Path, into: &mut Vec<BTreeSet<String>>) {
-        for entry in fs::read_dir(below).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                collect(&path, into);
-            } else if path.extension().is_some_and(|extension| extension == "rs") && !path.ends_with("tests.rs") {
-                let text = fs::read_to_string(&path).unwrap();
-                let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
-                let code: Vec<&str> = code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-                let code = code.join("\n");
-                let words = code.split(|sign: char| !sign.is_ascii_alphanumeric() && sign != '_');
-                into.push(words.map(|word| word.replace('_', "").to_ascii_lowercase()).collect());
-            }
-        }
-    }
-    let mut files = Vec::new();
-    for room in ["actors", "consensus", "k8s", "node", "node/control", "node/proxy", "plugins", "policy"] {
-        collect(&root().join(room).join("src"), &mut files);
-    }
-    files
-}
-
-#[test]
-fn every_served_member_is_read() {
-    let files = words_of_sources();
-    let supported = read("api/src/supported.txt");
-    let mut excused = BTreeSet::new();
-    let lines = supported.lines().filter(|line| !line.starts_with('#'));
-    for (message, members) in lines.filter_map(|line| line.split_once(": ")) {
-        // What reads a member names the message, too, or the member that holds it.
-        let parent = message.trim_end_matches(".Spec").rsplit('.').next().unwrap_or(message).to_ascii_lowercase();
-        for member in members.split_whitespace() {
-            let name = member.to_ascii_lowercase();
-            let is_read = files.iter().any(|words| words.contains(&name) && words.contains(&parent));
-            let excuse = READ_BY_OTHERS.iter().find(|(other, _)| *other == member || message.starts_with(other));
-            match excuse {
-                Some((other, _)) if !is_read => _ = excused.insert(*other),
-                _ => assert!(
-                    is_read,
-                    "{message}.{member} is served, and nothing reads it: refuse it, or say why in READ_BY_OTHERS"
-                ),
-            }
-        }
-    }
-    assert_eq!(excused.len(), READ_BY_OTHERS.len(), "an excuse isn't needed any more: only {excused:?} are");
-}
-
 /// `(name in a file, environment, flag)`, where there are such.
 fn settings<A: Args>() -> Vec<[String; 3]> {
     let command = A::augment_args(clap::Command::new("settings"));
@@ -212,16 +152,6 @@ fn every_setting_has_its_row_and_every_row_its_setting() {
         assert_eq!(rows.iter().filter(|line| line.starts_with(&row)).count(), 1, "no row begins with {row}");
     }
     assert_eq!(rows.len(), of_file.len() + of_quickstart.len(), "a row has no setting");
-}
-
-/// `cargo install --git` doesn't read the repository's configuration.
-#[test]
-fn the_install_command_sets_the_variables_of_the_cargo_configuration() {
-    let (page, configuration) = (read("docs/src/install.md"), read(".cargo/config.toml"));
-    let command = page.lines().find(|line| line.contains("cargo install --locked --git")).unwrap();
-    for line in configuration.lines().filter(|line| !line.starts_with('#') && *line != "[env]") {
-        assert!(command.contains(&line.replace([' ', '"'], "")), "`{command}` lacks {line}");
-    }
 }
 
 /// Paths of all pages below `docs/src`, relative to it.

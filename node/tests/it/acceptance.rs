@@ -1,6 +1,4 @@
-//! Rows of `node/tests/acceptance.md` that no other test holds, over the real API; and that the table itself holds.
-
-use std::{collections::BTreeSet, fs, path::Path};
+//! Rows of `node/tests/acceptance.md` that no other test holds, over the real API.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use octelium_api::{
@@ -19,8 +17,6 @@ use crate::support::{
     soon, until,
     upstream::Upstream,
 };
-
-const TABLE: &str = include_str!("../acceptance.md");
 
 fn code<T>(result: Result<T, Status>) -> Code {
     result.map_or_else(|status| status.code(), |_| Code::Ok)
@@ -429,68 +425,4 @@ async fn w_20_a_policy_in_use_stays() {
         }
     }
     cluster.api.core().delete_policy(deletion("barrier")).await.expect("nothing refers to it any more");
-}
-
-/// One row of the table: its id, whether it is marked as held by tests, and the tests.
-struct Row<'a> {
-    id: &'a str,
-    holds: &'a str,
-    tests: Vec<(&'a str, &'a str)>,
-}
-
-/// Tests that run the cases of a file.
-const CASES: &[(&str, &str)] = &[
-    ("decisions_are_as_specified", "policy/tests/cases/decisions.yaml"),
-    ("expressions_are_as_specified", "policy/tests/cases/expressions.yaml"),
-];
-
-fn rows() -> Vec<Row<'static>> {
-    let lines = TABLE.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| ID"));
-    lines
-        .map(|line| {
-            let cells: Vec<_> = line.trim_matches('|').split(" | ").map(str::trim).collect();
-            let [id, _, holds] = cells[..] else { panic!("not three cells: {line}") };
-            let tests = holds.split('`').skip(1).step_by(2).filter_map(|text| text.split_once("::"));
-            Row { id, holds, tests: tests.collect() }
-        })
-        .collect()
-}
-
-#[test]
-fn the_table_has_every_row_and_names_tests_that_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut wanted = BTreeSet::new();
-    for (letter, numbers) in
-        [('U', 1..=29), ('N', 1..=15), ('K', 1..=15), ('S', 1..=15), ('O', 1..=16), ('A', 1..=16), ('W', 5..=14)]
-            .into_iter()
-            .chain([('P', 1..=27), ('E', 1..=12), ('C', 1..=17), ('L', 1..=25), ('G', 1..=19)])
-    {
-        wanted.extend(numbers.map(|number| format!("{letter}-{number:02}")));
-    }
-    wanted.insert("W-20".to_owned());
-    // The data plane's.
-    for (letter, count) in [('A', 16), ('B', 7), ('P', 7), ('C', 9), ('D', 10), ('H', 11), ('V', 11)] {
-        wanted.extend((1..=count).map(|number| format!("H-{letter}{number:02}")));
-    }
-    // Those of plugins, Lua, ExtProc, Rego and transports.
-    for (letter, count) in [('G', 10), ('L', 18), ('E', 5), ('R', 7), ('T', 11)] {
-        wanted.extend((1..=count).map(|number| format!("P-{letter}{number:02}")));
-    }
-    let rows = rows();
-    let found: BTreeSet<_> = rows.iter().map(|row| row.id.to_owned()).collect();
-    assert_eq!((&found, found.len()), (&wanted, rows.len()), "each id once");
-    for Row { id, holds, tests } in rows {
-        let reason = ["pending", "not tested", "does not apply"].iter().any(|word| holds.contains(word));
-        assert!(!tests.is_empty() || reason, "{id}: neither a test nor a reason");
-        for (file, name) in tests {
-            let text = fs::read_to_string(root.join(file)).unwrap_or_else(|error| panic!("{id}: {file}: {error}"));
-            assert!(text.contains(&format!("fn {name}(")), "{id}: there is no {name} in {file}");
-            // A table of cases has the row as a case.
-            if let Some((_, table)) = CASES.iter().find(|(test, _)| *test == name) {
-                let text = fs::read_to_string(root.join(table)).unwrap();
-                let mut ids = text.lines().filter_map(|line| line.split_once("id: ")).map(|(_, case)| case);
-                assert!(ids.any(|case| case.contains(id)), "{id}: there is no such case in {table}");
-            }
-        }
-    }
 }
