@@ -342,9 +342,3 @@ async fn bodies_variants_and_the_store_are_bounded() {
     })
     .await;
 }
-
-#[tokio::test]
-async fn the_example_of_the_manual_is_accepted() {
-    let example = include_str!("../../../docs/src/cache.md").split("```").find_map(|block| block.strip_prefix("yaml"));
-    assert_eq!(Cluster::start().await.api.apply_text(example.unwrap()).await.results.len(), 1);
-}

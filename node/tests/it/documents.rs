@@ -1,5 +1,7 @@
 //! The book's examples do what their pages promise. `tests/book.rs` checks that all of them are accepted.
 
+use std::{fs, path::Path};
+
 use octelium_api::control::ApplyRequest;
 use serde_json::json;
 
@@ -9,9 +11,17 @@ use crate::support::{
     manifest,
 };
 
-/// The blocks of YAML on a page.
-pub fn blocks(page: &str) -> Vec<&str> {
-    page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect()
+/// A page, by its path in the repository. It is read at run time, so that editing it doesn't rebuild the tests.
+pub fn read(path: &str) -> String {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
+    fs::read_to_string(file).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+/// The first block of YAML on a page that contains `part`.
+pub fn example(path: &str, part: &str) -> String {
+    let page = read(path);
+    let mut blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    blocks.find(|block| block.contains(part)).unwrap_or_else(|| panic!("{path} has no YAML with `{part}`")).to_owned()
 }
 
 #[tokio::test]
@@ -25,7 +35,7 @@ async fn the_manifest_beside_the_dashboard_is_accepted() {
 #[tokio::test]
 async fn the_example_of_a_direct_response_needs_no_upstream() {
     let cluster = Cluster::start().await;
-    cluster.api.apply_text(blocks(include_str!("../../../docs/src/direct.md"))[0]).await;
+    cluster.api.apply_text(&example("docs/src/direct.md", "back at noon")).await;
     let may = json!({ "authorization": { "policies": ["allow-all"] } });
     let token = cluster.api.caller_of("alice", may).await;
     let answer = cluster.call(&get("my-api", "/billing/1").token(&token)).await;
@@ -36,7 +46,7 @@ async fn the_example_of_a_direct_response_needs_no_upstream() {
 #[tokio::test]
 async fn the_example_of_cors_allows_a_preflight() {
     let cluster = Cluster::start().await;
-    cluster.api.apply_text(blocks(include_str!("../../../docs/src/cors.md"))[0]).await;
+    cluster.api.apply_text(&example("docs/src/cors.md", "http://localhost:3000")).await;
     let asks = Call::new("OPTIONS", "my-api", "/")
         .header("Origin", "http://localhost:3000")
         .header("Access-Control-Request-Method", "POST");
@@ -45,5 +55,5 @@ async fn the_example_of_cors_allows_a_preflight() {
 
 #[tokio::test]
 async fn the_example_of_the_readme_is_accepted() {
-    Cluster::start().await.api.apply_text(blocks(include_str!("../../../README.md"))[0]).await;
+    Cluster::start().await.api.apply_text(&example("README.md", "kind: Service")).await;
 }

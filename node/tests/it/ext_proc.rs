@@ -371,9 +371,6 @@ async fn apply_names_what_is_wrong_with_a_block() {
             "{status:?}"
         );
     }
-    cluster.api.apply(&[secret("gateway-certificate", "its key")]).await;
-    let (_, example) = include_str!("../../../docs/src/ext-proc.md").split_once("```yaml\n").unwrap();
-    cluster.api.apply_text(example.split_once("```").unwrap().0).await;
 }
 
 #[tokio::test]

@@ -94,7 +94,7 @@ async fn denials_are_counted_and_what_broke_off_is_not_under_way() {
 async fn every_figure_is_explained() {
     let cluster = with_metrics().await;
     let text = ask(&cluster, "/metrics").await.text();
-    let docs = include_str!("../../../docs/src/metrics.md");
+    let docs = crate::documents::read("docs/src/metrics.md");
     let mut families = Vec::new();
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# TYPE ") {

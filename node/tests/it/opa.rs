@@ -209,11 +209,3 @@ async fn module_that_denies_its_author_is_refused() {
     }
     cluster.api.apply(&[denying(r#"http.method == "DELETE""#)]).await;
 }
-
-#[tokio::test]
-async fn manifests_of_the_manual_are_accepted() {
-    let cluster = Cluster::start().await;
-    for block in crate::documents::blocks(include_str!("../../../docs/src/opa.md")) {
-        cluster.api.apply_text(block).await;
-    }
-}

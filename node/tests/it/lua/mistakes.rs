@@ -64,12 +64,12 @@ async fn apply_warns_of_missing_hooks_and_unknown_names() {
     ] {
         assert_eq!(stage.warnings_of(&script).await, expected, "{script}");
     }
-    let example = include_str!("../../../../docs/src/lua.md").split("```").nth(1).unwrap().trim_start_matches("yaml");
+    let example = crate::documents::example("docs/src/lua.md", "order.owner");
     let others = [
         include_str!("../../../../api/tests/examples/10-lua.yaml"),
         include_str!("../../../../api/tests/examples/10b-lua-short.yaml"),
     ];
-    for example in others.into_iter().chain([example]) {
+    for example in others.into_iter().chain([example.as_str()]) {
         assert_eq!(stage.warnings(example).await, [""; 0]);
     }
 

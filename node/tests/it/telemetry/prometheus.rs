@@ -111,7 +111,7 @@ async fn every_panel_has_data_an_alert_fires_and_promtool_is_content() {
     let mut promtool = Command::new(programs.join("promtool"));
     let checked = promtool.args(["check", "metrics"]).stdin(fs::File::open(file).unwrap()).output().await.unwrap();
     assert!(checked.status.success(), "{checked:?}");
-    let docs = include_str!("../../../../docs/src/metrics.md");
+    let docs = crate::documents::read("docs/src/metrics.md");
     for name in page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
         assert!(docs.contains(&format!("`{}`", name.trim_end_matches("_total"))), "docs/src/metrics.md lacks {name}");
     }
