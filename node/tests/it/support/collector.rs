@@ -1,6 +1,6 @@
 //! The real OpenTelemetry Collector behind mutual TLS. It writes what it receives to a file, which tests read.
 
-use std::{fs, path::PathBuf, process::Stdio};
+use std::{fs, io::Read, path::PathBuf, process::Stdio};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -85,26 +85,17 @@ impl Collector {
 
     /// All items of a signal (`Logs`, `Spans` or `Metrics`), each with its `resource`, and with plain JSON for values.
     pub fn all(&self, signal: &str) -> Vec<Value> {
-        let (text, outer) = (self.read("out.json"), format!("resource{signal}"));
-        let items = if signal == "Logs" { "logRecords".to_owned() } else { signal.to_lowercase() };
-        let requests = text.split_inclusive('\n').filter(|line| line.ends_with('\n') && line[2..].starts_with(&outer));
-        let mut all = Vec::new();
-        for request in requests {
-            let request = plain(&serde_json::from_str::<Value>(request).unwrap()[&outer][0]);
-            for mut item in request[format!("scope{signal}")][0][&items].as_array().unwrap().clone() {
-                item["resource"] = request["resource"]["attributes"].clone();
-                all.push(item);
-            }
-        }
-        all
+        self.read("out.json").split_inclusive('\n').flat_map(|line| items(line, signal)).collect()
     }
 
-    /// The newest item that matches, once there is one.
+    /// The newest item that matches, once there is one. No line is parsed twice.
     pub async fn find(&self, signal: &str, matches: impl Fn(&Value) -> bool) -> Value {
-        let mut seen = 0;
+        let (mut file, mut unparsed) = (fs::File::open(self.path("out.json")).unwrap(), Vec::new());
         until(&format!("one of the {signal}"), async || {
-            let size = fs::metadata(self.path("out.json")).unwrap().len();
-            (std::mem::replace(&mut seen, size) != size).then(|| self.all(signal).into_iter().rfind(&matches))?
+            file.read_to_end(&mut unparsed).unwrap();
+            let end = unparsed.iter().rposition(|byte| *byte == b'\n')?;
+            let lines = String::from_utf8(unparsed.drain(..=end).collect()).unwrap();
+            lines.split_inclusive('\n').rev().find_map(|line| items(line, signal).into_iter().rfind(&matches))
         })
         .await
     }
@@ -119,6 +110,21 @@ impl Collector {
         let server = self.find("Spans", |span| span["attributes"]["url.path"] == path).await;
         self.all("Spans").into_iter().filter(|span| span["traceId"] == server["traceId"]).collect()
     }
+}
+
+/// The items in one line of the collector's file. There are none if the line is incomplete or has another signal.
+fn items(line: &str, signal: &str) -> Vec<Value> {
+    let outer = format!("resource{signal}");
+    if !line.ends_with('\n') || !line[2..].starts_with(&outer) {
+        return Vec::new();
+    }
+    let inner = if signal == "Logs" { "logRecords".to_owned() } else { signal.to_lowercase() };
+    let request = plain(&serde_json::from_str::<Value>(line).unwrap()[&outer][0]);
+    let mut items = request[format!("scope{signal}")][0][&inner].as_array().unwrap().clone();
+    for item in &mut items {
+        item["resource"] = request["resource"]["attributes"].clone();
+    }
+    items
 }
 
 /// Turns OTLP's `AnyValue`s and lists of `KeyValue`s into what they stand for.
