@@ -1,4 +1,4 @@
-# Resources whose every line matters for who may do what; tests/mutants.rs edits them, and the examples.
+# Resources whose every line matters for who may do what; tests/api/mutants.rs edits them, and the examples.
 kind: Policy
 metadata:
   name: office-hours.base

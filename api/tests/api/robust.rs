@@ -6,11 +6,11 @@ use octelium_api::{Kind, Object, core, manifest, manifest::Limits, meta, validat
 use proptest::{collection, prelude::*, sample};
 
 const SEEDS: [&str; 5] = [
-    include_str!("examples/05-dynamic-path.yaml"),
-    include_str!("examples/04-managed-container.yaml"),
-    include_str!("examples/09-abac.yaml"),
-    include_str!("examples/10-lua.yaml"),
-    include_str!("examples/11-plugins.yaml"),
+    include_str!("../examples/05-dynamic-path.yaml"),
+    include_str!("../examples/04-managed-container.yaml"),
+    include_str!("../examples/09-abac.yaml"),
+    include_str!("../examples/10-lua.yaml"),
+    include_str!("../examples/11-plugins.yaml"),
 ];
 
 /// Reads `text` and, if it is accepted, does all that can be done with it.

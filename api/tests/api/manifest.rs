@@ -28,7 +28,7 @@ fn errors_within(text: &str, limits: &Limits) -> Vec<String> {
 #[test]
 fn bad_input_is_refused_where_it_stands() {
     let mut cases = 0;
-    for case in include_str!("cases/manifest-errors.txt").split("\n=== ").skip(1) {
+    for case in include_str!("../cases/manifest-errors.txt").split("\n=== ").skip(1) {
         let (title, rest) = case.split_once('\n').expect("a title");
         let (text, expected) = rest.split_once("---8<---\n").unwrap_or_else(|| panic!("{title}: no errors"));
         let expected: Vec<_> = expected.trim_end().lines().map(|line| format!("test.yaml:{line}")).collect();
@@ -449,7 +449,7 @@ fn each_kind_is_read_however_it_was_saved_or_refused_with_the_cause() {
             manifest::parse("test.yaml", &text, &Limits::default()).map_err(|errors| errors[0].to_string())?;
         Ok::<_, String>(documents.into_iter().map(|document| document.object.encode()).collect::<Vec<_>>())
     };
-    for clean in include_str!("cases/each-kind.yaml").split("---\n") {
+    for clean in include_str!("../cases/each-kind.yaml").split("---\n") {
         let expected = read(clean.into()).unwrap();
         let windows = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
         for saved in [

@@ -9,19 +9,19 @@ use octelium_api::{
 };
 
 const EXAMPLES: [(&str, &str, &[&str]); 13] = [
-    ("01-simple", include_str!("examples/01-simple.yaml"), &[]),
-    ("02-connected-session", include_str!("examples/02-connected-session.yaml"), &[]),
-    ("03-secretless-saas", include_str!("examples/03-secretless-saas.yaml"), &[]),
-    ("03b-secretless-saas-short", include_str!("examples/03b-secretless-saas-short.yaml"), &[]),
-    ("04-managed-container", include_str!("examples/04-managed-container.yaml"), &[]),
-    ("05-dynamic-path", include_str!("examples/05-dynamic-path.yaml"), &[]),
-    ("06-dynamic-identity", include_str!("examples/06-dynamic-identity.yaml"), &[]),
-    ("07-dynamic-secretless", include_str!("examples/07-dynamic-secretless.yaml"), &[]),
-    ("08-dynamic-containers", include_str!("examples/08-dynamic-containers.yaml"), &[]),
-    ("09-abac", include_str!("examples/09-abac.yaml"), &[]),
-    ("10-lua", include_str!("examples/10-lua.yaml"), &[]),
-    ("10b-lua-short", include_str!("examples/10b-lua-short.yaml"), &[]),
-    ("11-plugins", include_str!("examples/11-plugins.yaml"), &[]),
+    ("01-simple", include_str!("../examples/01-simple.yaml"), &[]),
+    ("02-connected-session", include_str!("../examples/02-connected-session.yaml"), &[]),
+    ("03-secretless-saas", include_str!("../examples/03-secretless-saas.yaml"), &[]),
+    ("03b-secretless-saas-short", include_str!("../examples/03b-secretless-saas-short.yaml"), &[]),
+    ("04-managed-container", include_str!("../examples/04-managed-container.yaml"), &[]),
+    ("05-dynamic-path", include_str!("../examples/05-dynamic-path.yaml"), &[]),
+    ("06-dynamic-identity", include_str!("../examples/06-dynamic-identity.yaml"), &[]),
+    ("07-dynamic-secretless", include_str!("../examples/07-dynamic-secretless.yaml"), &[]),
+    ("08-dynamic-containers", include_str!("../examples/08-dynamic-containers.yaml"), &[]),
+    ("09-abac", include_str!("../examples/09-abac.yaml"), &[]),
+    ("10-lua", include_str!("../examples/10-lua.yaml"), &[]),
+    ("10b-lua-short", include_str!("../examples/10b-lua-short.yaml"), &[]),
+    ("11-plugins", include_str!("../examples/11-plugins.yaml"), &[]),
 ];
 
 fn read(name: &str, text: &str) -> manifest::Document {
@@ -110,7 +110,7 @@ fn yaml_reads_well() {
 
 #[test]
 fn a_line_of_a_script_is_found_in_the_file() {
-    let example = include_str!("examples/10b-lua-short.yaml");
+    let example = include_str!("../examples/10b-lua-short.yaml");
     for (header, expected) in [("|", "f:18:11"), ("|-\n\n", "f:18:11"), (">", "f:16:9")] {
         let document = read("f", &example.replace('|', header));
         let at = document.locate_violation("spec.config.http.plugins[0].lua.inline", "line 2: wrong");

@@ -1,5 +1,5 @@
 //! `api/generated` holds what the `.proto` files compile to, so that building the gateway needs no compiler for them. After a
-//! change in `api/proto`, write it again: `UPDATE=1 cargo test --workspace --test generated`.
+//! change in `api/proto`, write it again: `UPDATE=1 cargo test --workspace --test api generated::`.
 
 use std::{
     collections::{BTreeMap, HashSet},

@@ -49,24 +49,24 @@ const PROTECTED: [&str; 11] = [
 ];
 
 const EXAMPLES: [&str; 13] = [
-    include_str!("examples/01-simple.yaml"),
-    include_str!("examples/02-connected-session.yaml"),
-    include_str!("examples/03-secretless-saas.yaml"),
-    include_str!("examples/03b-secretless-saas-short.yaml"),
-    include_str!("examples/04-managed-container.yaml"),
-    include_str!("examples/05-dynamic-path.yaml"),
-    include_str!("examples/06-dynamic-identity.yaml"),
-    include_str!("examples/07-dynamic-secretless.yaml"),
-    include_str!("examples/08-dynamic-containers.yaml"),
-    include_str!("examples/09-abac.yaml"),
-    include_str!("examples/10-lua.yaml"),
-    include_str!("examples/10b-lua-short.yaml"),
-    include_str!("examples/11-plugins.yaml"),
+    include_str!("../examples/01-simple.yaml"),
+    include_str!("../examples/02-connected-session.yaml"),
+    include_str!("../examples/03-secretless-saas.yaml"),
+    include_str!("../examples/03b-secretless-saas-short.yaml"),
+    include_str!("../examples/04-managed-container.yaml"),
+    include_str!("../examples/05-dynamic-path.yaml"),
+    include_str!("../examples/06-dynamic-identity.yaml"),
+    include_str!("../examples/07-dynamic-secretless.yaml"),
+    include_str!("../examples/08-dynamic-containers.yaml"),
+    include_str!("../examples/09-abac.yaml"),
+    include_str!("../examples/10-lua.yaml"),
+    include_str!("../examples/10b-lua-short.yaml"),
+    include_str!("../examples/11-plugins.yaml"),
 ];
 
 /// The examples, and the documents that are all about access: those count twice, as slips in them matter most.
 fn originals() -> Vec<&'static str> {
-    let own: Vec<_> = include_str!("cases/mutants.yaml").split("---\n").collect();
+    let own: Vec<_> = include_str!("../cases/mutants.yaml").split("---\n").collect();
     EXAMPLES.into_iter().chain(own.clone()).chain(own).collect()
 }
 
@@ -361,7 +361,7 @@ fn no_slip_leaves_less_than_is_written() {
     let mut seen = BTreeSet::new();
     let mut outcomes: BTreeMap<Slip, [usize; 3]> = BTreeMap::new();
     let mut wrong = Vec::new();
-    // More of them, from elsewhere, when somebody wants to look further: `MUTANTS=100000 SEED=7 cargo test --test mutants`.
+    // More of them, from elsewhere, when somebody wants to look further: `MUTANTS=100000 SEED=7 cargo test --workspace --test api mutants::`.
     let given = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let count = given("MUTANTS").map_or(MUTANTS, |count| usize::try_from(count).expect("a number of texts"));
     let mut numbers = Numbers(given("SEED").unwrap_or(SEED));

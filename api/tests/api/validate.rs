@@ -22,7 +22,7 @@ fn check(text: &str) -> Vec<String> {
 #[test]
 fn rules_hold() {
     let mut cases = 0;
-    for case in include_str!("cases/validate.txt").split("\n=== ").skip(1) {
+    for case in include_str!("../cases/validate.txt").split("\n=== ").skip(1) {
         let (title, rest) = case.split_once('\n').expect("a title");
         let (text, expected) = rest.split_once("---8<---\n").unwrap_or_else(|| panic!("{title}: no expectation"));
         let expected: Vec<_> = expected.trim_end().lines().collect();

@@ -10,8 +10,8 @@ use prost::Message;
 use prost_reflect::{Kind as Type, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-const TABLE: &str = include_str!("cases/limits.txt");
-const SUPPORTED: &str = include_str!("../src/supported.txt");
+const TABLE: &str = include_str!("../cases/limits.txt");
+const SUPPORTED: &str = include_str!("../../src/supported.txt");
 
 /// 2026-01-31T12:00:00Z, which the times in the table are around.
 fn now() -> SystemTime {

@@ -1,0 +1,10 @@
+//! The resource model from outside: manifests, validation, generated code and compatibility. One binary, so that it is linked once.
+
+mod examples;
+mod generated;
+mod limits;
+mod manifest;
+mod mutants;
+mod promises;
+mod robust;
+mod validate;
