@@ -6,7 +6,6 @@ mod purge;
 mod scripts;
 mod shares;
 mod stale;
-mod suite;
 mod waiting;
 
 use std::sync::atomic::{AtomicUsize, Ordering};

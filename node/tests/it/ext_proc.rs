@@ -3,7 +3,7 @@
 mod ends;
 mod envoy;
 mod faults;
-pub mod mock;
+mod mock;
 
 use std::sync::atomic::Ordering;
 
@@ -15,7 +15,7 @@ use crate::support::{
     api::violations,
     cluster::Cluster,
     http::{Answer, Call, full, get, post},
-    manifest::{merge, secret, service},
+    manifest::{merge, service},
     soon, until,
     upstream::{Reply, Upstream, answer},
 };

@@ -1,6 +1,5 @@
 //! Services of mode GRPC: whatever happens to a call, it ends with a status.
 
-mod clients;
 pub mod peers;
 
 use std::{sync::atomic::Ordering, time::Duration};

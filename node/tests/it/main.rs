@@ -1,4 +1,5 @@
 //! A node as its callers see it: real sockets, real TLS, real upstreams. One binary, so that it is linked once.
+//! Tests of Kubernetes, Podman and other projects' clients and suites are in `node/tests/system`.
 //! Ids such as H-A01 are rows of `node/tests/acceptance.md`.
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 #![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
@@ -19,7 +20,6 @@ mod compression;
 mod control_api;
 mod cors;
 mod direct;
-mod docker;
 mod documents;
 mod doors;
 mod examples;
@@ -31,8 +31,6 @@ mod headers;
 mod http2;
 mod identity;
 mod interims;
-#[cfg(feature = "kubernetes")]
-mod kubernetes;
 mod listeners;
 mod lists;
 mod lockout;
@@ -62,7 +60,6 @@ mod retries;
 mod revocation;
 mod rolling;
 mod routing;
-mod sdk;
 mod secretless;
 mod services;
 mod sigv4;
@@ -71,7 +68,6 @@ mod streams;
 mod support;
 mod telemetry;
 mod tracing;
-mod transparency;
 mod tunnels;
 mod upstream_tls;
 mod upstream_tokens;

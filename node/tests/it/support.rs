@@ -4,10 +4,9 @@ pub mod api;
 pub mod cluster;
 pub mod collector;
 pub mod http;
-#[cfg(feature = "kubernetes")]
-pub mod kubernetes;
 pub mod manifest;
 pub mod process;
+pub mod shell;
 #[path = "../../../.ci/skip.rs"]
 mod skip;
 pub mod upstream;

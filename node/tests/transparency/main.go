@@ -1,4 +1,4 @@
-// The servers and clients of node/tests/it/transparency.rs.
+// The servers and clients of node/tests/system/transparency.rs.
 //
 //	peer serve                                 prints its ports as JSON, and serves until its input ends
 //	peer SCENARIO PROTOCOL ADDRESS AUTHORITY   prints what a client sees as JSON

@@ -39,12 +39,6 @@ pub fn service(name: &str, url: &str, more: Value) -> Value {
     resource("Service", name, spec)
 }
 
-/// An anonymous Service whose upstream is a managed container.
-pub fn managed(name: &str, container: Value) -> Value {
-    let config = json!({ "upstream": { "container": container } });
-    resource("Service", name, json!({ "mode": "HTTP", "isPublic": true, "isAnonymous": true, "config": config }))
-}
-
 /// `null` removes, objects merge, all else replaces (RFC 7386).
 pub fn merge(target: &mut Value, patch: Value) {
     let Value::Object(patch) = patch else {

@@ -15,28 +15,17 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, process::Command, sync::Mutex};
 
+use crate::{
+    containers::{PATIENCE, POLL_INTERVAL, eventually},
+    support::skip,
+};
+
 const TESTENV: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s/testenv");
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s/chart");
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tools/kubernetes/bin");
 
-/// Kubernetes is slower than a node, and its controllers back off after a failure.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// A probe usually starts kubectl, which is too expensive to do without a pause.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the shared server checks whether any test still uses it.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Like [`super::until`], at the pace of Kubernetes.
-pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = probe().await {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
 
 fn program(name: &str) -> PathBuf {
     std::env::var_os("OCTELIUM_TESTENV_PROGRAMS").map_or_else(|| PathBuf::from(PROGRAMS), PathBuf::from).join(name)
@@ -90,7 +79,7 @@ impl Server {
     /// A server for a test that stops it or changes CRDs. `None` means that the test is skipped.
     pub async fn own() -> Option<Arc<Self>> {
         if !program("kube-apiserver").exists() {
-            super::skip("there is no kube-apiserver; .ci/tools/kubernetes installs it");
+            skip("there is no kube-apiserver; .ci/tools/kubernetes installs it");
             return None;
         }
         let directory = tempfile::tempdir().unwrap();

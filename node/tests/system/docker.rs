@@ -11,18 +11,20 @@ use tokio::{
     process::Command,
 };
 
-use crate::support::{
-    api::{Api, by_name, deletion, violations},
-    cluster::Cluster,
-    http::{Connection, get},
-    kubernetes::eventually,
-    manifest::{managed, merge, secret, text},
-    process::Process,
-    skip,
-    upstream::{Authority, Upstream, answer},
+use crate::{
+    containers::{eventually, managed},
+    support::{
+        api::{Api, by_name, deletion, violations},
+        cluster::Cluster,
+        http::{Connection, get},
+        manifest::{merge, secret, text},
+        process::Process,
+        skip,
+        upstream::{Authority, Upstream, answer},
+    },
 };
 
-const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/docker");
+const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/docker");
 /// Set for the test that runs in namespaces of its own: its directory.
 const INSIDE: &str = "OCTELIUM_TEST_ENGINE_DIRECTORY";
 

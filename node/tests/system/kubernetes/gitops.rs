@@ -5,10 +5,10 @@ mod gateway;
 use octelium_api::control::{ApplyRequest, WaitForIndexRequest};
 use serde_json::{Value, json};
 
-use crate::support::{
-    api::by_name,
-    kubernetes::{Server, eventually},
-    manifest,
+use crate::{
+    containers::eventually,
+    kubernetes::server::Server,
+    support::{api::by_name, manifest},
 };
 use gateway::{Gateway, kubernetes_secret, object, secret};
 

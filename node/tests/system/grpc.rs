@@ -1,4 +1,4 @@
-//! The clients that people use, in front of a grpcio server. `.ci/tools/grpc` installs them.
+//! The gRPC clients that people use, in front of a grpcio server. `.ci/tools/grpc` installs them.
 
 use std::{fs, path::PathBuf, process::Stdio, time::Duration};
 
@@ -10,11 +10,11 @@ use tokio::{
     time::timeout,
 };
 
-use super::{all_but_denied, grpc_service};
 use crate::support::{
     api::Login,
     cluster::Cluster,
     http::full,
+    manifest::{only, rule, service},
     tool,
     upstream::{Upstream, answer},
 };
@@ -39,9 +39,10 @@ async fn start() -> Option<(Cluster, Login, Child)> {
     let mut server = python("server.py")?.spawn().unwrap();
     let cluster = Cluster::start().await;
     let url = format!("grpc://127.0.0.1:{}", first_line(&mut server).await);
-    let mut more = all_but_denied();
+    let mut more = only(&[rule("ALLOW", "ctx.request.grpc.method != 'Denied'")]);
+    more["mode"] = json!("GRPC");
     more["config"] = json!({ "http": { "cors": { "allowOriginStringMatch": ["*"] } } });
-    cluster.api.apply(&[grpc_service("svc", &url, more)]).await;
+    cluster.api.apply(&[service("svc", &url, more)]).await;
     let login = cluster.api.login("alice", json!({}), &[]).await;
     Some((cluster, login, server))
 }
@@ -90,7 +91,7 @@ async fn a_page_of_another_origin_calls_with_grpc_web() {
             report.try_send(String::from_utf8_lossy(&seen.body).into_owned()).unwrap();
             answer("200 OK", &[], "")
         }
-        _ => answer("200 OK", &[("Content-Type", "text/html")], include_str!("../../grpc/page.html")),
+        _ => answer("200 OK", &[("Content-Type", "text/html")], include_str!("../grpc/page.html")),
     })
     .await;
 

@@ -1,7 +1,7 @@
 //! What keeps a managed container from running, and how its Service says so.
 
 use super::*;
-use crate::{octeliumctl::shell, support::manifest::text};
+use crate::support::{manifest::text, shell::shell};
 
 #[tokio::test]
 async fn apply_waits_for_containers_and_shows_why_they_fail() {

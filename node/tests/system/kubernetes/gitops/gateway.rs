@@ -3,13 +3,16 @@
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{
-    api::Api,
-    http::{Connection, get},
-    kubernetes::{Release, Server, eventually},
-    manifest,
-    process::Process,
-    upstream::Upstream,
+use crate::{
+    containers::eventually,
+    kubernetes::server::{Release, Server},
+    support::{
+        api::Api,
+        http::{Connection, get},
+        manifest,
+        process::Process,
+        upstream::Upstream,
+    },
 };
 
 pub struct Gateway {

@@ -14,13 +14,16 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, process::Child};
 
-use crate::support::{
-    api::Api,
-    cluster::DOMAIN,
-    http::{Connection, get},
-    kubernetes::{Release, Server, eventually},
-    manifest::service,
-    process::{command, send},
+use crate::{
+    containers::eventually,
+    kubernetes::server::{Release, Server},
+    support::{
+        api::Api,
+        cluster::DOMAIN,
+        http::{Connection, get},
+        manifest::service,
+        process::{command, send},
+    },
 };
 
 pub const NODES: u16 = 17443;

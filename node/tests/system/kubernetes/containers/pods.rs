@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 
 use super::{Stage, values, web, web_with};
-use crate::support::{
-    kubernetes::{Server, eventually},
-    manifest::{managed, merge},
+use crate::{
+    containers::{eventually, managed},
+    kubernetes::server::Server,
+    support::manifest::merge,
 };
 
 fn built_in(kind: &str, name: &str, more: Value) -> Value {

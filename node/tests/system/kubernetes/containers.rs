@@ -8,13 +8,14 @@ use octelium_node::config::Settings;
 use serde_json::{Value, json};
 
 use crate::{
-    ext_proc::mock,
+    containers::{eventually, managed},
+    it::ext_proc::mock,
+    kubernetes::server::{Release, Server},
     support::{
         api::{by_name, deletion},
         cluster::Cluster,
         http::get,
-        kubernetes::{Release, Server, eventually},
-        manifest::{managed, merge, secret},
+        manifest::{merge, secret},
         upstream::{Upstream, answer},
     },
 };

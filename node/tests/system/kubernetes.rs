@@ -3,3 +3,4 @@
 mod containers;
 mod gitops;
 mod members;
+mod server;

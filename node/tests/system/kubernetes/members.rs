@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use self::pods::{NODES, Pods};
-use crate::support::kubernetes::Server;
+use super::server::Server;
 
 const RECOVER: &[&str] = &["recover", "--others-are-gone"];
 

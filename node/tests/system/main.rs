@@ -1,0 +1,24 @@
+//! A node with other projects' software: Kubernetes, Podman, real clients and servers, and public test suites.
+//! The scripts in `.ci/tools` install it.
+#![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
+#![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
+
+mod cache;
+mod containers;
+mod docker;
+mod grpc;
+#[cfg(feature = "kubernetes")]
+mod kubernetes;
+mod sdk;
+mod transparency;
+
+#[path = "../it"]
+#[allow(dead_code, reason = "the tests in `it` use the rest")]
+mod it {
+    pub mod ext_proc {
+        pub mod mock;
+    }
+    pub mod support;
+}
+
+use it::support;
