@@ -34,6 +34,7 @@ fn create(name: &str) -> Command {
 
 /// Not a test: the process that is killed. It writes until then, and prints each name once it is acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "the test below starts it"]
 async fn child() {
     let Some(directory) = env::var_os(DIRECTORY) else { return };
     let replica = Replica::open(options(Path::new(&directory))).await.unwrap();
@@ -75,7 +76,7 @@ async fn a_killed_process_loses_nothing_that_it_acknowledged() {
         random ^= random << 17;
         let patience = Duration::from_micros(random % 250_000);
         let mut child = Process::new(env::current_exe().unwrap())
-            .args(["--exact", "child", "--nocapture", "--test-threads=1"])
+            .args(["--exact", "child", "--ignored", "--nocapture", "--test-threads=1"])
             .env(DIRECTORY, directory.path())
             .stdout(Stdio::piped())
             .spawn()
