@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Prepares a node for one scenario of the side-by-side bench, then becomes that node.
+"""Prepares a node for one scenario of the benchmarks, then becomes that node.
 
     start.py SCENARIO PORT TLS_PORT UPSTREAM DIRECTORY [CERT KEY]
-    TAG=… sh DIRECTORY/change.sh      makes the last of 1 000 hosts answer with x-route: TAG
 
 The resources are applied by octeliumctl to a node on spare ports; the node that is measured starts on the same data directory.
 Prints nothing; octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release of this repository).
@@ -10,6 +9,7 @@ PROCESSOR is the address of the external processor, for the scenario extproc.
 """
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -18,7 +18,7 @@ import urllib.parse
 import urllib.request
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-BIN = os.environ.get("OCTELIUM_BIN") or os.path.join(HERE, "..", "..", "target", "release")
+BIN = os.environ.get("OCTELIUM_BIN") or os.path.join(HERE, "..", "..", "..", "target", "release")
 DOMAIN = "bench.local"
 ROUTES = 1000
 
@@ -64,8 +64,8 @@ LUA_JSON = """function onRequest(ctx)
 end"""
 
 
-def limit_per_second(limit):
-    return {"rateLimit": {"limit": limit, "window": {"seconds": 1}, "key": {"eval": 'ctx.request.http.headers["x-api-key"]'}}}
+def limit_per_second(limit, **more):
+    return {"rateLimit": {"limit": limit, "window": {"seconds": 1}, "key": {"eval": 'ctx.request.http.headers["x-api-key"]'}, **more}}
 
 
 PLUGINS = {
@@ -74,9 +74,10 @@ PLUGINS = {
     "extproc": {"extProc": {"address": os.environ.get("PROCESSOR"), "messageTimeout": {"seconds": 5},
                             "processingMode": {"responseHeaderMode": "SKIP"}}},
     "cache": {"cache": {}},
-    "cachebig": {"cache": {}},
     "rl": limit_per_second(10_000_000),
-    "rldeny": limit_per_second(10),
+    "rllocal": limit_per_second(10_000_000, mode="LOCAL"),
+    "smooth": limit_per_second(1_000_000, mode="SMOOTH", burst=100_000),
+    "smoothdeny": limit_per_second(10, mode="SMOOTH", burst=10),
 }
 
 
@@ -88,14 +89,14 @@ def resources(scenario, upstream):
         return [service("default", upstream, mode="GRPC")]
     if scenario == "h2up":
         return [service("default", upstream, config={"upstream": {"url": f"h2c://{upstream}"}})]
-    if scenario in ("jwt", "jwtmany", "jwted"):
+    if scenario == "jwt":
         return identities([("good", ["dev"]), ("other", [])]) + [
             service("default", upstream, isAnonymous=False, authorization=THREE_RULES)]
     if scenario == "hdr":
         header = {"addRequestHeaders": pairs(x_req_a="alpha", x_req_b="beta", x_req_c="gamma"),
                   "removeRequestHeaders": ["x-drop-me"], "addResponseHeaders": pairs(x_resp_a="one", x_resp_b="two")}
         return [service("default", upstream, config={"http": {"header": header}})]
-    if scenario in ("hosts", "reload"):
+    if scenario == "hosts":
         return [service(f"h{k}", upstream, config={"http": {"header": {"addResponseHeaders": pairs(x_route=f"r{k}")}}})
                 for k in range(ROUTES)]
     if scenario == "paths":
@@ -153,54 +154,36 @@ def token(port, credential):
     return json.load(urllib.request.urlopen(request))["access_token"]
 
 
-def tokens(directory, data, port, tls_port, many):
-    """Tokens under the names that the bench uses for its own."""
+def tokens(directory, data, port, tls_port):
+    """Writes a token that the rules allow, one that they deny, and a forged one."""
     made = {}
     for name in ("good", "other"):
         made[name] = json.loads(ctl(directory, data, tls_port, "create", "credential", "--rotate", f"{name}-oauth2", "-o", "json"))["oauth2Credentials"]
     good, other = token(port, made["good"]), token(port, made["other"])
     forged = good[:-6] + ("AAAAAA" if good[-6:] != "AAAAAA" else "BBBBBB")
-    out = {"good": good, "good_ed": good, "role": other, "role_ed": other, "forged": forged, "expired": forged, "iss": forged}
-    out["many"] = [token(port, made["good"]) for _ in range(many)]
     with open(os.path.join(directory, "tokens.json"), "w") as file:
-        json.dump(out, file)
-
-
-def write_change(tls_port, directory, upstream):
-    """A shell script, since what is timed shouldn't be the start of Python."""
-    header = {"addResponseHeaders": pairs(x_route="$TAG")}
-    changed = service(f"h{ROUTES - 1}", upstream, config={"http": {"header": header}})
-    data = os.path.join(directory, "data")
-    with open(os.path.join(directory, "change.sh"), "w") as file:
-        file.write(f"""read -r OCTELIUM_AUTH_TOKEN < {data}/root.token
-export OCTELIUM_AUTH_TOKEN
-exec {os.path.join(BIN, "octeliumctl")} --homedir {directory} --domain {DOMAIN} --address 127.0.0.1:{tls_port} \\
-  --ca-file {data}/ca.pem apply - <<END
-{json.dumps(changed)}
-END
-""")
+        json.dump({"good": good, "other": other, "forged": forged}, file)
 
 
 def main():
     scenario, port, tls_port, upstream, directory, *certificate = sys.argv[1:]
     data = os.path.join(directory, "data")
     spare, spare_tls = free(), free()
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     first = subprocess.Popen(command(data, spare, spare_tls, "--access-log", "off"))
     try:
         wait(spare, first)
         documents = "\n---\n".join(json.dumps(resource) for resource in resources(scenario, upstream))
         ctl(directory, data, spare_tls, "apply", "-", stdin=documents)
-        if scenario.startswith("jwt"):
-            tokens(directory, data, spare, spare_tls, 2000 if scenario == "jwtmany" else 0)
+        if scenario == "jwt":
+            tokens(directory, data, spare, spare_tls)
     finally:
         first.terminate()
         first.wait()
-    # The limits of connections are those of a shared machine; the bench is one address with 10 000 of them.
+    # The limits of connections are those of a shared machine; the bench is one address with thousands of them.
     more = ["--connections-max", "40000", "--connections-per-address-max", "40000", "--idle-timeout", "600s"]
-    if certificate and scenario != "reload":  # there octeliumctl comes again, and trusts the node's own CA
+    if certificate:
         more += ["--tls-certificate", certificate[0], "--tls-key", certificate[1]]
-    if scenario == "reload":
-        write_change(tls_port, directory, upstream)
     log = os.environ.get("ACCESS_LOG", "off")
     # For example valgrind.
     wrapper = os.environ.get("WRAPPER", "").split()

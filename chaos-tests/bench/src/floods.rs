@@ -27,7 +27,7 @@ use tokio::{
 use crate::{
     gateways::Node,
     soak::{self, Sample},
-    varied,
+    upstream,
 };
 
 /// Honest requests wait no longer than this, but for one in a hundred.
@@ -69,7 +69,7 @@ impl Target {
 /// harm.
 pub async fn run(length: Duration, only: &str) -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let (upstream, background) = (varied::start(0)?, varied::start(NICE)?);
+    let (upstream, background) = (upstream::start(0)?, upstream::start(NICE)?);
     let node = Node::start(&directory.path().join("node"), upstream, false).await?;
     let file = directory.path().join("floods.yaml");
     fs::write(&file, include_str!("floods.yaml").replace("BACKGROUND", &background.to_string()))?;

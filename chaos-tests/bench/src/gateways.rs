@@ -1,4 +1,4 @@
-//! What is measured: nginx, and the node without and with identity, policy and access log.
+//! A node that a benchmark changes while it runs, and the requests for its Services.
 
 use std::{
     fs,
@@ -9,13 +9,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
 
-use crate::process::Process;
+use crate::{
+    client::Target,
+    load::{Load, Pattern},
+    process::Process,
+    upstream::BODY_BYTES,
+};
 
 /// Of the nodes.
 pub const DOMAIN: &str = "bench.localhost";
@@ -34,42 +39,27 @@ pub struct Gateway {
     pub process: Rc<Process>,
 }
 
-/// Starts all, the one that others are compared with first.
-pub async fn start(directory: &Path, upstream: SocketAddr) -> Result<Vec<Gateway>> {
-    let nginx = nginx(directory, upstream).await?;
-    let quiet = Node::start(&directory.join("quiet"), upstream, false).await?;
-    let logging = Node::start(&directory.join("logging"), upstream, true).await?;
-    Ok(vec![
-        nginx,
-        quiet.gateway("octelium, anonymous", "open", false),
-        quiet.gateway("octelium, token + gates + 3 CEL rules", "guarded", true),
-        logging.gateway("octelium, anonymous, JSON access log", "open", false),
-        logging.gateway("octelium, token + gates + 3 CEL rules, JSON access log", "guarded", true),
-    ])
-}
+impl Gateway {
+    /// Its request on so many connections.
+    pub fn load(&self, connections: usize, pattern: Pattern) -> Load {
+        let requests = vec![self.request.to_string()];
+        Load { target: self.target(), requests, connections, pattern, body_bytes_min: BODY_BYTES }
+    }
 
-async fn nginx(directory: &Path, upstream: SocketAddr) -> Result<Gateway> {
-    let address = free()?;
-    let file = directory.join("nginx.conf");
-    let text = format!(
-        "daemon off; worker_processes 1; error_log stderr crit; pid {pid};
-         events {{ worker_connections 1024; }}
-         http {{
-           access_log off; keepalive_requests 1000000000; client_body_temp_path {directory}/body; proxy_temp_path {directory}/proxy;
-           fastcgi_temp_path {directory}/fastcgi; uwsgi_temp_path {directory}/uwsgi; scgi_temp_path {directory}/scgi;
-           upstream up {{ server {upstream}; keepalive 64; keepalive_requests 1000000000; }}
-           server {{ listen {address}; location / {{ proxy_pass http://up; proxy_http_version 1.1; proxy_set_header Connection \"\"; }} }}
-         }}",
-        pid = directory.join("nginx.pid").display(),
-        directory = directory.display(),
-    );
-    fs::write(&file, text)?;
-    let program = ["/usr/sbin/nginx", "/usr/bin/nginx"].into_iter().find(|path| Path::new(path).exists());
-    let program = program.context("nginx is not installed (Debian package nginx-light)")?;
-    let process = Process::start(program, &["-c", &file.display().to_string()])?;
-    reachable(address).await?;
-    let request = format!("GET /api/users HTTP/1.1\r\nHost: {DOMAIN}\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n");
-    Ok(Gateway { name: "nginx", address, request: request.into(), refused: None, process: Rc::new(process) })
+    /// The request reaches the upstream, and without its credential it doesn't.
+    pub async fn check(&self) -> Result<()> {
+        let response = self.target().fetch(&self.request).await?;
+        ensure!(response.starts_with("http/1.1 200"), "the request got {response:.400}");
+        if let Some(refused) = &self.refused {
+            let response = self.target().fetch(refused).await?;
+            ensure!(response.starts_with("http/1.1 401"), "a request without a token got {response:.400}");
+        }
+        Ok(())
+    }
+
+    fn target(&self) -> Target {
+        Target { address: self.address, tls: None }
+    }
 }
 
 /// A node with the bench's resources.
@@ -100,7 +90,7 @@ impl Administrator {
 
     /// What it prints.
     pub fn ctl(&self, arguments: &[&str]) -> Result<String> {
-        let output = Command::new(beside("octeliumctl")?)
+        let output = Command::new(program("octeliumctl")?)
             .args(["--homedir", &self.home])
             .args(self.cluster())
             .args(arguments)
@@ -124,7 +114,7 @@ impl Node {
         let data_dir = data.display().to_string();
         let arguments = ["start", "--domain", DOMAIN, "--data-dir", &data_dir, "--listen", &listen];
         let arguments = [&arguments[..], &["--workers", "1", "--access-log", &log, "--log", "warn"]].concat();
-        let process = Process::start(&beside("octelium-node")?, &arguments)?;
+        let process = Process::start(&program("octelium-node")?, &arguments)?;
         let arguments = arguments.into_iter().map(str::to_owned).collect();
         reachable(address).await?;
         let home = directory.join("home");
@@ -147,7 +137,7 @@ impl Node {
         Command::new("kill").args(["-9", &self.pid().to_string()]).status()?;
         Rc::get_mut(&mut self.process).context("a gateway still uses the node")?.wait()?;
         let arguments: Vec<_> = self.arguments.iter().map(String::as_str).collect();
-        self.process = Rc::new(Process::start(&beside("octelium-node")?, &arguments)?);
+        self.process = Rc::new(Process::start(&program("octelium-node")?, &arguments)?);
         Ok(())
     }
 
@@ -164,6 +154,11 @@ impl Node {
     /// CPU time that it has used.
     pub fn cpu(&self) -> Result<Duration> {
         self.process.cpu()
+    }
+
+    /// The memory that it has allocated and touched.
+    pub fn anonymous_kib(&self) -> Result<f64> {
+        self.process.memory_kib("RssAnon")
     }
 
     /// Its process.
@@ -200,15 +195,18 @@ async fn token(address: SocketAddr, id: &str, secret: &str) -> Result<String> {
     Ok(body["access_token"].as_str().context("no access token")?.to_owned())
 }
 
-/// A program built beside this one.
-pub fn beside(name: &str) -> Result<String> {
-    let path: PathBuf = std::env::current_exe()?.with_file_name(name);
-    if !path.exists() {
-        bail!(
-            "{} does not exist: cargo build --release -p octelium-node -p octelium-cli -p octelium-bench",
-            path.display()
-        );
+/// The directory of the programs under test: `OCTELIUM_BIN`, or that of this program.
+pub fn binaries() -> Result<PathBuf> {
+    match std::env::var_os("OCTELIUM_BIN").filter(|directory| !directory.is_empty()) {
+        Some(directory) => Ok(directory.into()),
+        None => Ok(std::env::current_exe()?.with_file_name("")),
     }
+}
+
+/// The path of a program under test.
+pub fn program(name: &str) -> Result<String> {
+    let path = binaries()?.join(name);
+    ensure!(path.exists(), "{} does not exist: cargo build --release -p octelium-node -p octelium-cli", path.display());
     Ok(path.display().to_string())
 }
 

@@ -1,105 +1,148 @@
-//! The load: keep-alive connections, one request at a time on each.
+//! The load generator: several connections, with one request at a time on each. It checks every response.
 
 use std::{
-    rc::Rc,
+    mem,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use parking_lot::Mutex;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    task::LocalSet,
-    time::{Interval, interval_at},
+    sync::mpsc::{self, Receiver, Sender},
+    task::JoinSet,
+    time::{sleep, timeout},
 };
 
-use crate::gateways::Gateway;
+use crate::client::{PATIENCE, Target};
 
-/// The latencies of the requests within `window`, all answered with 200 and a whole body. They are sent at `rate` a
-/// second, or as fast as they are answered.
-pub async fn run(gateway: &Gateway, connections: usize, window: Duration, rate: Option<u32>) -> Result<Vec<Duration>> {
-    let (start, local) = (Instant::now(), LocalSet::new());
-    let tasks: Vec<_> = (0..connections as u32)
-        .map(|index| {
-            let gap = rate.map(|rate| Duration::from_secs(1) / rate);
-            let pace = gap.map(|gap| interval_at((start + gap * index).into(), gap * connections as u32));
-            local.spawn_local(connection(gateway.address, gateway.request.clone(), pace, start + window))
-        })
-        .collect();
-    local.await;
-    let mut latencies = Vec::new();
-    for task in tasks {
-        latencies.extend(task.await??);
-    }
-    Ok(latencies)
+/// A masked binary WebSocket frame with 64 bytes.
+const FRAME: [u8; 70] = {
+    let mut frame = [b'x'; _];
+    (frame[0], frame[1]) = (0x82, 0x80 | 64);
+    frame
+};
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Pattern {
+    /// The next request follows the response.
+    KeepAlive,
+    /// So many requests a second in all. Latency counts from when a request was due, so a stall can't hide itself.
+    Paced(u32),
+    /// Each request has a new connection.
+    Reconnect,
+    /// The request is an upgrade, and echoed messages count.
+    WebSocket,
+    /// Like `KeepAlive`, but only responses with 429 count. A rate limit admits a few others.
+    Rejected,
 }
 
-/// The request gets what the scenario promises, and without its credential it doesn't.
-pub async fn check(gateway: &Gateway) -> Result<()> {
-    let (status, length) = once(gateway, &gateway.request).await?;
-    if (status, length) != (200, 1024) {
-        bail!("answered {status} with {length} bytes");
+pub struct Load {
+    pub target: Target,
+    /// They are sent in turn.
+    pub requests: Vec<String>,
+    pub connections: usize,
+    pub pattern: Pattern,
+    /// A response with a shorter body is a failure.
+    pub body_bytes_min: usize,
+}
+
+struct Shared {
+    load: Load,
+    latencies: Mutex<Vec<Duration>>,
+    is_stopping: AtomicBool,
+}
+
+/// A load that is being sent.
+pub struct Running {
+    shared: Arc<Shared>,
+    connections: JoinSet<Result<()>>,
+}
+
+impl Load {
+    /// The latencies of the requests within `window`, in ascending order.
+    pub async fn run(self, window: Duration) -> Result<Vec<Duration>> {
+        let running = self.start();
+        sleep(window).await;
+        let mut latencies = running.take_latencies();
+        running.stop().await?;
+        ensure!(!latencies.is_empty(), "no request got a response");
+        latencies.sort_unstable();
+        Ok(latencies)
     }
-    if let Some(refused) = &gateway.refused {
-        let (status, _) = once(gateway, refused).await?;
-        if !(401..=403).contains(&status) {
-            bail!("a request that should be refused got {status}");
+
+    pub fn start(self) -> Running {
+        let shared = Arc::new(Shared { load: self, latencies: Mutex::default(), is_stopping: AtomicBool::new(false) });
+        let (mut connections, mut senders) = (JoinSet::new(), Vec::new());
+        for index in 0..shared.load.connections {
+            let (sender, due) = mpsc::channel(1024);
+            senders.push(sender);
+            connections.spawn(send(shared.clone(), index, due));
+        }
+        if let Pattern::Paced(rate) = shared.load.pattern {
+            // A thread, because tokio's timers are up to a millisecond late.
+            thread::spawn(move || pace(&senders, rate));
+        }
+        Running { shared, connections }
+    }
+}
+
+impl Running {
+    /// The latencies of the requests that have ended since the last call.
+    pub fn take_latencies(&self) -> Vec<Duration> {
+        mem::take(&mut self.shared.latencies.lock())
+    }
+
+    /// Waits for the requests in flight. Fails if any request has failed since the start.
+    pub async fn stop(self) -> Result<()> {
+        self.shared.is_stopping.store(true, Relaxed);
+        timeout(PATIENCE, self.connections.join_all()).await.context("a request got no response")?.into_iter().collect()
+    }
+}
+
+/// Tells the connections in turn when a request is due, until one of them ends.
+fn pace(connections: &[Sender<Instant>], rate: u32) {
+    let mut due = Instant::now();
+    for connection in connections.iter().cycle() {
+        due += Duration::from_secs(1) / rate;
+        thread::sleep(due.saturating_duration_since(Instant::now()));
+        if connection.blocking_send(due).is_err() {
+            return;
+        }
+    }
+}
+
+async fn send(shared: Arc<Shared>, index: usize, mut due: Receiver<Instant>) -> Result<()> {
+    let Load { target, requests, connections, pattern, body_bytes_min } = &shared.load;
+    let mut connection = target.connect().await?;
+    if *pattern == Pattern::WebSocket {
+        let (status, _) = connection.send(&requests[0]).await?;
+        ensure!(status == 101, "an upgrade got status {status}");
+    }
+    for request in requests.iter().cycle().skip(index * requests.len() / connections) {
+        let start = match pattern {
+            Pattern::Paced(_) => due.recv().await,
+            _ => Some(Instant::now()),
+        };
+        let Some(start) = start.filter(|_| !shared.is_stopping.load(Relaxed)) else { break };
+        if *pattern == Pattern::WebSocket {
+            connection.echo(&FRAME).await?;
+        } else {
+            match (connection.send(request).await?, pattern) {
+                ((200, _), Pattern::Rejected) => continue,
+                ((429, _), Pattern::Rejected) => {}
+                ((200, length), _) if length >= *body_bytes_min => {}
+                ((status, length), _) => bail!("a request got status {status} with {length} bytes"),
+            }
+        }
+        shared.latencies.lock().push(start.elapsed());
+        if *pattern == Pattern::Reconnect {
+            connection = target.connect().await?;
         }
     }
     Ok(())
-}
-
-async fn once(gateway: &Gateway, request: &str) -> Result<(u16, usize)> {
-    let mut stream = TcpStream::connect(gateway.address).await?;
-    stream.write_all(request.as_bytes()).await?;
-    read_response(&mut stream, &mut vec![0; 64 << 10]).await
-}
-
-async fn connection(
-    address: std::net::SocketAddr,
-    request: Rc<str>,
-    mut pace: Option<Interval>,
-    until: Instant,
-) -> Result<Vec<Duration>> {
-    let mut latencies = Vec::new();
-    let mut stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    let mut buffer = vec![0; 64 << 10];
-    while Instant::now() < until {
-        if let Some(pace) = &mut pace {
-            pace.tick().await;
-        }
-        let sent = Instant::now();
-        stream.write_all(request.as_bytes()).await?;
-        let (status, _) = read_response(&mut stream, &mut buffer).await?;
-        if status != 200 {
-            bail!("answered {status} under load");
-        }
-        latencies.push(sent.elapsed());
-    }
-    Ok(latencies)
-}
-
-async fn read_response(stream: &mut TcpStream, buffer: &mut [u8]) -> Result<(u16, usize)> {
-    let mut filled = 0;
-    loop {
-        let read = stream.read(&mut buffer[filled..]).await?;
-        if read == 0 {
-            bail!("closed within a response");
-        }
-        filled += read;
-        let Some(head) = buffer[..filled].windows(4).position(|window| window == b"\r\n\r\n") else { continue };
-        let text = std::str::from_utf8(&buffer[..head])?.to_ascii_lowercase();
-        let status = text.split(' ').nth(1).context("no status")?.parse()?;
-        let length = text.lines().find_map(|line| line.strip_prefix("content-length:")).context("no length")?;
-        let length: usize = length.trim().parse()?;
-        while filled < head + 4 + length {
-            let read = stream.read(&mut buffer[filled..]).await?;
-            if read == 0 {
-                bail!("closed within a body");
-            }
-            filled += read;
-        }
-        return Ok((status, length));
-    }
 }

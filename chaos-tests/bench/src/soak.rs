@@ -25,7 +25,7 @@ use tokio::{
 
 use crate::{
     gateways::{DOMAIN, Node},
-    varied,
+    upstream,
 };
 
 /// Time for the node to see that its callers are gone.
@@ -68,7 +68,7 @@ struct Load {
 /// Runs for `length` and checks what must hold.
 pub async fn run(length: Duration) -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let upstream = varied::start(0)?;
+    let upstream = upstream::start(0)?;
     let node = Node::start(&directory.path().join("node"), upstream, true).await?;
     node.ctl(&["apply", &resources(directory.path(), upstream)?])?;
     let quiet = Sample::take(&node)?;

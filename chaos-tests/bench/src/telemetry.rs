@@ -18,7 +18,9 @@ use serde_json::json;
 use crate::{
     Options,
     gateways::{Gateway, Node},
-    load, median, upstream,
+    load::Pattern,
+    statistics::{median, ratios},
+    upstream,
 };
 
 /// Requests a second while latency is measured.
@@ -48,7 +50,7 @@ struct Subject {
 
 /// Measures, and prints a table.
 pub async fn run(options: &Options) -> Result<()> {
-    let (directory, upstream, receiver) = (tempfile::tempdir()?, upstream::start().await?, receiver()?);
+    let (directory, upstream, receiver) = (tempfile::tempdir()?, upstream::start(0)?, receiver()?);
     let mut subjects = Vec::new();
     for (index, (name, has_log, ratio)) in SETUPS.into_iter().enumerate() {
         let directory = directory.path().join(index.to_string());
@@ -57,8 +59,8 @@ pub async fn run(options: &Options) -> Result<()> {
             export(&node, &directory, receiver, ratio)?;
         }
         let (gateway, log) = (node.gateway(name, "guarded", true), directory.join("access.log"));
-        load::check(&gateway).await?;
-        load::run(&gateway, options.connections, Duration::from_secs(1), None).await?;
+        gateway.check().await?;
+        gateway.load(options.connections, Pattern::KeepAlive).run(Duration::from_secs(1)).await?;
         subjects.push(Subject { gateway, log, cpu: Vec::new(), p99: Vec::new(), exported: Vec::new() });
     }
     for round in 0..options.rounds {
@@ -70,9 +72,8 @@ pub async fn run(options: &Options) -> Result<()> {
     println!("|---|---|---|---|---|---|---|---|");
     for subject in &subjects {
         let cells = |figures: fn(&Subject) -> &[f64]| {
-            let ratios =
-                |to| figures(subject).iter().zip(figures(to)).map(|(one, base)| one / base).collect::<Vec<_>>();
-            let [file, nothing] = [&subjects[0], &subjects[1]].map(|baseline| median(&ratios(baseline)));
+            let [file, nothing] =
+                [&subjects[0], &subjects[1]].map(|baseline| median(&ratios(figures(subject), figures(baseline))));
             format!("{:.1} | {file:.2} | {nothing:.2}", median(figures(subject)))
         };
         let (cpu, p99) = (cells(|of| &of.cpu), cells(|of| &of.p99));
@@ -86,12 +87,11 @@ impl Subject {
         let window = Duration::from_millis(options.window_ms);
         fs::write(&self.log, "")?;
         IS_TIMING.store(true, Relaxed);
-        let mut latencies = load::run(&self.gateway, options.connections, window, Some(RATE)).await?;
+        let latencies = self.gateway.load(options.connections, Pattern::Paced(RATE)).run(window).await?;
         IS_TIMING.store(false, Relaxed);
-        latencies.sort_unstable();
         self.p99.push(latencies[latencies.len() * 99 / 100].as_secs_f64() * 1e6);
         let (cpu, bytes) = (self.gateway.process.cpu()?, RECEIVED_BYTES.load(Relaxed));
-        let requests = load::run(&self.gateway, options.connections, window, None).await?.len() as f64;
+        let requests = self.gateway.load(options.connections, Pattern::KeepAlive).run(window).await?.len() as f64;
         self.cpu.push((self.gateway.process.cpu()? - cpu).as_secs_f64() * 1e6 / requests);
         self.exported.push((RECEIVED_BYTES.load(Relaxed) - bytes) as f64 / requests);
         Ok(())

@@ -18,12 +18,14 @@ use tokio::{
 
 use crate::{
     Options,
-    gateways::{self, Gateway, Node, beside, free},
-    load, median,
+    gateways::{self, Gateway, Node, free, program},
+    load::Pattern,
     process::Process,
-    upstream::{self, LARGE_BYTES},
+    statistics::{median, spread},
+    upstream,
 };
 
+const LARGE_BYTES: usize = 1 << 30;
 const IDLE_CLIENTS: usize = 1000;
 /// How long they are watched: several heartbeats, and the allocator's time to give memory back.
 const IDLE_FOR: Duration = Duration::from_secs(30);
@@ -43,7 +45,7 @@ const COLUMNS: &str = "latency µs, median | p99 | CPU µs a request, alone | un
 
 pub async fn run(options: &Options) -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let (upstream, forwarded) = (upstream::start().await?, free()?);
+    let (upstream, forwarded) = (upstream::start(0)?, free()?);
     let mut node = Node::start(&directory.path().join("node"), upstream, false).await?;
     let text = include_str!("tunnel.yaml").replace("UPSTREAM", &upstream.to_string());
     let file = directory.path().join("tunnel.yaml");
@@ -90,12 +92,7 @@ async fn compare(ways: &[Way], options: &Options) -> Result<()> {
     }
     println!("\n| upstream | {COLUMNS} |\n|---|---|---|---|---|---|---|");
     for (way, rounds) in ways.iter().zip(figures) {
-        let cell = |column: usize| {
-            let values: Vec<_> = rounds.iter().map(|round| round[column]).collect();
-            let (low, high) =
-                values.iter().fold((f64::MAX, 0.0_f64), |(low, high), one| (low.min(*one), high.max(*one)));
-            format!("{:.0} ({low:.0}–{high:.0})", median(&values))
-        };
+        let cell = |column: usize| spread(&rounds.iter().map(|round| round[column]).collect::<Vec<_>>(), 0);
         println!("| {} | {} |", way.gateway.name, (0..6).map(cell).collect::<Vec<_>>().join(" | "));
     }
     Ok(())
@@ -106,13 +103,12 @@ async fn measure(way: &Way, options: &Options) -> Result<Figures> {
     let cpu = || way.ends.iter().chain([&*way.gateway.process]).map(Process::cpu).sum::<Result<Duration>>();
     let micros = |time: Duration| time.as_secs_f64() * 1e6;
     let start = cpu()?;
-    let mut alone = load::run(&way.gateway, 1, window, None).await?;
+    let alone = way.gateway.load(1, Pattern::KeepAlive).run(window).await?;
     let after_alone = cpu()?;
-    let loaded = load::run(&way.gateway, options.connections, window, None).await?.len();
+    let loaded = way.gateway.load(options.connections, Pattern::KeepAlive).run(window).await?.len();
     let (after_load, began) = (cpu()?, Instant::now());
     download(&way.gateway).await?;
     let (took, used, megabytes) = (began.elapsed(), cpu()? - after_load, LARGE_BYTES as f64 / 1e6);
-    alone.sort_unstable();
     Ok([
         micros(alone[alone.len() / 2]),
         micros(alone[alone.len() * 99 / 100]),
@@ -125,7 +121,7 @@ async fn measure(way: &Way, options: &Options) -> Result<Figures> {
 
 async fn download(gateway: &Gateway) -> Result<()> {
     let mut stream = TcpStream::connect(gateway.address).await?;
-    stream.write_all(gateway.request.replace("/api/users", "/large").as_bytes()).await?;
+    stream.write_all(gateway.request.replace("/api/users", &format!("/bytes/{LARGE_BYTES}")).as_bytes()).await?;
     let mut buffer = vec![0; 256 << 10];
     let first = stream.read(&mut buffer).await?;
     ensure!(buffer.starts_with(b"HTTP/1.1 200"), "the download was refused");
@@ -142,7 +138,7 @@ async fn download(gateway: &Gateway) -> Result<()> {
 async fn until_served(gateway: &Gateway) -> Result<()> {
     let began = Instant::now();
     loop {
-        match load::check(gateway).await {
+        match gateway.check().await {
             Err(_) if began.elapsed() < PATIENCE => sleep(Duration::from_millis(10)).await,
             result => return result.context(gateway.name),
         }
@@ -151,12 +147,7 @@ async fn until_served(gateway: &Gateway) -> Result<()> {
 
 /// Connects many clients at once, and measures what they cost the node while nothing happens.
 async fn idle(node: &Node, client: &Client) -> Result<()> {
-    let resident_kib = || {
-        let status = fs::read_to_string(format!("/proc/{}/status", node.pid()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
-        anyhow::Ok(line.trim().trim_end_matches(" kB").parse::<f64>()?)
-    };
-    let (before, began) = (resident_kib()?, Instant::now());
+    let (before, began) = (node.anonymous_kib()?, Instant::now());
     let clients = (0..IDLE_CLIENTS).map(|_| client.start()).collect::<Result<Vec<_>>>()?;
     let connected = || {
         let sessions = node.ctl(&["get", "session", "--user", client.user, "-o", "json"])?;
@@ -169,7 +160,7 @@ async fn idle(node: &Node, client: &Client) -> Result<()> {
     let (took, cpu) = (began.elapsed(), node.cpu()?);
     sleep(IDLE_FOR).await;
     let share = 100.0 * (node.cpu()? - cpu).as_secs_f64() / IDLE_FOR.as_secs_f64();
-    let each = (resident_kib()? - before) / IDLE_CLIENTS as f64;
+    let each = (node.anonymous_kib()? - before) / IDLE_CLIENTS as f64;
     ensure!(connected()? == IDLE_CLIENTS, "idle clients were lost");
     println!("{IDLE_CLIENTS} clients started, logged in and connected within {took:.0?}");
     println!("Idle, they cost the node {each:.0} KiB each, with their Sessions, and {share:.1} % of a core together");
@@ -193,7 +184,7 @@ impl Client {
     }
 
     fn start(&self) -> Result<Process> {
-        Process::start_quietly(&beside("octelium")?, &self.arguments.iter().map(String::as_str).collect::<Vec<_>>())
+        Process::start_quietly(&program("octelium")?, &self.arguments.iter().map(String::as_str).collect::<Vec<_>>())
     }
 }
 

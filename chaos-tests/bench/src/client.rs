@@ -1,0 +1,98 @@
+//! A minimal HTTP/1.1 client. It sends prepared bytes, so that it costs less than the gateway that it loads.
+
+use std::{net::SocketAddr, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
+use tokio_rustls::TlsConnector;
+
+/// The name in the certificate, and the domain of `compare/start.py`.
+pub const SERVER_NAME: &str = "bench.local";
+/// How long a response may take.
+pub const PATIENCE: Duration = Duration::from_secs(10);
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Where requests go.
+#[derive(Clone)]
+pub struct Target {
+    pub address: SocketAddr,
+    pub tls: Option<TlsConnector>,
+}
+
+impl Target {
+    pub async fn connect(&self) -> Result<Connection> {
+        let tcp = TcpStream::connect(self.address).await?;
+        tcp.set_nodelay(true)?;
+        let stream: Box<dyn Stream> = match &self.tls {
+            Some(tls) => Box::new(tls.connect(SERVER_NAME.try_into()?, tcp).await?),
+            None => Box::new(tcp),
+        };
+        Ok(Connection { stream, received: Vec::with_capacity(4096) })
+    }
+
+    /// Sends a request on a new connection. Returns the response with its head, as text in lower case.
+    pub async fn fetch(&self, request: &str) -> Result<String> {
+        let response = async {
+            let mut connection = self.connect().await?;
+            connection.send(request).await?;
+            Ok(String::from_utf8_lossy(&connection.received).to_ascii_lowercase())
+        };
+        timeout(PATIENCE, response).await.context("no response")?
+    }
+}
+
+pub struct Connection {
+    stream: Box<dyn Stream>,
+    received: Vec<u8>,
+}
+
+impl Connection {
+    /// Reads the whole response, and returns its status and the size of its body.
+    pub async fn send(&mut self, request: &str) -> Result<(u16, usize)> {
+        self.write(request.as_bytes()).await?;
+        loop {
+            self.read().await?;
+            let mut headers = [httparse::EMPTY_HEADER; 32];
+            let mut response = httparse::Response::new(&mut headers);
+            let httparse::Status::Complete(head) = response.parse(&self.received)? else { continue };
+            let status = response.code.context("no status")?;
+            let length = content_length(response.headers).or((status == 101).then_some(0)).context("no length")?;
+            while self.received.len() < head + length {
+                self.read().await?;
+            }
+            return Ok((status, length));
+        }
+    }
+
+    /// Sends bytes over an upgraded connection, and expects them back.
+    pub async fn echo(&mut self, bytes: &[u8]) -> Result<()> {
+        self.write(bytes).await?;
+        while self.received.len() < bytes.len() {
+            self.read().await?;
+        }
+        ensure!(self.received == bytes, "the echo differs");
+        Ok(())
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.received.clear();
+        self.stream.write_all(bytes).await?;
+        Ok(self.stream.flush().await?)
+    }
+
+    async fn read(&mut self) -> Result<()> {
+        ensure!(self.stream.read_buf(&mut self.received).await? > 0, "closed before the end of a response");
+        Ok(())
+    }
+}
+
+pub fn content_length(headers: &[httparse::Header<'_>]) -> Option<usize> {
+    let header = headers.iter().find(|header| header.name.eq_ignore_ascii_case("content-length"))?;
+    str::from_utf8(header.value).ok()?.parse().ok()
+}

@@ -1,0 +1,70 @@
+//! Shows that a gateway really does the work of a row, before it gets a figure.
+
+use anyhow::{Result, bail, ensure};
+
+use super::{
+    contender::Contender,
+    rows::{MANY, Row, bearer, get},
+};
+
+const OK: &str = "http/1.1 200";
+
+pub async fn check(row: &Row, contender: &Contender) -> Result<()> {
+    let Contender { target, tokens, .. } = contender;
+    let expect = async |request: &str, parts: &[&str]| {
+        let response = target.fetch(request).await?;
+        let missing: Vec<_> = parts.iter().filter(|part| !response.contains(**part)).collect();
+        ensure!(missing.is_empty(), "the response lacks {missing:?}: {response:.400}");
+        Ok(response)
+    };
+    let requests = row.requests(&tokens.allowed);
+    // The upstream responds with the headers that it got.
+    let reflected = requests[0].replace("/api/items", "/headers");
+    match row.scenario {
+        // The load itself checks the upgrade, the echo and the gRPC messages.
+        "ws" | "grpc" => {}
+        "hosts" | "paths" => {
+            for index in [0, MANY / 2, MANY - 1] {
+                expect(&requests[index], &[OK, "x-upstream: bench", &format!("x-route: r{index}\r\n")]).await?;
+            }
+            ensure!(!target.fetch(&get("/elsewhere", "")).await?.starts_with(OK), "an unknown route was served");
+        }
+        "jwt" => {
+            expect(&requests[0], &[OK, "x-upstream: bench"]).await?;
+            expect(&get("/api/items", ""), &["http/1.1 401"]).await?;
+            expect(&get("/api/items", &bearer(&tokens.forged)), &["http/1.1 401"]).await?;
+            expect(&get("/api/items", &bearer(&tokens.denied)), &["http/1.1 403"]).await?;
+            expect(&requests[0].replacen("GET", "DELETE", 1), &["http/1.1 403"]).await?;
+            expect(&requests[0].replace("/api/", "/internal/"), &["http/1.1 403"]).await?;
+        }
+        "hdr" => {
+            let added = ["x-req-a: alpha", "x-req-b: beta", "x-req-c: gamma", "x-resp-a: one", "x-resp-b: two"];
+            ensure!(!expect(&reflected, &added).await?.contains("x-drop-me"), "x-drop-me reached the upstream");
+        }
+        "luahdr" => _ = expect(&reflected, &["x-lua: /headers"]).await?,
+        "luajson" => _ = expect(&requests[0], &[r#""user":"edited""#, r#""added":1"#, r#""id":1011"#]).await?,
+        "extproc" => _ = expect(&reflected, &["x-ext-proc: 1"]).await?,
+        "post" => _ = expect(&requests[0], &[OK, r#""id":1011"#]).await?,
+        "cache" => {
+            let first = expect(&requests[0], &[OK, "x-serial"]).await?;
+            let serial = first.split_inclusive('\n').find(|line| line.starts_with("x-serial")).unwrap_or_default();
+            expect(&requests[0], &[OK, serial]).await?;
+        }
+        "rl" | "rllocal" | "smooth" => {
+            // nginx shows no sign of a limit that admits. `smoothdeny` checks the same directives.
+            let sign = if contender.is_node { "ratelimit-policy" } else { OK };
+            expect(&requests[0], &[OK, sign]).await?;
+        }
+        "smoothdeny" => {
+            expect(&requests[0], &[OK]).await?;
+            for _ in 0..100 {
+                if target.fetch(&requests[0]).await?.starts_with("http/1.1 429") {
+                    return Ok(());
+                }
+            }
+            bail!("the limit rejects nothing");
+        }
+        _ => _ = expect(&get("/headers", ""), &[OK, "x-upstream: bench", "x-forwarded-for"]).await?,
+    }
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! Throwaway keys: the certificate of all gateways, and the JWTs for Envoy.
+
+use std::{fs, path::Path, sync::Arc};
+
+use anyhow::Result;
+use aws_lc_rs::{
+    rand::SystemRandom,
+    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
+};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
+use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::aws_lc_rs as crypto};
+use serde_json::json;
+use tokio_rustls::TlsConnector;
+
+use crate::client::SERVER_NAME;
+
+/// The bearer tokens of one gateway.
+#[derive(Clone, Default)]
+pub struct Tokens {
+    pub allowed: String,
+    /// Valid, but the rules refuse its owner.
+    pub denied: String,
+    pub forged: String,
+}
+
+/// Writes an ECDSA P-256 certificate to `tls.pem` and its key to `tls.pem.key`. Returns a client that trusts it.
+pub fn certificate(directory: &Path) -> Result<TlsConnector> {
+    let made = rcgen::generate_simple_self_signed([SERVER_NAME.to_owned()])?;
+    fs::write(directory.join("tls.pem"), made.cert.pem())?;
+    fs::write(directory.join("tls.pem.key"), made.signing_key.serialize_pem())?;
+    let mut roots = RootCertStore::empty();
+    roots.add(made.cert.der().clone())?;
+    // Every handshake is a full one, with a key exchange that all gateways have.
+    let mut provider = crypto::default_provider();
+    provider.kx_groups = vec![crypto::kx_group::X25519];
+    let builder =
+        ClientConfig::builder_with_provider(provider.into()).with_protocol_versions(&[&rustls::version::TLS13])?;
+    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config).into())
+}
+
+/// Writes a key to `jwks.json`, and returns JWTs for it.
+pub fn jwts(directory: &Path) -> Result<Tokens> {
+    let generate = || EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING);
+    let key = generate()?;
+    let (x, y) = key.public_key().as_ref()[1..].split_at(32);
+    let jwk = json!({ "kty": "EC", "crv": "P-256", "alg": "ES256", "x": BASE64.encode(x), "y": BASE64.encode(y) });
+    fs::write(directory.join("jwks.json"), json!({ "keys": [jwk] }).to_string())?;
+    Ok(Tokens { allowed: jwt(&key, "dev")?, denied: jwt(&key, "guest")?, forged: jwt(&generate()?, "dev")? })
+}
+
+fn jwt(key: &EcdsaKeyPair, role: &str) -> Result<String> {
+    let claims =
+        json!({ "iss": "https://issuer.bench.local", "aud": "bench", "sub": "caller", "exp": u32::MAX, "role": role });
+    let signed = format!("{}.{}", BASE64.encode(r#"{"alg":"ES256","typ":"JWT"}"#), BASE64.encode(claims.to_string()));
+    Ok(format!("{signed}.{}", BASE64.encode(key.sign(&SystemRandom::new(), signed.as_bytes())?)))
+}
