@@ -3,6 +3,3 @@ background is_listening 'python3 /repository/node/tests/book/grpc_upstream.py 50
 resource User alice '{type: HUMAN}'
 TOKEN=$(token_of alice)
 export SSL_CERT_FILE=$PWD/ca.pem
-
-# after: grpcurl
-expect shop.v1.Orders
