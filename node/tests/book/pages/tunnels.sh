@@ -1,8 +1,5 @@
 start_cluster --resolve orders.internal:8080=127.0.0.1:8081
 upstream 8081
-# These come from behind-nat.md.
-resource User eu-central-2 '{type: WORKLOAD}'
-resource Policy my-api-callers '{rules: [{effect: ALLOW, condition: {matchAny: true}}]}'
 
 # before: curl http://localhost:8080/
 wait_until is_listening - $!
