@@ -139,19 +139,25 @@ fn settings<A: Args>() -> Vec<[String; 3]> {
 #[test]
 fn every_setting_has_its_row_and_every_row_its_setting() {
     let page = read("docs/src/configuration.md");
-    let rows: Vec<&str> =
-        page.lines().filter(|line| line.starts_with("| `") && line.contains("OCTELIUM_NODE_")).collect();
-    let of_file = settings::<Settings>();
-    let of_quickstart = settings::<Options>();
-    for [name, env, flag] in &of_file {
-        let row = format!("| `{name}` | `{env}` | `{flag}` |");
-        assert_eq!(rows.iter().filter(|line| line.starts_with(&row)).count(), 1, "no row begins with {row}");
+    let rows = |heading: &str| {
+        let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+        section.lines().filter(|line| line.starts_with("| `")).collect::<Vec<&str>>()
+    };
+    let mut of_file = Vec::new();
+    for [name, env, flag] in settings::<Settings>() {
+        // The page gives this rule instead of each variable.
+        assert_eq!(env, format!("OCTELIUM_NODE_{}", flag[2..].replace('-', "_").to_uppercase()));
+        of_file.push(format!("| `{name}` |"));
     }
-    for [_, env, flag] in &of_quickstart {
-        let row = format!("| `{flag}` | `{env}` |");
-        assert_eq!(rows.iter().filter(|line| line.starts_with(&row)).count(), 1, "no row begins with {row}");
+    let of_quickstart: Vec<String> =
+        settings::<Options>().iter().map(|[_, env, flag]| format!("| `{flag}` | `{env}` |")).collect();
+    for (rows, starts) in [(rows("Settings"), of_file), (rows("`octelium-node quickstart`"), of_quickstart)] {
+        for start in &starts {
+            let count = rows.iter().filter(|row| row.starts_with(start.as_str())).count();
+            assert_eq!(count, 1, "no row begins with {start}");
+        }
+        assert_eq!(rows.len(), starts.len(), "a row has no setting");
     }
-    assert_eq!(rows.len(), of_file.len() + of_quickstart.len(), "a row has no setting");
 }
 
 /// Paths of all pages below `docs/src`, relative to it.

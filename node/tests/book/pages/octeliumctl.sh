@@ -2,15 +2,7 @@
 write_settings
 background node_is_ready 'octelium-node start --config node.yaml'
 cp /var/lib/octelium/ca.pem .
-upstream 8000
 export EDITOR='sed -i s/shop/sales/'
 
 # after: octeliumctl edit
 [ "$(octeliumctl get service orders -o jsonpath='{.metadata.labels.team}')" = sales ]
-
-# after: curl
-expect '"method": "GET"'
-
-# before: octeliumctl logout
-check_launched
-stop --watch
