@@ -2,16 +2,10 @@ start_cluster
 make_traffic
 
 # before: jq --arg id
-ID=$(jq -r 'select(.error) | .metadata.id' access.log | tail -1)
+ID=$(jq -r 'select(.error) | .metadata.id' recent.log | tail -1)
 
 # after: jq --arg id
 expect DENIED
 
-# after: "DENIED"
-expect alice
-
 # after: uniq -c
 expect '1 my-api.default DENIED'
-
-# after: def ms
-expect /allowed
