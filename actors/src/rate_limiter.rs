@@ -2,7 +2,7 @@
 //!
 //! Requests spend tokens of leases that this node holds, without a lock and without a wait; the log grants the leases. The
 //! request path uses a [`Limiter`]; the actor beside it ([`actor`]) requests leases from the log. The promise and its proof are
-//! in `docs/src/rate-limiting.md`.
+//! in `docs/src/developing.md`.
 
 pub mod actor;
 pub mod counter;
@@ -10,6 +10,7 @@ pub mod counters;
 pub mod leases;
 pub mod local;
 mod shares;
+mod smooth;
 
 use std::{sync::Arc, time::Duration};
 

@@ -1796,6 +1796,9 @@ pub mod service {
                         /// What happens while it can't be known whether the limit is reached. Default: DENY.
                         #[prost(enumeration = "rate_limit::OnUnavailable", tag = "1002")]
                         pub on_unavailable: i32,
+                        /// In mode SMOOTH: how many more requests may come at once, at most 1000000. Default: 0.
+                        #[prost(uint32, tag = "1003")]
+                        pub burst: u32,
                     }
                     /// Nested message and enum types in `RateLimit`.
                     pub mod rate_limit {
@@ -1908,6 +1911,8 @@ pub mod service {
                             Strict = 1,
                             /// Each node alone: it asks nobody, and so many nodes let through so many times the limit.
                             Local = 2,
+                            /// Each node alone, at a steady rate like nginx's `limit_req`: one request every `window` / `limit`.
+                            Smooth = 3,
                         }
                         impl Mode {
                             /// String value of the enum field names used in the ProtoBuf definition.
@@ -1919,6 +1924,7 @@ pub mod service {
                                     Self::Unset => "MODE_UNSET",
                                     Self::Strict => "STRICT",
                                     Self::Local => "LOCAL",
+                                    Self::Smooth => "SMOOTH",
                                 }
                             }
                             /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1929,6 +1935,7 @@ pub mod service {
                                     "MODE_UNSET" => Some(Self::Unset),
                                     "STRICT" => Some(Self::Strict),
                                     "LOCAL" => Some(Self::Local),
+                                    "SMOOTH" => Some(Self::Smooth),
                                     _ => None,
                                 }
                             }
@@ -11842,7 +11849,7 @@ pub mod cluster_config {
                 /// The transport. Default: GRPC on port 4317, otherwise HTTP_PROTOBUF.
                 #[prost(enumeration = "receiver::Protocol", tag = "3")]
                 pub protocol: i32,
-                /// What it is sent. Default: all three signals.
+                /// What it is sent. Default: LOGS, METRICS and TRACES.
                 #[prost(enumeration = "receiver::Signal", repeated, tag = "4")]
                 pub signals: ::prost::alloc::vec::Vec<i32>,
                 /// Headers of every export. At most 32.
@@ -11960,8 +11967,10 @@ pub mod cluster_config {
                     Logs = 1,
                     /// Metrics of requests and of the node.
                     Metrics = 2,
-                    /// Spans of requests.
+                    /// Spans of requests and of the control plane.
                     Traces = 3,
+                    /// The node's own log.
+                    NodeLogs = 4,
                 }
                 impl Signal {
                     /// String value of the enum field names used in the ProtoBuf definition.
@@ -11974,6 +11983,7 @@ pub mod cluster_config {
                             Self::Logs => "LOGS",
                             Self::Metrics => "METRICS",
                             Self::Traces => "TRACES",
+                            Self::NodeLogs => "NODE_LOGS",
                         }
                     }
                     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -11983,6 +11993,7 @@ pub mod cluster_config {
                             "LOGS" => Some(Self::Logs),
                             "METRICS" => Some(Self::Metrics),
                             "TRACES" => Some(Self::Traces),
+                            "NODE_LOGS" => Some(Self::NodeLogs),
                             _ => None,
                         }
                     }

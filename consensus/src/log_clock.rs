@@ -9,7 +9,7 @@ use crate::raft::LeaderId;
 ///
 /// Log time never runs faster than real time, but for the drift of one clock. Earlier leaders made their stamps before the new
 /// one was elected, so before the clock was set. This holds only if an entry enters the log under the very leader that stamped
-/// it, or not at all. The whole argument stands in `docs/src/rate-limiting.md`.
+/// it, or not at all. The whole argument stands in `docs/src/developing.md`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LogClock {
     leader: Option<LeaderId>,

@@ -25,6 +25,9 @@ const POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
 /// See [`POLICY`].
 const LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 
+/// The longest time in which a burst comes back. Sums of such times fit into 64 bits of nanoseconds.
+const REFILL_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+
 /// A rate limit.
 pub struct RateLimit {
     /// The plugin.
@@ -35,8 +38,8 @@ pub struct RateLimit {
     pub limit: u64,
     /// The length of a window.
     pub window: Duration,
-    /// Whether this node counts alone.
-    pub is_local: bool,
+    /// How requests are counted.
+    pub mode: Mode,
     /// What is counted together.
     key: Key,
     /// Whether requests go on while nobody can say if the limit is reached.
@@ -47,6 +50,26 @@ pub struct RateLimit {
     cause: String,
     /// The response to those who are refused.
     refusal: Arc<FixedResponse>,
+}
+
+/// How requests are counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// In a sliding window, by all nodes together.
+    Strict,
+    /// In a sliding window, by each node alone.
+    Local,
+    /// At a steady rate, by each node alone.
+    Smooth(Pace),
+}
+
+/// A steady rate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Pace {
+    /// The time between two requests; not zero.
+    pub period: Duration,
+    /// How many more may come at once.
+    pub burst: u32,
 }
 
 /// What is counted together.
@@ -84,15 +107,28 @@ impl PluginType for RateLimit {
                 Key::Eval(Box::new(expression.map_err(violations)?))
             }
         };
+        let (mode, counter) = match block.mode() {
+            rate_limit::Mode::Unset | rate_limit::Mode::Strict => (Mode::Strict, name.into()),
+            rate_limit::Mode::Local => (Mode::Local, name.into()),
+            rate_limit::Mode::Smooth => {
+                // Rounded up, so that the rate is never above the limit.
+                let period = Duration::from_nanos_u128(window.as_nanos().div_ceil(limit.into()));
+                if period.saturating_mul(block.burst.saturating_add(1)) > REFILL_MAX {
+                    return Err(violation("burst", "would take more than 100 years to come back".to_owned()));
+                }
+                // A backlog is a time, which means nothing at another pace.
+                (Mode::Smooth(Pace { period, burst: block.burst }), format!("{name}\n{limit}+{}", block.burst).into())
+            }
+        };
         // Structured fields have integers of at most 15 digits (RFC 9651 §3.3.1).
         let shown = limit.min(999_999_999_999_999);
         let policy = format!("\"{name}\";q={shown};w={}", whole_seconds(window));
         Ok(Self {
             name: name.into(),
-            counter: name.into(),
+            counter,
             limit,
             window,
-            is_local: block.mode() == rate_limit::Mode::Local,
+            mode,
             key,
             allows_unavailable: block.on_unavailable() == rate_limit::OnUnavailable::Allow,
             policy: HeaderValue::from_str(&policy)
@@ -236,7 +272,7 @@ pub fn separate_counters<'b>(plugins: &mut [Plugin], written: impl Iterator<Item
     for Plugin { name, step, .. } in plugins {
         let Step::RateLimit(limit) = step else { continue };
         match written.get(&(&**name, limit.window)) {
-            None => limit.counter = format!("{name}\n{}", limit.limit).into(),
+            None => limit.counter = format!("{}\n{}", limit.counter, limit.limit).into(),
             Some(written) if u64::try_from(*written) == Ok(limit.limit) => {}
             Some(written) => {
                 return Err(format!("its plugin `{name}` has another limit than the written one: {written}"));

@@ -1,14 +1,14 @@
-//! Limits of `mode: LOCAL`: this process counts alone, exactly, in every span of one window.
+//! The counters of limits that this process keeps alone. `LOCAL` counts exactly, in every span of one window; `SMOOTH` is
+//! in [`super::smooth`].
 
-use std::{
-    collections::{HashMap, VecDeque},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
+use hashbrown::HashMap;
 use octelium_consensus::boot_time_ns;
+use octelium_plugins::rate_limit::Pace;
 use parking_lot::Mutex;
 
-use super::{Admission, CounterId, Owner, SpendError, shares::Shares};
+use super::{Admission, CounterId, Owner, SpendError, shares::Shares, smooth::Backlog};
 
 /// Shards, each with a lock of its own, so that workers seldom wait for each other.
 const SHARDS: usize = 64;
@@ -27,7 +27,7 @@ pub struct LocalLimits {
 
 #[derive(Default)]
 struct Shard {
-    counters: HashMap<CounterId, Ring>,
+    counters: HashMap<CounterId, Counter>,
     swept_ns: u64,
 }
 
@@ -37,13 +37,20 @@ impl Default for LocalLimits {
     }
 }
 
+/// A counter uses one of its two parts, by the mode of its limit.
+#[derive(Default)]
+struct Counter {
+    ring: Ring,
+    backlog: Backlog,
+    owner: Owner,
+}
+
 /// The admissions of the last window.
 #[derive(Default)]
 struct Ring {
     parts: VecDeque<Part>,
     admitted: u64,
     window_ns: u64,
-    owner: Owner,
 }
 
 /// Admissions close together, kept as one entry. All count until a window after the last.
@@ -68,6 +75,20 @@ impl LocalLimits {
         self.spend_at(counter, limit, window, owner, boot_time_ns())
     }
 
+    /// The same at a steady rate.
+    ///
+    /// # Errors
+    /// If the request comes too early, or there is no room to count.
+    pub fn spend_smoothly(
+        &self,
+        counter: CounterId,
+        pace: Pace,
+        owner: impl FnOnce() -> Owner,
+    ) -> Result<Admission, SpendError> {
+        // The clock is read under the lock: a request that has waited for it would look early otherwise.
+        self.with_counter(counter, owner, boot_time_ns, |counter| counter.backlog.spend(pace, boot_time_ns()))
+    }
+
     fn spend_at(
         &self,
         counter: CounterId,
@@ -77,26 +98,37 @@ impl LocalLimits {
         now: u64,
     ) -> Result<Admission, SpendError> {
         let window_ns = u64::try_from(window.as_nanos()).unwrap_or(u64::MAX);
+        self.with_counter(counter, owner, || now, |counter| counter.ring.spend(limit, window_ns, now))
+    }
+
+    fn with_counter(
+        &self,
+        counter: CounterId,
+        owner: impl FnOnce() -> Owner,
+        now: impl FnOnce() -> u64,
+        spend: impl FnOnce(&mut Counter) -> Result<Admission, SpendError>,
+    ) -> Result<Admission, SpendError> {
         // The ids are digests: any byte will do.
         let shard = usize::from(counter.digest()[0]) % SHARDS;
         let Some(shard) = self.shards.get(shard) else { return Err(SpendError::Unavailable) };
         let mut shard = shard.lock();
         let Shard { counters, swept_ns } = &mut *shard;
-        if let Some(ring) = counters.get_mut(&counter) {
-            return ring.spend(limit, window_ns, now);
+        if let Some(known) = counters.get_mut(&counter) {
+            return spend(known);
         }
-        let owner = owner();
+        let (owner, now) = (owner(), now());
         let has_room = |used| self.shares.admits(owner, used, COUNTERS_MAX / SHARDS);
         // A flood of new keys must not sweep each time.
         if !has_room(counters.len()) && swept_ns.saturating_add(SWEEP_EVERY_NS) <= now {
             *swept_ns = now;
-            counters.extract_if(|_, ring| !ring.counts(now)).for_each(|(_, ring)| self.shares.remove(ring.owner));
+            let idle = counters.extract_if(|_, counter| !counter.ring.counts(now) && !counter.backlog.counts(now));
+            idle.for_each(|(_, counter)| self.shares.remove(counter.owner));
         }
         if !has_room(counters.len()) {
             return Err(SpendError::Unavailable);
         }
         self.shares.add(owner);
-        counters.entry(counter).or_insert(Ring { owner, ..Ring::default() }).spend(limit, window_ns, now)
+        spend(counters.entry(counter).or_insert(Counter { owner, ..Counter::default() }))
     }
 }
 

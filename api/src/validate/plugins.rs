@@ -28,6 +28,7 @@ use crate::{
 
 const PLUGINS_MAX: usize = 256;
 const CACHE_SIZE_MAX: u64 = 256_000_000;
+const BURST_MAX: u32 = 1_000_000;
 const HEADERS_MAX: usize = 100;
 const SCHEMA_BYTES_MAX: usize = 30_000;
 const SCRIPT_BYTES_MAX: usize = 20_000;
@@ -129,6 +130,11 @@ fn rate_limit(path: &str, limit: &RateLimit, report: &mut Report) {
     match &limit.window {
         None => report.add(&window, "missing: how far back requests are counted, like `minutes: 1`"),
         set => values::check_duration(&window, set.as_ref(), report),
+    }
+    if limit.burst > 0 && limit.mode() != rate_limit::Mode::Smooth {
+        report.add(&format!("{path}.burst"), "needs `mode: SMOOTH`; other modes admit all of `limit` at once");
+    } else if limit.burst > BURST_MAX {
+        report.add(&format!("{path}.burst"), format!("is {}; at most {BURST_MAX}", limit.burst));
     }
     if let Some(key) = &limit.key {
         let path = format!("{path}.key");

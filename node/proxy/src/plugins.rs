@@ -22,7 +22,7 @@ use octelium_plugins::{
     Answer, Call, Caller, Host, Origin, Plugin, RequestEdits, RequestHead, Reservation, Selected, Snapshot, Spent,
     Timer, Verdict,
     cache::{Environment, Revalidation},
-    rate_limit::{RateLimit, sharer, whole_seconds},
+    rate_limit::{Mode, RateLimit, sharer, whole_seconds},
 };
 use octelium_policy::Context;
 use tokio::time::{Instant, timeout_at};
@@ -265,20 +265,24 @@ impl Host for PluginHost<'_> {
         let Self { proxy, route, request, session, .. } = self;
         let owner = || Owner::new(&route.uid, &sharer(session.map(|session| caller(session)), &request.peer.ip));
         let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
-        let result = if limit.is_local {
-            proxy.local_limits.spend(counter, limit.limit, limit.window, owner)
-        } else {
-            let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
-            match proxy.views.limiter.try_spend(counter, rule) {
-                Some(admission) => Ok(admission),
-                // Boxed: few requests wait, and none of the others needs the room.
-                None => {
-                    let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
-                    request.timeline.begin(|| Operation::LimitWait);
-                    let spent = Box::pin(proxy.views.limiter.spend(counter, rule, proxy.rate_limit_wait, name)).await;
-                    let is_unanswered = matches!(spent, Err(SpendError::Unavailable));
-                    request.timeline.end(is_unanswered.then_some(Code::RateLimitUnavailable).into());
-                    spent
+        let result = match limit.mode {
+            Mode::Smooth(pace) => proxy.local_limits.spend_smoothly(counter, pace, owner),
+            Mode::Local => proxy.local_limits.spend(counter, limit.limit, limit.window, owner),
+            Mode::Strict => {
+                let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
+                match proxy.views.limiter.try_spend(counter, rule) {
+                    Some(admission) => Ok(admission),
+                    // Boxed: few requests wait, and none of the others needs the room.
+                    None => {
+                        let name =
+                            || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
+                        request.timeline.begin(|| Operation::LimitWait);
+                        let spent =
+                            Box::pin(proxy.views.limiter.spend(counter, rule, proxy.rate_limit_wait, name)).await;
+                        let is_unanswered = matches!(spent, Err(SpendError::Unavailable));
+                        request.timeline.end(is_unanswered.then_some(Code::RateLimitUnavailable).into());
+                        spent
+                    }
                 }
             }
         };

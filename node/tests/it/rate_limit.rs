@@ -53,6 +53,30 @@ async fn p_g04_a_session_has_its_limit_in_each_window() {
 }
 
 #[tokio::test]
+async fn a_smooth_limit_admits_its_burst_and_then_one_in_each_period() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let smooth = |name, more: Value| service(name, &upstream.url(), with(json!([plugin("pace", more)])));
+    let hourly = |burst| json!({ "mode": "SMOOTH", "limit": 24, "window": { "days": 1 }, "burst": burst });
+    let quick = json!({ "mode": "SMOOTH", "limit": 5, "window": { "seconds": 1 } });
+    cluster.api.apply(&[smooth("burst", hourly(2)), smooth("even", hourly(0)), smooth("quick", quick)]).await;
+    let (alice, bob) = (cluster.api.caller("alice").await, cluster.api.caller("bob").await);
+    assert_eq!(statuses(&cluster, "even", "/", &alice, 2).await, [200, 429]);
+    assert_eq!(statuses(&cluster, "burst", "/", &alice, 4).await, [200, 200, 200, 429]);
+
+    let other = cluster.call(&get("burst", "/").token(&bob)).await;
+    assert_eq!(other.header("ratelimit-policy"), Some("\"pace\";q=24;w=86400"));
+    assert_eq!(other.header("ratelimit"), Some("\"pace\";r=2;t=3600"));
+    let refused = cluster.call(&get("burst", "/").token(&alice)).await;
+    assert_eq!(refused.short(), (429, "RATE_LIMITED"));
+    assert!((3_000..=3_600).contains(&refused.header("retry-after").unwrap().parse().unwrap()));
+
+    for _ in 0..3 {
+        until("the next period", async || (statuses(&cluster, "quick", "/", &alice, 1).await == [200]).then_some(()))
+            .await;
+    }
+}
+
+#[tokio::test]
 async fn callers_are_told_what_is_left_and_when_to_come_back() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let own = json!({

@@ -1,4 +1,4 @@
-//! Times and limits that the log and the holders of leases must agree on. The proof is in `docs/src/rate-limiting.md`.
+//! Times and limits that the log and the holders of leases must agree on. The proof is in `docs/src/developing.md`.
 
 /// The most demands in one lease request; further ones wait for the next.
 pub const DEMANDS_MAX: usize = 4_096;

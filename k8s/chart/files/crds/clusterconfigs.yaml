@@ -419,13 +419,14 @@ spec:
                           nullable: true
                           type: string
                         signals:
-                          description: "What it is sent. Default: all three signals."
+                          description: "What it is sent. Default: LOGS, METRICS and TRACES."
                           items:
                             enum:
                             - SIGNAL_UNSET
                             - LOGS
                             - METRICS
                             - TRACES
+                            - NODE_LOGS
                             type: string
                           nullable: true
                           type: array

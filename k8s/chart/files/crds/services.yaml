@@ -1144,6 +1144,10 @@ spec:
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
+                                burst:
+                                  description: "In mode SMOOTH: how many more requests may come at once, at most 1000000. Default: 0."
+                                  nullable: true
+                                  type: integer
                                 headers:
                                   description: Headers of refusals. At most 100.
                                   items:
@@ -1196,6 +1200,7 @@ spec:
                                   - MODE_UNSET
                                   - STRICT
                                   - LOCAL
+                                  - SMOOTH
                                   nullable: true
                                   type: string
                                 onUnavailable:
@@ -2752,6 +2757,10 @@ spec:
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
+                                      burst:
+                                        description: "In mode SMOOTH: how many more requests may come at once, at most 1000000. Default: 0."
+                                        nullable: true
+                                        type: integer
                                       headers:
                                         description: Headers of refusals. At most 100.
                                         items:
@@ -2804,6 +2813,7 @@ spec:
                                         - MODE_UNSET
                                         - STRICT
                                         - LOCAL
+                                        - SMOOTH
                                         nullable: true
                                         type: string
                                       onUnavailable:
