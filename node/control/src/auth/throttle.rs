@@ -1,19 +1,29 @@
 //! Counts failed log-ins by address, and delays the answers to further failures. A valid log-in is never delayed,
 //! however often others at the same address have failed.
 
-use std::{collections::HashMap, net::IpAddr, time::Duration};
+use std::{
+    net::IpAddr,
+    num::NonZeroU32,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 
+use governor::{
+    Quota, RateLimiter, clock::Clock, middleware::NoOpMiddleware, nanos::Nanos, state::keyed::HashMapStateStore,
+};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::ClientInfo;
 
-/// A window's length. Failures of the present and the last window count.
-const WINDOW_SECONDS: i64 = 60;
-/// This many failures in two windows are answered without delay.
-const FAILURES_FREE: u32 = 30;
-/// Addresses that are counted in one window; when it is full, a new one begins.
-const ADDRESSES_MAX: usize = 8_192;
+/// This many failures at once are answered without delay.
+const FAILURES_FREE: NonZeroU32 = NonZeroU32::new(30).expect("it isn't 0");
+/// One more is free after this time.
+const FORGIVEN_EVERY: Duration = Duration::from_secs(4);
+/// A clock that goes back further than this begins the count anew.
+const STEP_BACK_SECONDS: u64 = 120;
+/// The most addresses that are counted.
+const ADDRESSES_MAX: usize = 16_384;
 /// How long an answer is held back where the protocol can't say "later".
 const PAUSE: Duration = Duration::from_secs(1);
 /// Answers that are held back at the same time; further ones aren't.
@@ -21,15 +31,27 @@ const PAUSED_MAX: usize = 64;
 
 /// See the module.
 pub struct Throttle {
-    windows: Mutex<Windows>,
+    failures: Mutex<Failures>,
     paused: Semaphore,
 }
 
+type Failures = RateLimiter<Source, HashMapStateStore<Source>, Seconds, NoOpMiddleware<Nanos>>;
+
+/// The control plane's time, as last told.
 #[derive(Default)]
-struct Windows {
-    began: i64,
-    present: HashMap<Source, u32>,
-    last: HashMap<Source, u32>,
+struct Seconds(AtomicU64);
+
+impl Clock for Seconds {
+    type Instant = Nanos;
+
+    fn now(&self) -> Nanos {
+        self.0.load(Relaxed).saturating_mul(1_000_000_000).into()
+    }
+}
+
+fn no_failures() -> Failures {
+    let quota = Quota::with_period(FORGIVEN_EVERY).expect("it isn't 0").allow_burst(FAILURES_FREE);
+    RateLimiter::hashmap_with_clock(quota, Seconds::default())
 }
 
 /// An IPv4 address, or the /64 of an IPv6 address, which one subscriber has.
@@ -37,26 +59,28 @@ type Source = Option<IpAddr>;
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self { windows: Mutex::default(), paused: Semaphore::new(PAUSED_MAX) }
+        Self { failures: Mutex::new(no_failures()), paused: Semaphore::new(PAUSED_MAX) }
     }
 }
 
 impl Throttle {
     /// Counts a failure. Returns whether this address has too many.
     pub fn failed(&self, client: &ClientInfo, now_unix: i64) -> bool {
-        let source = source(&client.ip);
-        let mut windows = self.windows.lock();
-        let age = now_unix.saturating_sub(windows.began);
-        if !(0..WINDOW_SECONDS).contains(&age) || windows.present.len() >= ADDRESSES_MAX {
-            let is_next = (0..2 * WINDOW_SECONDS).contains(&age);
-            let ended = std::mem::take(&mut windows.present);
-            windows.last = if is_next { ended } else { HashMap::new() };
-            windows.began = now_unix;
+        // The bound keeps the limiter's sums within 64 bits, whatever the clock says.
+        let now = now_unix.clamp(0, u32::MAX.into()).cast_unsigned();
+        let mut failures = self.failures.lock();
+        let is_full = failures.len() >= ADDRESSES_MAX;
+        if is_full {
+            failures.retain_recent();
         }
-        let before = windows.last.get(&source).copied().unwrap_or_default();
-        let failures = windows.present.entry(source).or_default();
-        *failures = failures.saturating_add(1);
-        before.saturating_add(*failures) > FAILURES_FREE
+        // Threads read the time before they get the lock, so a small step back is none of the clock.
+        let is_set_back = now + STEP_BACK_SECONDS < failures.clock().0.load(Relaxed);
+        // If too little was freed, the next sweep would follow at once.
+        if is_set_back || is_full && failures.len() > ADDRESSES_MAX / 2 {
+            *failures = no_failures();
+        }
+        failures.clock().0.fetch_max(now, Relaxed);
+        failures.check_key(&source(&client.ip)).is_err()
     }
 
     /// Holds an answer back for a moment.
@@ -88,12 +112,13 @@ mod tests {
     #[test]
     fn only_many_failures_of_one_address_are_too_many() {
         let throttle = Throttle::default();
-        let many =
-            |ip: &str, now| (0..FAILURES_FREE).map(|_| throttle.failed(&from(ip), now)).filter(|many| *many).count();
+        let many = |ip: &str, now| {
+            (0..FAILURES_FREE.get()).map(|_| throttle.failed(&from(ip), now)).filter(|many| *many).count()
+        };
         assert_eq!(many("192.0.2.1", 1_000), 0);
         assert!(throttle.failed(&from("192.0.2.1"), 1_001));
         assert!(!throttle.failed(&from("192.0.2.2"), 1_001), "another address");
-        assert!(throttle.failed(&from("192.0.2.1"), 1_065), "the last window counts");
+        assert_eq!([(); 2].map(|()| throttle.failed(&from("192.0.2.1"), 1_005)), [false, true], "one is forgiven");
         assert!(!throttle.failed(&from("192.0.2.1"), 1_200), "it is over");
         assert_eq!(many("2001:db8::1", 2_000), 0);
         assert!(throttle.failed(&from("2001:db8::2"), 2_000), "the same network");
@@ -106,14 +131,14 @@ mod tests {
         for n in 0..3 * ADDRESSES_MAX {
             throttle.failed(&from(&std::net::Ipv4Addr::from(u32::try_from(n).unwrap()).to_string()), 1_000);
         }
-        let windows = throttle.windows.lock();
-        assert!(windows.present.len() <= ADDRESSES_MAX && windows.last.len() <= ADDRESSES_MAX);
+        assert!(throttle.failures.lock().len() <= ADDRESSES_MAX);
     }
 
     #[test]
     fn a_clock_that_goes_back_begins_anew() {
         let throttle = Throttle::default();
-        throttle.failed(&from("192.0.2.1"), 1_000);
+        (0..FAILURES_FREE.get()).for_each(|_| _ = throttle.failed(&from("192.0.2.1"), 1_000));
+        assert!(throttle.failed(&from("192.0.2.1"), 999), "a thread that was overtaken");
         assert!(!throttle.failed(&from("192.0.2.1"), 10));
     }
 }
