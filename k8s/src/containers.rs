@@ -16,7 +16,10 @@ use std::{
     time::Duration,
 };
 
-use octelium_api::container::env::{self, KubernetesSecretRef};
+use octelium_api::{
+    backoff::Backoff,
+    container::env::{self, KubernetesSecretRef},
+};
 use octelium_control::{
     Control, Rejection,
     containers::{SecretValues, Workload, Workloads},
@@ -31,7 +34,7 @@ use self::{
     render::Wanted,
     write::Fingerprints,
 };
-use crate::{Error, Release, secrets::Secrets, watch::Backoff};
+use crate::{Error, Release, secrets::Secrets};
 
 /// Containers whose objects are written at the same time.
 const WRITES_MAX: usize = 16;

@@ -12,18 +12,18 @@ mod status;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{join_all, select_all};
-use octelium_api::{Kind, Object, kubernetes};
+use octelium_api::{Kind, Object, backoff::Backoff, kubernetes};
 use octelium_consensus::{State, state::Change};
 use octelium_control::Control;
+use reconciler::Reconciler;
+use source::Source;
 use tokio::{
     sync::watch,
     task::{JoinError, spawn_blocking},
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::{Release, crd, watch::Backoff};
-use reconciler::Reconciler;
-use source::Source;
+use crate::{Release, crd};
 
 /// How long events are gathered before a pass, so that objects which are applied together share a command.
 const GATHER: Duration = Duration::from_millis(100);

@@ -9,6 +9,7 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::{StreamExt, TryStreamExt};
 use kube::api::{WatchEvent, WatchParams};
+use octelium_api::backoff::Backoff;
 use serde_json::Value;
 use tokio::{
     sync::{Semaphore, mpsc},
@@ -17,7 +18,7 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
-use crate::{APP, Error, MANAGED_BY_LABEL, NAME_LABEL, Release, Resource, watch::Backoff};
+use crate::{APP, Error, MANAGED_BY_LABEL, NAME_LABEL, Release, Resource};
 
 /// Each watch takes a connection. Further Secrets are read every [`POLL_EVERY`].
 const WATCHES_MAX: usize = 128;

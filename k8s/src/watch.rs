@@ -8,15 +8,17 @@ use std::{
 };
 
 use futures_util::{FutureExt, StreamExt, stream::BoxStream};
-pub use kube::runtime::watcher::Config as Selector;
 use kube::{
     Api,
     api::DynamicObject,
     runtime::{watcher, watcher::Event},
 };
+use octelium_api::backoff::Backoff;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{Error, Release, Resource, release::CALL_TIMEOUT};
+pub use kube::runtime::watcher::Config as Selector;
+
 pub(crate) use shallow::Shallow;
 
 /// Objects in one page of a list. Only one page is in memory at a time.
@@ -25,18 +27,6 @@ const PAGE_SIZE: u32 = 100;
 const PROBATION: Duration = Duration::from_secs(1);
 /// An API server that doesn't answer is tried again this soon: pods may be replaced as soon as it is back.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(3);
-
-/// Pauses between attempts, which double from half a second to 16 seconds.
-#[derive(Debug, Default, Clone, Copy)]
-pub struct Backoff(u32);
-
-impl Backoff {
-    /// The next pause.
-    pub fn pause(&mut self) -> Duration {
-        self.0 = (self.0 + 1).min(6);
-        Duration::from_millis(250 << self.0)
-    }
-}
 
 /// See the module. It keeps a projection `T` of each object, and works only while [`Self::changed`] is awaited.
 ///

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use octelium_api::name;
+use octelium_api::{backoff::Backoff, name};
 use tokio::{
     sync::{Mutex, watch},
     time::{Instant, sleep},
@@ -148,7 +148,8 @@ async fn stay_connected(
     is_stopping: &watch::Sender<bool>,
 ) -> anyhow::Result<()> {
     let domain = cluster.lock().await.domain().to_owned();
-    let (mut pause, mut was_refused, mut was_connected, mut told) = (PAUSES.0, false, false, String::new());
+    let mut backoff = Backoff::jittered(PAUSES.0, PAUSES.1);
+    let (mut was_refused, mut was_connected, mut told) = (false, false, String::new());
     loop {
         let began = Instant::now();
         let user = cluster.lock().await.reconnect(was_refused).await;
@@ -170,7 +171,9 @@ async fn stay_connected(
         was_refused = is_refused;
         if had_tunnel {
             told.clear();
-            pause = if began.elapsed() >= STABLE_AFTER { PAUSES.0 } else { pause };
+            if began.elapsed() >= STABLE_AFTER {
+                backoff.reset();
+            }
         }
         let text = format!("{error:#}");
         if text != told {
@@ -178,10 +181,7 @@ async fn stay_connected(
             output::warning(&format!("{what}: {}; trying again", output::plain(&text)));
             told = text;
         }
-        // Clients that have lost one node don't come back in step.
-        let [random, ..] = uuid::Uuid::new_v4().into_bytes();
-        sleep(pause / 2 + pause / 2 * random.into() / 255).await;
-        pause = (2 * pause).min(PAUSES.1);
+        sleep(backoff.pause()).await;
     }
 }
 

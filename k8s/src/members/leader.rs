@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use octelium_api::backoff::Backoff;
 use octelium_consensus::{Member, Replica};
 use octelium_control::Control;
 use tokio::{
@@ -16,10 +17,7 @@ use super::{
     record::Record,
     roster::{Roster, is_replaced},
 };
-use crate::{
-    Error, Release, Resource,
-    watch::{Backoff, Selector},
-};
+use crate::{Error, Release, Resource, watch::Selector};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// A member that is silent for this long has stopped, or is cut off.

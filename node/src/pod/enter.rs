@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
 use futures_util::future::join_all;
+use octelium_api::backoff::Backoff;
 use octelium_k8s::members::{
     claims, objects,
     record::{self, Record},
@@ -37,13 +38,12 @@ impl Pod {
         } else if self.volume.has(Marker::Founding) {
             self.resume_founding(node).await?;
         } else if !data_dir::belongs_to_cluster(&self.volume.data_dir)? {
-            let mut delay = RETRY_DELAY / 4;
+            let mut backoff = Backoff::new(RETRY_DELAY / 4, RETRY_DELAY_MAX);
             while let Err(reason) = Box::pin(self.join_or_found(node)).await {
                 let reason = format!("{reason:#}");
                 self.answer_order(Err(anyhow!("nothing is founded: {reason}")));
                 self.wait_for(reason);
-                sleep(delay).await;
-                delay = RETRY_DELAY_MAX.min(2 * delay);
+                sleep(backoff.pause()).await;
             }
         } else if let Some(own) = Cluster::of(&self.volume, node)? {
             self.compare_with_record(&own.id.to_string()).await?;

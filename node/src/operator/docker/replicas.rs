@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use octelium_api::container::Status;
+use octelium_api::{backoff::Backoff, container::Status};
 use octelium_control::{
     Control,
     containers::{SecretValues, Workload},
@@ -42,7 +42,7 @@ pub struct Replicas {
     starting: JoinSet<Result<(), Failure>>,
     removing: JoinSet<()>,
     failure: Option<Failure>,
-    backoff: Duration,
+    backoff: Backoff,
     not_before: Instant,
 }
 
@@ -89,7 +89,7 @@ impl Replicas {
             starting: JoinSet::new(),
             removing: JoinSet::new(),
             failure: None,
-            backoff: Duration::ZERO,
+            backoff: Backoff::new(ROUND_EVERY, BACKOFF_MAX),
             not_before: Instant::now(),
         }
     }
@@ -104,8 +104,7 @@ impl Replicas {
             // Before the list, which then has all that the task has made.
             if let Some(done) = self.starting.try_join_next() {
                 self.failure = done.ok().and_then(Result::err).or(self.failure.take());
-                self.backoff = (self.backoff * 2).clamp(ROUND_EVERY, BACKOFF_MAX);
-                self.not_before = Instant::now() + self.backoff;
+                self.not_before = Instant::now() + self.backoff.pause();
             }
             let listed = self.list().await;
             match workload {
@@ -125,7 +124,8 @@ impl Replicas {
             match timeout(ROUND_EVERY, wanted.changed()).await {
                 Ok(Ok(())) => {
                     (self.starting, self.failure) = (JoinSet::new(), None);
-                    (self.backoff, self.not_before) = (Duration::ZERO, Instant::now());
+                    self.backoff.reset();
+                    self.not_before = Instant::now();
                 }
                 Ok(Err(_)) => return,
                 Err(_) => {}
@@ -174,7 +174,8 @@ impl Replicas {
             (None, Ok(secrets)) => {
                 let is_ready = self.retire(&revision, replicas as usize);
                 if is_ready {
-                    (self.failure, self.backoff) = (None, Duration::ZERO);
+                    self.failure = None;
+                    self.backoff.reset();
                 } else if self.starting.is_empty() {
                     self.start(workload, secrets, replicas as usize);
                 }

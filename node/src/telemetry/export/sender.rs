@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, sync::Arc, time::Duration};
 
-use octelium_proxy::random::Random;
+use octelium_api::backoff::Backoff;
 use octelium_telemetry::{
     otlp::Envelope,
     queue::{BATCH_BYTES, BATCH_BYTES_MAX, Queue},
@@ -31,8 +31,8 @@ pub async fn run(
     queue: Arc<Queue>,
     mut finishing: watch::Receiver<bool>,
 ) {
-    let (mut connection, mut warnings, random) = (None, Warnings::default(), Random::default());
-    let (mut backoff, mut pause) = (Duration::ZERO, Duration::ZERO);
+    let (mut connection, mut warnings) = (None, Warnings::default());
+    let (mut backoff, mut pause) = (Backoff::jittered(BACKOFF_FIRST, BACKOFF_MAX), Duration::ZERO);
     let mut batch_bytes_max = BATCH_BYTES_MAX;
     loop {
         let is_finishing = tokio::select! {
@@ -58,7 +58,7 @@ pub async fn run(
             }
             Outcome::Refused(reason) | Outcome::TooLarge(reason) => {
                 // The receiver is there, and may take the next batch.
-                backoff = Duration::ZERO;
+                backoff.reset();
                 batch.settle(u64::MAX);
                 (Some(reason), Some(Duration::ZERO))
             }
@@ -75,9 +75,10 @@ pub async fn run(
         if is_finishing && retry_after.is_some() {
             return;
         }
-        backoff = retry_after.map_or(Duration::ZERO, |_| (2 * backoff).clamp(BACKOFF_FIRST, BACKOFF_MAX));
-        // The jitter keeps the nodes of a cluster from coming back all at once.
-        pause = (backoff * (50 + random.next() as u32 % 50) / 100).max(retry_after.unwrap_or_default());
+        if retry_after.is_none() {
+            backoff.reset();
+        }
+        pause = retry_after.map_or(Duration::ZERO, |asked| backoff.pause().max(asked));
     }
 }
 
