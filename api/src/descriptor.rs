@@ -32,6 +32,12 @@ pub fn is_read(path: &str) -> bool {
     READS.contains(path)
 }
 
+/// Whether `api/proto` declares the method at this path.
+pub fn has_method(path: &str) -> bool {
+    static ALL: LazyLock<HashSet<String>> = LazyLock::new(|| method_paths().collect());
+    ALL.contains(path)
+}
+
 /// Every method of the gRPC API, as [`is_read`] takes them.
 pub fn method_paths() -> impl Iterator<Item = String> {
     methods().map(|method| path_of(&method))

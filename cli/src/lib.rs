@@ -31,6 +31,7 @@ mod table;
 mod targets;
 mod time;
 mod tips;
+mod trace;
 
 use std::{process::ExitCode, sync::OnceLock};
 

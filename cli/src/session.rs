@@ -35,6 +35,7 @@ use crate::{
     rpc::{self, is_repeated, not_connected, repeated},
     signal_logout::SignalLogout,
     state::{self, Domain, LockedState, TokenAge},
+    trace,
 };
 
 /// The resource API.
@@ -494,7 +495,9 @@ impl Cluster {
         };
         let channel = self.channel.clone();
         let tokens = retrying(async || {
-            AuthClient::new(channel.clone()).authenticate_with_authentication_token(request.clone()).await
+            AuthClient::with_interceptor(channel.clone(), Caller::default())
+                .authenticate_with_authentication_token(request.clone())
+                .await
         })
         .await
         .map_err(refused_login)?;
@@ -504,7 +507,9 @@ impl Cluster {
     async fn refresh(&self, token: &str) -> Result<SessionToken, Status> {
         retrying(async || {
             let request = with_refresh_token(AuthenticateWithRefreshTokenRequest {}, token)?;
-            AuthClient::new(self.channel.clone()).authenticate_with_refresh_token(request).await
+            AuthClient::with_interceptor(self.channel.clone(), Caller::default())
+                .authenticate_with_refresh_token(request)
+                .await
         })
         .await
         .map(Response::into_inner)
@@ -542,7 +547,9 @@ impl Cluster {
 pub async fn end(channel: Channel, refresh_token: &str) -> Result<(), Status> {
     let mut request = with_refresh_token(LogoutRequest {}, refresh_token)?;
     request.set_timeout(LOGOUT_TIMEOUT);
-    match tokio::time::timeout(LOGOUT_TIMEOUT, AuthClient::new(channel).logout(request)).await {
+    match tokio::time::timeout(LOGOUT_TIMEOUT, AuthClient::with_interceptor(channel, Caller::default()).logout(request))
+        .await
+    {
         Ok(answer) => answer.map(|_| ()),
         Err(_) => Err(Status::deadline_exceeded("no answer in time")),
     }
@@ -595,6 +602,7 @@ impl Interceptor for Caller {
         if let Some((name, value)) = &self.shows {
             request.metadata_mut().insert(*name, value.clone());
         }
+        trace::inject(request.metadata_mut());
         if self.allows_lockout {
             request.metadata_mut().insert(lockout::ALLOWED, MetadataValue::from_static("true"));
         }

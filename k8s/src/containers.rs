@@ -28,6 +28,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout_at},
 };
+use tracing::{Instrument, info_span};
 
 use self::{
     observed::{Object, Observed, Pod},
@@ -60,7 +61,7 @@ pub async fn run(release: Release, control: Control, egress: Vec<String>) {
     };
     loop {
         let began = Instant::now();
-        let retry = controller.round().await.unwrap_or_else(|error| {
+        let retry = controller.round().instrument(info_span!("reconcile containers")).await.unwrap_or_else(|error| {
             tracing::debug!(%error, "managed containers wait for a majority");
             Some(Instant::now() + RETRY_AFTER)
         });

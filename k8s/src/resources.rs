@@ -22,6 +22,7 @@ use tokio::{
     task::{JoinError, spawn_blocking},
     time::{Instant, sleep_until, timeout},
 };
+use tracing::{Instrument, info_span};
 
 use crate::{Release, crd};
 
@@ -40,7 +41,7 @@ pub async fn run(release: Release, control: Control, class: Option<String>) {
     let reconciler = Reconciler::new(&release);
     let mut controller = Box::new(Controller { control, sources, feed, reconciler });
     // A pass fails only by a panic, after which the operator starts over.
-    while let Ok(passed) = controller.pass().await {
+    while let Ok(passed) = controller.pass().instrument(info_span!("reconcile resources")).await {
         controller = passed;
         controller.changed().await;
         let gather = async {

@@ -23,11 +23,16 @@ use octelium_node::{
         allocator,
         restart::{self, Restart},
     },
-    telemetry::own_log::OwnLog,
+    telemetry::{own, own_log::OwnLog},
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tracing_subscriber::{
+    EnvFilter,
+    filter::{FilterExt, LevelFilter, filter_fn},
+    prelude::*,
+};
 
-/// A request makes some thirty short-lived allocations; figures in `docs/src/performance.md`.
+/// A request makes some thirty short-lived allocations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -217,12 +222,10 @@ fn run(command: Command, log: &OwnLog) -> Result<()> {
 /// The control plane's runtime; workers have their own.
 fn in_runtime(filter: &str, log: &OwnLog, main: impl Future<Output = Result<()>>) -> Result<()> {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok(); // fails only if it is installed already
-    tracing_subscriber::fmt()
-        // Raft tells much that only its authors can use, h2 a line for each fault of a peer, kube one for each failed call;
-        // who wants it names it in the filter.
-        .with_env_filter(tracing_subscriber::EnvFilter::try_new(format!(
-            "openraft=error,h2=error,chitchat=error,kube=off,{filter}"
-        ))?)
+    // Raft tells much that only its authors can use, h2 a line for each fault of a peer, kube one for each failed call;
+    // who wants it names it in the filter.
+    let filter = EnvFilter::try_new(format!("openraft=error,h2=error,chitchat=error,kube=off,{filter}"))?;
+    let printed = tracing_subscriber::fmt::layer()
         .with_writer({
             let log = log.clone();
             move || log.clone()
@@ -230,8 +233,11 @@ fn in_runtime(filter: &str, log: &OwnLog, main: impl Future<Output = Result<()>>
         .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()))
         // A line that can't be written is lost; to tell of that at the same place would end the thread.
         .log_internal_errors(false)
-        .with_target(false)
-        .init();
+        .with_target(false);
+    let lines = printed.and_then(own::logs()).with_filter(
+        filter.and(filter_fn(|metadata| !own::is_traced(metadata)).with_max_level_hint(LevelFilter::TRACE)),
+    );
+    tracing_subscriber::registry().with(lines).with(own::spans()).init();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     // Tasks still running at the end hold nothing that must be kept.
     let result = runtime.block_on(main);

@@ -3,5 +3,6 @@
 pub mod access_log;
 pub mod export;
 pub mod metrics;
+pub mod own;
 pub mod own_log;
 pub mod recent;

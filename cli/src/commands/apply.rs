@@ -90,6 +90,7 @@ impl DryRun {
 /// # Errors
 /// If the server is unreachable or refuses the change. Nothing is changed if it refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Document>) -> anyhow::Result<()> {
+    crate::trace::begin();
     let dry_run = arguments.dry_run.is_set();
     if documents.is_empty() {
         return Ok(output::result(&report::nothing(dry_run, arguments.out)?)?);

@@ -10,6 +10,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
+use tracing::{Instrument, info_span};
 
 use super::{
     claims::{self, Claim},
@@ -97,7 +98,7 @@ impl Leader {
                 }
             }
             let Some(member) = removable(&members, &roster, &away) else { continue };
-            match Box::pin(self.remove(member, &roster)).await {
+            match Box::pin(self.remove(member, &roster)).instrument(info_span!("reconcile members")).await {
                 Ok(()) => backoff = Backoff::default(),
                 Err(error) => {
                     tracing::warn!(pod = roster.pod(member.id), error, "the node of a pod can't be removed now");

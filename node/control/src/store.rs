@@ -8,8 +8,9 @@ use std::{
 use octelium_actors::Views;
 use octelium_api::{Object, status};
 use octelium_consensus::{Command, Outcome, Replica, SealingKey, State};
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::timeout};
 use tonic::Code;
+use tracing::{Instrument, field::Empty, info_span};
 
 use crate::{
     clock::{Clock, Now, counted::Counted},
@@ -232,7 +233,19 @@ impl Store {
     }
 
     async fn commit(&self, command: Command) -> Result<Outcome, Rejection> {
-        self.replica.propose(command).await.map_err(|error| {
+        let span = info_span!(
+            "raft commit",
+            octelium.raft.writes = command.writes.len() as i64,
+            octelium.raft.index = Empty,
+            otel.status_code = Empty
+        );
+        let outcome = self.replica.propose(command).instrument(span.clone()).await;
+        match &outcome {
+            Ok(Outcome::Applied { index }) => span.record("octelium.raft.index", index.cast_signed()),
+            Ok(Outcome::Conflict { .. }) => &span,
+            Err(_) => span.record("otel.status_code", "ERROR"),
+        };
+        outcome.map_err(|error| {
             use octelium_consensus::Error;
             let code = match &error {
                 Error::Invalid { .. } => Code::InvalidArgument,
@@ -246,7 +259,9 @@ impl Store {
 
     /// Waits until requests are decided by the state at `index`.
     async fn visible(&self, index: u64) {
-        if index > 0 && tokio::time::timeout(VIEWS_WITHIN, self.views.reached(index)).await.is_err() {
+        if index > 0
+            && timeout(VIEWS_WITHIN, self.views.reached(index)).instrument(info_span!("reconcile views")).await.is_err()
+        {
             tracing::warn!(index, "the views don't follow the replicated state; the change is done nevertheless");
         }
     }

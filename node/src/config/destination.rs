@@ -62,7 +62,7 @@ impl Destination {
     pub fn new(receiver: &str, signal: Signal, url: &Url, is_grpc: bool, tls: &Tls) -> Result<Self, String> {
         let server = Upstream { is_grpc, is_http2: is_grpc, ..compile::upstream(url.as_str(), tls, is_grpc)? };
         let service = match signal {
-            Signal::Logs => "logs.v1.LogsService",
+            Signal::Logs | Signal::NodeLogs => "logs.v1.LogsService",
             Signal::Metrics => "metrics.v1.MetricsService",
             Signal::Traces => "trace.v1.TraceService",
         };
@@ -88,10 +88,16 @@ impl Destination {
         let (base, is_grpc) = endpoint(&receiver.endpoint, receiver.protocol())?;
         let headers: Option<Vec<_>> = receiver.headers.iter().map(parse_header).collect();
         let (headers, tls) = (headers.ok_or("a header is invalid")?, receiver.tls.clone().unwrap_or_default());
-        let names = [receiver::Signal::Logs, receiver::Signal::Metrics, receiver::Signal::Traces];
-        let wanted = Signal::ALL.into_iter().zip(names);
-        let wanted =
-            wanted.filter(|(_, name)| receiver.signals.is_empty() || receiver.signals().any(|one| one == *name));
+        let names = [
+            (Signal::Logs, receiver::Signal::Logs),
+            (Signal::Metrics, receiver::Signal::Metrics),
+            (Signal::Traces, receiver::Signal::Traces),
+            (Signal::NodeLogs, receiver::Signal::NodeLogs),
+        ];
+        let wanted = names.into_iter().filter(|(signal, name)| match receiver.signals.is_empty() {
+            true => Signal::DEFAULT.contains(signal),
+            false => receiver.signals().any(|one| one == *name),
+        });
         wanted
             .map(|(signal, _)| {
                 Ok(Self {
@@ -108,7 +114,7 @@ impl Destination {
 /// The URL of a signal at a receiver that takes all of them.
 pub fn signal_url(mut base: Url, signal: Signal, is_grpc: bool) -> Url {
     if !is_grpc {
-        base.set_path(&format!("{}/v1/{}", base.path().trim_end_matches('/'), signal.name()));
+        base.set_path(&format!("{}/v1/{}", base.path().trim_end_matches('/'), signal.carrier().name()));
     }
     base
 }

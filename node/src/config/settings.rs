@@ -77,6 +77,9 @@ pub struct Settings {
     /// `gzip` or `none` [default: none]
     #[arg(long, env = "OCTELIUM_NODE_OTLP_COMPRESSION", value_name = "NAME")]
     pub otlp_compression: Option<String>,
+    /// Whether this node's own receiver gets the node's log too [default: false]
+    #[arg(long, env = "OCTELIUM_NODE_OTLP_NODE_LOGS", value_name = "BOOL")]
+    pub otlp_node_logs: Option<bool>,
     /// PEM certificates of the CAs to trust for `otlpEndpoint` [default: the system's]
     #[arg(long, env = "OCTELIUM_NODE_OTLP_CA_FILE", value_name = "FILE")]
     pub otlp_ca_file: Option<PathBuf>,

@@ -9,6 +9,7 @@ use octelium_api::{
     validate::telemetry::{NODE_RECEIVER, check_base, endpoint, is_reserved_header},
 };
 use octelium_telemetry::{Signal, ValueLimits};
+use opentelemetry_semantic_conventions::attribute as semconv;
 use percent_encoding::percent_decode_str;
 
 use super::{
@@ -98,7 +99,7 @@ pub(super) fn check(settings: &Settings, environment: &dyn Fn(&str) -> Option<St
     let reader = Reader { settings: own.collect(), environment: if is_disabled { &|_| None } else { environment } };
 
     let mut checked = TelemetrySettings { by_user: settings.metrics_by_user, ..TelemetrySettings::default() };
-    for signal in Signal::ALL {
+    for signal in Signal::DEFAULT {
         match reader.destination(signal, &mut checked.warnings) {
             Ok(destination) => checked.destinations.extend(destination),
             Err(error) if reader.settings.is_empty() => {
@@ -107,9 +108,15 @@ pub(super) fn check(settings: &Settings, environment: &dyn Fn(&str) -> Option<St
             Err(error) => return Err(error),
         }
     }
+    if settings.otlp_node_logs == Some(true) && (!is_disabled || settings.otlp_endpoint.is_some()) {
+        let logs = checked.destinations.iter().find(|destination| destination.signal == Signal::Logs).cloned();
+        let logs = logs
+            .ok_or_else(|| anyhow!("otlpNodeLogs: needs otlpEndpoint, or a variable that names a receiver of logs"))?;
+        checked.destinations.push(Destination { signal: Signal::NodeLogs, ..logs });
+    }
     if let Some((_, name, _)) = reader.settings.first() {
         ensure!(
-            Signal::ALL.iter().any(|signal| reader.get(*signal, "ENDPOINT").is_some()),
+            Signal::DEFAULT.iter().any(|signal| reader.get(*signal, "ENDPOINT").is_some()),
             "{name}: needs otlpEndpoint"
         );
     }
@@ -125,7 +132,7 @@ pub(super) fn check(settings: &Settings, environment: &dyn Fn(&str) -> Option<St
     let general = limit("")?;
     checked.value_limits = ValueLimits { spans: limit("SPAN_")?.or(general), logs: limit("LOGRECORD_")?.or(general) };
     if let Some(name) = reader.variable("OTEL_SERVICE_NAME") {
-        checked.resource.insert("service.name".to_owned(), name.text);
+        checked.resource.insert(semconv::SERVICE_NAME.to_owned(), name.text);
     }
     if let Some(ratio) = settings.trace_ratio {
         ensure!((0.0..=1.0).contains(&ratio), "traceRatio: {ratio} is not between 0 and 1");

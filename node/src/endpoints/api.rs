@@ -34,16 +34,20 @@ use octelium_proxy::{
     respond::{self, Rejection},
     response_guard::{self, ResponseGuard},
 };
+use opentelemetry_semantic_conventions::attribute::{RPC_METHOD, RPC_RESPONSE_STATUS_CODE, RPC_SYSTEM_NAME, USER_NAME};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Status};
 use tower::ServiceExt;
+use tracing::{Instrument, Span, info_span};
+use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use crate::{
     certificates::is_api_host,
     endpoints::control::{ControlEndpoints, record_refused_login},
+    telemetry::own,
 };
 
 /// Log-in itself needs no Session.
@@ -151,7 +155,10 @@ async fn call(api: &Api, request: Request) -> Response {
         request.extensions_mut().insert(Arrival { local: *local, token: caller.token });
     }
     let service = control.control().grpc();
-    let mut answering = pin!(control.run(!is_read, async move { service.oneshot(request).await }));
+    let span = own::within(&exchange.request.trace, call_span(exchange, &path));
+    let mut answering = pin!(
+        control.run(!is_read, async move { service.oneshot(request).await.inspect(note_status) }.instrument(span))
+    );
     // A caller that takes long to send its message may have lost access meanwhile.
     let ids = exchange.caller.as_ref().map(|caller| (caller.session.uid, caller.token.id));
     let is_caller_valid = {
@@ -211,6 +218,21 @@ async fn call(api: &Api, request: Request) -> Response {
         .into();
     response.headers.insert(&header::SERVER, &HeaderValue::from_static("octelium"));
     response_guard::observe(guard, response, is_login.then(|| Instant::now() + BUILT_IN_TIMEOUT))
+}
+
+/// The span of the control plane's work on a call. Callers can make up methods, but not the names of spans.
+fn call_span(exchange: &Exchange, path: &str) -> Span {
+    let method = Some(path).filter(|path| descriptor::has_method(path)).map(|path| &path[1..]);
+    let user = exchange.session().map(|session| session.user.reference.name.as_str());
+    info_span!(parent: None, "grpc", otel.name = method, { RPC_SYSTEM_NAME } = "grpc", { RPC_METHOD } = method.unwrap_or("_OTHER"), { USER_NAME } = user)
+}
+
+fn note_status(answer: &http::Response<tonic::body::Body>) {
+    let (span, code) = (Span::current(), answer.extensions().get::<Status>().map_or(0, |status| status.code() as u32));
+    span.set_attribute(RPC_RESPONSE_STATUS_CODE, grpc::status::name(code));
+    if grpc::status::is_server_error(code) {
+        span.set_status(opentelemetry::trace::Status::error(grpc::status::name(code)));
+    }
 }
 
 /// A chunk of a call's body; `None` is the end, without which the call has no effect.

@@ -21,8 +21,9 @@ use tokio::{
     task::{AbortHandle, JoinError},
     time::timeout,
 };
+use tracing::{Instrument, info_span};
 
-use crate::certificates::is_api_host;
+use crate::{certificates::is_api_host, telemetry::own};
 
 /// The largest form that is read.
 const FORM_BYTES_MAX: usize = 100 << 10;
@@ -133,14 +134,17 @@ impl ControlEndpoints {
             headers.get(http::header::USER_AGENT).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let client =
             ClientInfo { ip: exchange.request.peer.ip.to_string(), user_agent: user_agent.unwrap_or_default() };
-        let answer = self.run(endpoint != Endpoint::Introspect, async move {
+        let span = info_span!(parent: None, "oauth2", otel.name = exchange.request.path());
+        let answer = async move {
             let request = oauth2::Request { headers: &headers, query: query.as_deref(), body: &body, client: &client };
             match endpoint {
                 Endpoint::Introspect => control.oauth2_introspect(&request, may_introspect_all),
                 Endpoint::Revoke => control.oauth2_revoke(request).await,
                 Endpoint::Token | Endpoint::Metadata => control.oauth2_token(request).await,
             }
-        });
+        };
+        let answer =
+            self.run(endpoint != Endpoint::Introspect, answer.instrument(own::within(&exchange.request.trace, span)));
         let answer = answer.await.map_err(|error| Rejection::new(Code::ControlUnavailable, error.to_string()))?;
         if let Some(cause) = answer.extensions().get::<PrivateCause>() {
             record_refused_login(exchange, Code::Unauthenticated, cause);

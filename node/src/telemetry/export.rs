@@ -30,7 +30,7 @@ use tokio::{
 };
 
 use self::{connection::Client, plan::Plan};
-use super::metrics::Sources;
+use super::{metrics::Sources, own};
 use crate::config::{Config, destination::Destination};
 
 /// How long the last exports may take when the node stops.
@@ -54,7 +54,8 @@ impl Exporter {
         let (stop, stopped) = oneshot::channel();
         let ((ready, is_ready), (end, ended)) = (oneshot::channel(), oneshot::channel());
         let config = config.clone();
-        thread::Builder::new().name("otlp".into()).spawn(move || {
+        own::export_to(&sources.telemetry);
+        thread::Builder::new().name(own::EXPORTER_THREAD.into()).spawn(move || {
             // Only Linux has a niceness for each thread.
             if cfg!(target_os = "linux") {
                 rustix::process::nice(NICENESS).ok(); // exports work without it

@@ -34,18 +34,26 @@ pub enum Signal {
     Metrics,
     /// Spans.
     Traces,
+    /// The node's own log. OTLP carries it like access records, but it has its own queues.
+    NodeLogs,
 }
 
 impl Signal {
-    /// All three.
-    pub const ALL: [Self; 3] = [Self::Logs, Self::Metrics, Self::Traces];
+    /// Those that a receiver gets unless it chooses.
+    pub const DEFAULT: [Self; 3] = [Self::Logs, Self::Metrics, Self::Traces];
 
-    /// Its name in settings, labels and the paths of OTLP/HTTP.
+    /// The signal of OTLP that carries it.
+    pub fn carrier(self) -> Self {
+        if self == Self::NodeLogs { Self::Logs } else { self }
+    }
+
+    /// Its name in settings and labels. That of its carrier is in the paths of OTLP/HTTP.
     pub fn name(self) -> &'static str {
         match self {
             Self::Logs => "logs",
             Self::Metrics => "metrics",
             Self::Traces => "traces",
+            Self::NodeLogs => "node_logs",
         }
     }
 }
@@ -55,6 +63,8 @@ impl Signal {
 pub struct Options {
     /// Whether a receiver takes access records.
     pub logs: bool,
+    /// Whether a receiver takes the node's own log.
+    pub node_logs: bool,
     /// Whether a receiver takes spans.
     pub traces: bool,
     /// Whether a receiver or the Prometheus page takes metrics.
@@ -137,7 +147,18 @@ impl Telemetry {
         self.queues.read().clone()
     }
 
-    fn publish(&self, signal: Signal, chunk: &Chunk) {
+    /// What is recorded now. Workers ask their [`Recorder`].
+    pub fn options(&self) -> Options {
+        *self.options.read()
+    }
+
+    /// Counts an item as dropped before it reached the queues.
+    pub fn discard(&self, signal: Signal) {
+        self.queues.read().iter().filter(|queue| queue.signal == signal).for_each(|queue| queue.discard());
+    }
+
+    /// Hands items to all receivers of the signal.
+    pub fn publish(&self, signal: Signal, chunk: &Chunk) {
         for queue in self.queues.read().iter().filter(|queue| queue.signal == signal) {
             queue.push(chunk.clone());
         }

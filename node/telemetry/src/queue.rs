@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use crate::Signal;
 
 const LOGS_BYTES_MAX: usize = 12 << 20;
+const NODE_LOGS_BYTES_MAX: usize = 1 << 20;
 const SPANS_BYTES_MAX: usize = 5 << 20;
 /// A batch of this size is worth a request of its own.
 pub const BATCH_BYTES: usize = 768 << 10;
@@ -104,6 +105,7 @@ impl Queue {
         match self.signal {
             Signal::Logs => LOGS_BYTES_MAX,
             Signal::Traces => SPANS_BYTES_MAX,
+            Signal::NodeLogs => NODE_LOGS_BYTES_MAX,
             // It holds one collection, which the limit on series bounds.
             Signal::Metrics => usize::MAX,
         }
@@ -120,6 +122,12 @@ impl Queue {
         if wakes {
             self.grown.notify_one();
         }
+    }
+
+    pub(crate) fn discard(&self) {
+        let stats = &mut self.state.lock().stats;
+        stats.overflowed += 1;
+        stats.last_drop = Some(Instant::now());
     }
 
     /// Puts a collection of metrics in place of what waits. Metrics are cumulative, so nothing counts as lost.

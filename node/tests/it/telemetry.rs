@@ -2,6 +2,7 @@
 
 mod commands;
 mod failures;
+mod own;
 mod prometheus;
 mod spans;
 mod visibility;

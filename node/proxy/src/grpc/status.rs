@@ -28,7 +28,7 @@ const MESSAGE_BYTES_MAX: usize = 1024;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The name of a status code.
-pub(crate) fn name(code: u32) -> &'static str {
+pub fn name(code: u32) -> &'static str {
     const NAMES: [&str; 17] = [
         "OK",
         "CANCELLED",
@@ -52,7 +52,7 @@ pub(crate) fn name(code: u32) -> &'static str {
 }
 
 /// Whether OpenTelemetry's conventions count a status as the server's error.
-pub(crate) fn is_server_error(code: u32) -> bool {
+pub fn is_server_error(code: u32) -> bool {
     matches!(code, UNKNOWN | DEADLINE_EXCEEDED | UNIMPLEMENTED | INTERNAL | UNAVAILABLE | DATA_LOSS)
 }
 

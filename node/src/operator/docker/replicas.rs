@@ -13,6 +13,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, timeout},
 };
+use tracing::{Instrument, info_span};
 use uuid::Uuid;
 
 use super::{
@@ -215,7 +216,8 @@ impl Replicas {
         let stopped: Vec<_> = new().filter(|listed| !listed.is_running()).map(|listed| listed.id.clone()).collect();
         let missing = count.saturating_sub(new().count());
         if missing + stopped.len() > 0 && self.not_before <= Instant::now() {
-            self.starting.spawn(launch(self.engine.clone(), workload.clone(), secrets, stopped, missing));
+            let launching = launch(self.engine.clone(), workload.clone(), secrets, stopped, missing);
+            self.starting.spawn(launching.instrument(info_span!("reconcile containers")));
         }
     }
 

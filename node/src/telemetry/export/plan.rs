@@ -7,6 +7,7 @@ use octelium_api::{
     duration, meta,
 };
 use octelium_telemetry::{Options, Sampler, Signal, metrics::SERIES_DEFAULT, otlp::Envelope};
+use opentelemetry_semantic_conventions::attribute as semconv;
 
 use crate::config::{Config, destination::Destination};
 
@@ -37,6 +38,7 @@ impl Plan {
         let time = |time: Option<meta::Duration>| time.as_ref().and_then(duration::to_std);
         let options = Options {
             logs: is_exported(Signal::Logs),
+            node_logs: is_exported(Signal::NodeLogs),
             traces: is_exported(Signal::Traces),
             metrics: is_exported(Signal::Metrics) || config.metrics_listen.is_some(),
             by_user: own.by_user.unwrap_or(metrics.by_user),
@@ -61,9 +63,9 @@ impl Plan {
 
 fn default_resource(config: &Config, node_id: u64) -> BTreeMap<String, String> {
     let attributes = [
-        ("service.name", "octelium"),
-        ("service.version", env!("CARGO_PKG_VERSION")),
-        ("service.instance.id", &format!("{node_id:016x}")),
+        (semconv::SERVICE_NAME, "octelium"),
+        (semconv::SERVICE_VERSION, env!("CARGO_PKG_VERSION")),
+        (semconv::SERVICE_INSTANCE_ID, &format!("{node_id:016x}")),
         ("octelium.domain", &config.domain),
     ];
     attributes.map(|(key, value)| (key.to_owned(), value.to_owned())).into()

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Response, header};
 use octelium_api::status;
 use octelium_proxy::{forward::retry::retry_after, grpc::status::Status};
+use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceResponse;
 use prost::{Message, Name};
 use tonic::Code;
 
@@ -26,18 +27,9 @@ pub enum Outcome {
     Retry { reason: String, after: Option<Duration> },
 }
 
-/// The responses of all three signals have this form.
+/// The part of `google.rpc.Status` that people read.
 #[derive(Message)]
-struct ExportResponse {
-    #[prost(message, required, tag = "1")]
-    partial_success: Explained,
-}
-
-/// A partial success with its number of rejected items, or a `google.rpc.Status` with its code.
-#[derive(Message)]
-struct Explained {
-    #[prost(int64, tag = "1")]
-    number: i64,
+struct RpcStatus {
     #[prost(string, tag = "2")]
     message: String,
 }
@@ -55,7 +47,7 @@ impl Name for RetryInfo {
 
 /// Reads a response of OTLP/HTTP.
 pub fn of_http(response: &Response<Bytes>) -> Outcome {
-    let reason = || match Explained::decode(&**response.body()) {
+    let reason = || match RpcStatus::decode(&**response.body()) {
         Ok(status) if !status.message.is_empty() => format!("HTTP {}: {}", response.status(), short(&status.message)),
         _ => format!("HTTP {}", response.status()),
     };
@@ -96,8 +88,12 @@ pub fn of_grpc(response: &Response<Bytes>) -> Outcome {
 }
 
 fn accepted(message: &[u8]) -> Outcome {
-    let Explained { number, message } = ExportResponse::decode(message).unwrap_or_default().partial_success;
-    Outcome::Accepted { rejected: number.try_into().unwrap_or(0), reason: short(&message) }
+    // The responses of all signals have the same form.
+    let partial = ExportLogsServiceResponse::decode(message).unwrap_or_default().partial_success.unwrap_or_default();
+    Outcome::Accepted {
+        rejected: partial.rejected_log_records.try_into().unwrap_or(0),
+        reason: short(&partial.error_message),
+    }
 }
 
 fn retry_info(trailers: &HeaderMap) -> Option<Duration> {
