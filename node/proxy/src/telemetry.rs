@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::{Method, StatusCode};
 use octelium_telemetry::{Recorder, otlp::Attributes};
+use opentelemetry_semantic_conventions::attribute as semconv;
 
 use self::timeline::{Ending, Step};
 use crate::{exchange::Exchange, grpc, respond::Code, response_guard::ResponseSummary};
@@ -55,7 +56,7 @@ pub(crate) fn identity(out: &mut Attributes<'_>, exchange: &Exchange) {
         out.text("octelium.service", &route.reference.name);
     }
     if let Some(session) = exchange.session() {
-        out.text("user.name", &session.user.reference.name);
+        out.text(semconv::USER_NAME, &session.user.reference.name);
     }
     out.text("octelium.decision", exchange.outcome.status());
 }

@@ -4,6 +4,7 @@ use octelium_telemetry::{
     Recorder,
     metrics::{Descriptor, Instrument, Measurement, Output},
 };
+use opentelemetry_semantic_conventions::attribute as semconv;
 
 use super::{Finished, OTHER, known_method, timeline::Operation};
 use crate::{counts, grpc, respond::Code};
@@ -15,7 +16,13 @@ const PLUGIN_SECONDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 
 const STREAM_SECONDS: &[f64] = &[0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 1800.0, 3600.0, 14_400.0, 86_400.0];
 
 static REQUESTS: Instrument = Instrument {
-    labels: &["octelium.service", "octelium.status_class", "octelium.decision", "http.request.method", "url.scheme"],
+    labels: &[
+        "octelium.service",
+        "octelium.status_class",
+        "octelium.decision",
+        semconv::HTTP_REQUEST_METHOD,
+        semconv::URL_SCHEME,
+    ],
     bounds: REQUEST_SECONDS,
     outputs: &[
         (Output::Count, Descriptor::plain("octelium.service.requests", "Requests that ended")),
@@ -26,20 +33,20 @@ static REQUESTS: Instrument = Instrument {
 };
 
 static ERRORS: Instrument = Instrument {
-    labels: &["octelium.service", "error.type", "octelium.fault"],
+    labels: &["octelium.service", semconv::ERROR_TYPE, "octelium.fault"],
     bounds: &[],
     outputs: &[(Output::Count, Descriptor::plain("octelium.service.errors", "Requests that were refused or failed"))],
 };
 
 /// The only instrument with an identity.
 pub static USERS: Instrument = Instrument {
-    labels: &["user.name", "octelium.service", "octelium.decision", "error.type"],
+    labels: &[semconv::USER_NAME, "octelium.service", "octelium.decision", semconv::ERROR_TYPE],
     bounds: &[],
     outputs: &[(Output::Count, Descriptor::plain("octelium.user.requests", "Requests of authenticated callers"))],
 };
 
 static CALLS: Instrument = Instrument {
-    labels: &["octelium.service", "rpc.system.name", "rpc.response.status_code"],
+    labels: &["octelium.service", semconv::RPC_SYSTEM_NAME, semconv::RPC_RESPONSE_STATUS_CODE],
     bounds: REQUEST_SECONDS,
     outputs: &[(Output::Histogram, Descriptor::seconds("rpc.server.call.duration", "Duration of gRPC calls"))],
 };
@@ -54,7 +61,13 @@ static STREAMS: Instrument = Instrument {
 };
 
 static ATTEMPTS: Instrument = Instrument {
-    labels: &["octelium.service", "server.address", "server.port", "http.request.method", "error.type"],
+    labels: &[
+        "octelium.service",
+        semconv::SERVER_ADDRESS,
+        semconv::SERVER_PORT,
+        semconv::HTTP_REQUEST_METHOD,
+        semconv::ERROR_TYPE,
+    ],
     bounds: REQUEST_SECONDS,
     outputs: &[
         (Output::Count, Descriptor::plain("octelium.upstream.attempts", "Requests to upstreams, retries included")),
@@ -63,7 +76,7 @@ static ATTEMPTS: Instrument = Instrument {
 };
 
 static PLUGINS: Instrument = Instrument {
-    labels: &["octelium.service", "octelium.plugin", "octelium.plugin.direction", "error.type"],
+    labels: &["octelium.service", "octelium.plugin", "octelium.plugin.direction", semconv::ERROR_TYPE],
     bounds: PLUGIN_SECONDS,
     outputs: &[
         (Output::Count, Descriptor::plain("octelium.plugin.runs", "Runs of plugins")),

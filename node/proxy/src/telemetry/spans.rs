@@ -14,6 +14,7 @@ use octelium_telemetry::{
     otlp::{Attributes, Span, SpanContext, SpanKind},
     truncate,
 };
+use opentelemetry_semantic_conventions::attribute as semconv;
 use smallvec::SmallVec;
 
 use super::{
@@ -126,26 +127,26 @@ fn server_attributes(out: &mut Attributes<'_>, finished: &Finished<'_>) {
     let exchange = finished.exchange;
     let request = &exchange.request;
     method_attributes(out, finished, &request.method);
-    out.text("url.scheme", request.peer.scheme());
-    out.text("url.path", request.escaped_path());
-    out.text("server.address", &request.host);
-    out.number("server.port", request.port.unwrap_or(if request.peer.is_https { 443 } else { 80 }).into());
-    out.text("client.address", &request.peer.ip);
+    out.text(semconv::URL_SCHEME, request.peer.scheme());
+    out.text(semconv::URL_PATH, request.escaped_path());
+    out.text(semconv::SERVER_ADDRESS, &request.host);
+    out.number(semconv::SERVER_PORT, request.port.unwrap_or(if request.peer.is_https { 443 } else { 80 }).into());
+    out.text(semconv::CLIENT_ADDRESS, &request.peer.ip);
     let version = match request.version {
         Version::HTTP_10 => "1.0",
         Version::HTTP_2 => "2",
         _ => "1.1",
     };
-    out.text("network.protocol.version", version);
+    out.text(semconv::NETWORK_PROTOCOL_VERSION, version);
     if let Some(agent) = request.headers.get("user-agent") {
-        out.text("user_agent.original", &String::from_utf8_lossy(agent));
+        out.text(semconv::USER_AGENT_ORIGINAL, &String::from_utf8_lossy(agent));
     }
     status_attributes(out, finished.response.status, finished.grpc_status());
     identity(out, exchange);
     out.utf8("octelium.record.id", request.id.digits().as_flattened());
     if let Some(session) = exchange.session() {
-        out.text("user.id", &session.user.reference.uid);
-        out.text("session.id", &session.reference.uid);
+        out.text(semconv::USER_ID, &session.user.reference.uid);
+        out.text(semconv::SESSION_ID, &session.reference.uid);
     }
     if let Some(decision) = &exchange.outcome.decision {
         out.text("octelium.decision.reason", decision.reason.name());
@@ -171,39 +172,39 @@ fn client_attributes(out: &mut Attributes<'_>, finished: &Finished<'_>, upstream
     url.extend_from_slice(if upstream.scheme == Scheme::Https { b"https://" } else { b"http://" });
     url.extend_from_slice(upstream.authority.as_bytes());
     url.extend_from_slice(forward::upstream_path(finished.exchange).as_bytes());
-    out.utf8("url.full", &url);
+    out.utf8(semconv::URL_FULL, &url);
     if earlier_attempts > 0 {
-        out.number("http.request.resend_count", earlier_attempts);
+        out.number(semconv::HTTP_REQUEST_RESEND_COUNT, earlier_attempts);
     }
 }
 
 fn method_attributes(out: &mut Attributes<'_>, finished: &Finished<'_>, method: &Method) {
     let known = known_method(method);
-    out.text("http.request.method", known);
+    out.text(semconv::HTTP_REQUEST_METHOD, known);
     if known == OTHER {
-        out.text("http.request.method_original", method.as_str());
+        out.text(semconv::HTTP_REQUEST_METHOD_ORIGINAL, method.as_str());
     }
     let request = &finished.exchange.request;
     if request.protocol.grpc().is_some() {
         let method = rpc_method(finished);
-        out.text("rpc.system.name", "grpc");
-        out.text("rpc.method", method.unwrap_or(OTHER));
+        out.text(semconv::RPC_SYSTEM_NAME, "grpc");
+        out.text(semconv::RPC_METHOD, method.unwrap_or(OTHER));
         if method.is_none() {
-            out.text("rpc.method_original", request.escaped_path().trim_start_matches('/'));
+            out.text(semconv::RPC_METHOD_ORIGINAL, request.escaped_path().trim_start_matches('/'));
         }
     }
 }
 
 fn status_attributes(out: &mut Attributes<'_>, status: Option<u16>, grpc_status: Option<u32>) {
     if let Some(status) = status {
-        out.number("http.response.status_code", status.into());
+        out.number(semconv::HTTP_RESPONSE_STATUS_CODE, status.into());
     }
     if let Some(code) = grpc_status {
-        out.text("rpc.response.status_code", grpc::status::name(code));
+        out.text(semconv::RPC_RESPONSE_STATUS_CODE, grpc::status::name(code));
     }
 }
 
 fn address(out: &mut Attributes<'_>, upstream: &Upstream) {
-    out.text("server.address", &upstream.host);
-    out.number("server.port", upstream.port.into());
+    out.text(semconv::SERVER_ADDRESS, &upstream.host);
+    out.number(semconv::SERVER_PORT, upstream.port.into());
 }

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 use octelium_actors::{membership::envelope::DropReason, rate_limiter::counters::WaitOutcome};
 use octelium_proxy::{admission::AdmissionError, counts::CLASSES, respond::Code};
 use octelium_telemetry::metrics::{Descriptor, Family, Point, SERIES_DEFAULT, Value};
+use opentelemetry_semantic_conventions::attribute as semconv;
 
 use super::{Sources, workers::WorkerGauges};
 
@@ -94,8 +95,8 @@ impl Sources {
             names.iter().zip(&all).map(|(name, of)| ([("thread.name", &**name)], Value::Sum(of.busy.as_secs_f64())));
         out.family(Descriptor::seconds("octelium.worker.busy", "Time that a worker spent running tasks"), busy);
         let pooled = [
-            ([("network.protocol.version", "1.1")], whole(all.iter().map(|of| of.idle_http1).sum())),
-            ([("network.protocol.version", "2")], whole(all.iter().map(|of| of.open_http2).sum())),
+            ([(semconv::NETWORK_PROTOCOL_VERSION, "1.1")], whole(all.iter().map(|of| of.idle_http1).sum())),
+            ([(semconv::NETWORK_PROTOCOL_VERSION, "2")], whole(all.iter().map(|of| of.open_http2).sum())),
         ];
         out.gauges("octelium.upstream.pool.connections", "Connections that are ready for a request", &pooled);
         let opened = all.iter().map(|of| of.opened).sum();
