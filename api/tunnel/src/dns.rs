@@ -130,3 +130,62 @@ pub fn ask_address(id: u16, name: &str) -> Vec<u8> {
     query.extend(ADDRESS);
     query
 }
+
+#[cfg(test)]
+mod tests {
+    use hickory_proto::{
+        op::{self, Edns, Message, MessageType, OpCode, ResponseCode},
+        rr::{
+            Name, RData, Record, RecordType,
+            rdata::{A, CNAME},
+        },
+    };
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const NAME: &str = "[a-zA-Z][a-zA-Z0-9]{0,50}(\\.[a-z][a-z0-9]{0,9}){0,4}";
+
+    fn name_of(text: &str) -> Name {
+        Name::from_ascii(format!("{text}.")).unwrap()
+    }
+
+    proptest! {
+        #[test]
+        fn hickory_understands_our_responses(id: u16, name in NAME, address: Ipv4Addr, is_v4: bool, has_edns: bool) {
+            let mut asked = Message::new(id, MessageType::Query, OpCode::Query);
+            asked.add_query(op::Query::query(name_of(&name), if is_v4 { RecordType::A } else { RecordType::AAAA }));
+            if has_edns {
+                asked.set_edns(Edns::new());
+            }
+            let bytes = asked.to_vec().unwrap();
+            let query = Query::parse(&bytes).unwrap();
+            prop_assert_eq!(&query.name, &name.to_lowercase());
+            for (answer, code) in [
+                (Answer::Address(address), ResponseCode::NoError),
+                (Answer::Unknown, ResponseCode::NXDomain),
+                (Answer::Failed, ResponseCode::ServFail),
+                (Answer::Truncated, ResponseCode::NoError),
+            ] {
+                let Message { metadata: head, queries, answers, .. } = Message::from_vec(&query.respond(answer)).unwrap();
+                prop_assert_eq!((head.id, head.message_type, head.response_code), (id, MessageType::Response, code));
+                prop_assert_eq!((head.truncation, &queries), (answer == Answer::Truncated, &asked.queries));
+                let record = Record::from_rdata(name_of(&name), TTL_SECONDS, RData::A(A(address)));
+                prop_assert_eq!(answers, Vec::from_iter((is_v4 && answer == Answer::Address(address)).then_some(record)));
+            }
+        }
+
+        #[test]
+        fn we_understand_hickorys_responses(id: u16, name in NAME, alias in NAME, address: Ipv4Addr) {
+            let bytes = ask_address(id, &name);
+            let mut response = Message::from_vec(&bytes).unwrap().into_response();
+            prop_assert_eq!(&response.queries, &[op::Query::query(name_of(&name), RecordType::A)]);
+            response.add_answer(Record::from_rdata(name_of(&name), 5, RData::CNAME(CNAME(name_of(&alias)))));
+            response.add_answer(Record::from_rdata(name_of(&alias), 5, RData::A(A(address))));
+            let query = Query::parse(&bytes).unwrap();
+            prop_assert_eq!(query.address_in(&response.to_vec().unwrap()), Some(address));
+            response.metadata.id ^= 1;
+            prop_assert!(!query.is_answered_by(&response.to_vec().unwrap()));
+        }
+    }
+}

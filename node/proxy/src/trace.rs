@@ -332,6 +332,30 @@ mod tests {
     }
 
     proptest::proptest! {
+        /// The SDK's propagator finds the same parent in a header that may be damaged in one place, and reads ours.
+        /// Unlike the specification and us, it also takes ids that are too short, so none is.
+        #[test]
+        fn the_sdk_agrees(trace_id: u128, span_id: u64, flags in 0..2_u8, at in 2..90_usize, wrong in "[0gA_-]") {
+            use opentelemetry::{propagation::TextMapPropagator, trace::TraceContextExt};
+            let of_sdk = |parent: &str| {
+                let carrier = std::collections::HashMap::from([("traceparent".to_owned(), parent.to_owned())]);
+                let context = opentelemetry_sdk::propagation::TraceContextPropagator::new().extract(&carrier);
+                let found = context.span().span_context().clone();
+                let ids = (u128::from_be_bytes(found.trace_id().to_bytes()), u64::from_be_bytes(found.span_id().to_bytes()));
+                found.is_valid().then_some((ids, found.is_sampled()))
+            };
+            let mut parent = format!("00-{trace_id:032x}-{span_id:016x}-{flags:02x}");
+            if at < parent.len() - 2 {
+                parent.replace_range(at..=at, &wrong);
+            }
+            let mut sent = headers(&[("traceparent", &parent)]);
+            let trace = Trace::of(&sent, false, &Random::default());
+            proptest::prop_assert_eq!(trace.parent_id.map(|id| ((trace.trace_id, id), trace.is_sampled())), of_sdk(&parent));
+            trace.set_request_headers(Id(1, 2), None, &mut sent);
+            let expected = ((trace.trace_id, trace.span_id), trace.is_sampled());
+            proptest::prop_assert_eq!(of_sdk(text(&sent, "traceparent")), Some(expected));
+        }
+
         /// What is sent on can be read again, whatever was received.
         #[test]
         fn anything_is_survived(parent in "[0-9a-f-]{50,60}|.{0,80}", state in "[a-z=, ]{0,40}|.{0,80}", id in ".{0,140}") {

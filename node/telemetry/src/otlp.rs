@@ -3,6 +3,8 @@
 mod attributes;
 mod metrics;
 mod protobuf;
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 
