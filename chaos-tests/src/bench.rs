@@ -41,7 +41,7 @@ pub struct Options {
     /// What to measure [default: all]
     #[arg(long, value_delimiter = ',', value_enum)]
     only: Vec<Figure>,
-    /// The program of a node; build it with `cargo build --profile dist -p octelium-node`
+    /// The program of a node; build it with `cargo build --profile fast -p octelium-node`
     #[arg(long, value_name = "FILE")]
     node_binary: PathBuf,
     /// Where data goes, a directory on the disk that is meant [default: the system's temporary directory]
