@@ -81,7 +81,6 @@ impl fmt::Display for Listen {
 
 /// Checked settings.
 #[derive(Debug, Clone)]
-#[allow(missing_docs, reason = "each is explained in Settings")]
 pub struct Config {
     pub domain: String,
     pub data_dir: PathBuf,

@@ -11,7 +11,6 @@ use zeroize::Zeroizing;
 const PREFIX: &str = "octelium-join-v1.";
 const SECRET_BYTES: usize = 32;
 
-/// See the module.
 pub struct JoinToken {
     /// The cluster that the node will belong to.
     pub cluster: Uuid,
@@ -87,7 +86,6 @@ impl fmt::Debug for JoinToken {
 /// Where to join, and with what: `TOKEN@HOST:PORT`.
 #[derive(Debug)]
 pub struct Invitation {
-    /// The token.
     pub token: JoinToken,
     /// Address of any node of the cluster.
     pub address: String,

@@ -1,5 +1,7 @@
 //! The node: its settings, its listeners, its part in the cluster, and the wiring between the other crates.
 
+#![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
+
 pub mod admin;
 pub mod certificates;
 pub mod cluster;

@@ -58,7 +58,6 @@ struct Replaced {
     heartbeat: u64,
 }
 
-/// See the module.
 pub struct Pod {
     settings: PodSettings,
     release: Release,

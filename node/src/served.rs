@@ -13,7 +13,6 @@ use crate::{
 
 /// Each part is set once, when it has started.
 #[derive(Default)]
-#[allow(missing_docs, reason = "the types say it")]
 pub struct Served {
     pub domain: String,
     pub startup: StartupStage,

@@ -67,7 +67,6 @@ pub struct Settings {
 
 /// A node's WireGuard endpoint.
 pub struct Udp {
-    /// The endpoint.
     pub endpoint: Arc<Endpoint>,
     /// Where clients reach it. With an unspecified IP address, where each has reached the API.
     pub address: SocketAddr,

@@ -18,7 +18,6 @@ use crate::{lint, rejection::Violation};
 /// More warnings about one document help nobody.
 const WARNINGS_MAX: usize = 20;
 
-/// See the module.
 pub struct Draft {
     /// In front of the paths of its fields, e.g. `changes[3].`.
     pub path: String,

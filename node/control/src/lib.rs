@@ -3,6 +3,8 @@
 //! Nothing here is kept in memory alone: every change goes through the replicated log (see [`store`]), and every answer
 //! is read from the state that it led to.
 
+#![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
+
 pub mod access_log;
 mod apply;
 mod auth;
@@ -58,7 +60,6 @@ use store::Store;
 
 /// What can go wrong apart from a rejected call.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the fields are explained by the message of their variant")]
 pub enum Error {
     /// A key of the cluster can't be made or opened.
     #[error(transparent)]
@@ -78,9 +79,7 @@ pub struct Caller {
     pub session_uid: String,
     /// The calling Session.
     pub session_ref: ObjectReference,
-    /// The uid of its User.
     pub user_uid: String,
-    /// The name of its User.
     pub user_name: String,
 }
 

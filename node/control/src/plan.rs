@@ -113,7 +113,6 @@ enum Step {
     Delete(Delete),
 }
 
-/// See the module.
 pub struct Plan {
     state: Arc<State>,
     now: Now,

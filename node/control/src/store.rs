@@ -24,7 +24,6 @@ const ATTEMPTS: usize = 4;
 /// How long an answer waits until the views have followed. The change is done even if they don't.
 const VIEWS_WITHIN: Duration = Duration::from_secs(5);
 
-/// See the module.
 pub struct Store {
     pub replica: Replica,
     pub views: Views,

@@ -7,6 +7,8 @@
 //! Three rules hold everywhere: a message whose end could be read in two ways is refused, framing headers are made
 //! here and never copied from one side to the other, and nothing is read before somebody asks for it.
 
+#![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
+
 mod chunked;
 mod client;
 pub mod clock;

@@ -7,6 +7,8 @@
 //! A connection and its streams belong to one thread. Memory is bounded by named [`Limits`]: a body is pulled only as fast
 //! as its recipient gives window, and window is given back only for what a reader has taken.
 
+#![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
+
 mod body_writer;
 mod client;
 mod connection;

@@ -7,7 +7,6 @@ use octelium_http::Response;
 
 use super::{Now, Proxy, exchange::Exchange, respond::Rejection};
 
-/// The future of a response.
 pub type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Result<Response, Rejection>> + 'a>>;
 
 /// The gateway's own endpoints, e.g. those of OAuth2.

@@ -30,7 +30,6 @@ pub struct Connection {
 
 /// A connection from a trusted proxy.
 pub struct TrustedProxy {
-    /// Its address.
     pub address: IpAddr,
     /// The networks of all trusted proxies.
     pub trusted: Arc<Networks>,

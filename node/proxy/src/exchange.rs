@@ -68,7 +68,6 @@ impl Peer {
 /// It is in parts, so that a plugin that waits can borrow the request while the guard checks whether it is still
 /// allowed.
 pub struct Exchange {
-    /// The request.
     pub request: Request,
     /// The caller, if the Service asks for a Session.
     pub caller: Option<Caller>,
@@ -92,7 +91,6 @@ pub struct Request {
     pub started: SystemTime,
     /// Who sent it.
     pub peer: Rc<Peer>,
-    /// Its method.
     pub method: Method,
     /// Host, lower case, without port.
     pub host: String,
@@ -128,7 +126,6 @@ pub struct Request {
     pub body_map: Option<Value>,
     /// Set if a page of another origin asks.
     pub cors: Option<Box<CorsRequest>>,
-    /// Its protocol.
     pub protocol: Protocol,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
@@ -143,7 +140,6 @@ pub struct Request {
 /// An authenticated caller.
 #[derive(Clone)]
 pub struct Caller {
-    /// The Session.
     pub session: Arc<SessionEntry>,
     /// The access token that identified the caller.
     pub token: LiveToken,

@@ -226,7 +226,6 @@ impl Drop for RevocationGuard {
 /// What the guard checks. It is borrowed, so that the future that is waited for can read it too.
 #[derive(Clone, Copy)]
 pub struct Watched<'a> {
-    /// The request.
     pub request: &'a exchange::Request,
     /// Its caller, if that is known.
     pub caller: Option<&'a Caller>,

@@ -1,5 +1,7 @@
 //! The request path of one worker thread: everything that a request needs is here or in a pinned view.
 
+#![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
+
 pub mod access_log;
 pub mod admission;
 pub mod authenticate;

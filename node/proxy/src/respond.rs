@@ -29,9 +29,7 @@ pub enum ErrorFormat {
     /// Text.
     #[default]
     Text,
-    /// JSON.
     Json,
-    /// HTML.
     Html,
     /// The error of a Connect call.
     Connect(connect::Kind),

@@ -75,7 +75,6 @@ impl ResponseGuard {
         guarded
     }
 
-    /// The exchange itself.
     pub fn exchange(&mut self) -> &mut Exchange {
         &mut self.0.exchange
     }

@@ -29,7 +29,6 @@ struct Key {
 /// How a Secret is written into a header.
 #[derive(PartialEq, Eq, Hash, Clone)]
 pub enum HeaderFormat {
-    /// `Bearer …`.
     Bearer,
     /// `Basic …`, for this user name.
     Basic(Arc<str>),

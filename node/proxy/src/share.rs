@@ -41,7 +41,6 @@ pub(crate) fn address_key(address: &str) -> u64 {
 pub struct Owner {
     /// The User, or the address of a caller without a Session.
     pub caller: u64,
-    /// The Service.
     pub service: u64,
 }
 

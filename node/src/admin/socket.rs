@@ -102,7 +102,6 @@ pub struct Token {
 
 /// The way back in; see [`Control::rescue`].
 #[derive(Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is explained in octelium_control::Rescued")]
 pub struct Rescued {
     #[serde(with = "wiped")]
     pub token: Zeroizing<String>,

@@ -54,7 +54,6 @@ pub struct Status {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Its id.
     pub id: String,
     /// Where it is reached.
     pub address: String,

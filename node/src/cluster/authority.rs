@@ -40,7 +40,6 @@ pub fn generate() -> Result<[Named; 3]> {
 
 /// How a node proves to others who it is.
 pub struct Identity {
-    /// The cluster.
     pub cluster: Uuid,
     /// This node.
     pub node: u64,

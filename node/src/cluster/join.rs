@@ -127,7 +127,6 @@ impl JoinHandler {
 
 /// What a new node gets.
 pub struct Joined {
-    /// Its identity.
     pub identity: Identity,
     /// The text of the file with the sealing key.
     pub sealing_key: Zeroizing<String>,

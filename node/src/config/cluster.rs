@@ -15,7 +15,6 @@ const SEEDS_MAX: usize = 32;
 
 /// The settings of a node that is one of several.
 #[derive(Debug, Clone)]
-#[allow(missing_docs, reason = "each is explained in Settings")]
 pub struct Clustered {
     pub listen: SocketAddr,
     /// `None`: where it listens.

@@ -9,7 +9,6 @@ use super::Settings;
 
 /// See the module.
 #[derive(Debug, Clone)]
-#[allow(missing_docs, reason = "each is explained in Settings")]
 pub struct Kubernetes {
     pub release: String,
     pub kubeconfig: Option<PathBuf>,

@@ -8,7 +8,6 @@ use super::{Settings, values::set_duration};
 
 /// See the module.
 #[derive(Debug, Clone)]
-#[allow(missing_docs, reason = "each is explained in Settings")]
 pub struct PodSettings {
     pub name: String,
     pub proof: JoinProof,

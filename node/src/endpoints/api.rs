@@ -69,7 +69,6 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A connection whose requests are calls of the API.
 pub struct Api {
-    /// The connection.
     pub connection: Rc<Connection>,
     /// The control plane.
     pub control: ControlEndpoints,

@@ -4,6 +4,8 @@
 //! Each worker has a [`Recorder`], which encodes into buffers of its own and hands them to the node's [`Telemetry`] in
 //! batches.
 
+#![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
+
 pub mod metrics;
 pub mod otlp;
 pub mod queue;

@@ -57,7 +57,6 @@ pub struct Family {
 pub struct Point {
     /// Names as in OTLP, and values.
     pub labels: Vec<(&'static str, String)>,
-    /// The value.
     pub value: Value,
     /// How long after the node's start the series began.
     pub since: Duration,

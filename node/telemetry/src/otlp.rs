@@ -20,9 +20,7 @@ const STATUS_ERROR: u64 = 2;
 /// A span's place in a trace.
 #[derive(Debug, Clone, Copy)]
 pub struct SpanContext {
-    /// The trace.
     pub trace_id: u128,
-    /// The span.
     pub span_id: u64,
     /// The flags of `traceparent`.
     pub flags: u8,

@@ -4,6 +4,8 @@
 //! `version (1) | kind (1) | subject (16) | id (16) | expiry (8) | key id (8) | HMAC-SHA256 of all before it (32)`.
 //! A valid signature alone admits nobody: whether the token's id still counts is in the Session or the Credential.
 
+#![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
+
 pub mod seal;
 
 use std::sync::Arc;
@@ -79,10 +81,7 @@ pub enum KeyError {
     Random,
     /// A key of the cluster is damaged, or sealed with another sealing key.
     #[error("the cluster's key `{name}` can't be used")]
-    Unusable {
-        /// Its name.
-        name: String,
-    },
+    Unusable { name: String },
 }
 
 /// A key's id: the milliseconds of Unix time at which it was made in the upper 48 bits, random ones below, so that ids sort

@@ -29,7 +29,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Answers that are held back at the same time; further ones aren't.
 const PAUSED_MAX: usize = 64;
 
-/// See the module.
 pub struct Throttle {
     failures: Mutex<Failures>,
     paused: Semaphore,

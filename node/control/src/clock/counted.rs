@@ -28,7 +28,6 @@ const WAIT_MILLIS_MAX: i64 = 7 * 24 * 60 * 60 * 1_000;
 /// A difference counts as the same while it varies by this much, or by a hundredth.
 const NOISE_MILLIS: i64 = 2_000;
 
-/// See the module.
 pub(crate) struct Counted {
     clock: Clock,
     count: Mutex<Count>,

@@ -25,7 +25,6 @@ const READABLE_BYTES_MAX: usize = 33;
 /// Linux starts no program with a variable of 128 KiB.
 const SECRET_BYTES_MAX: usize = 120 << 10;
 
-/// See the module.
 pub struct Workload {
     /// The full name of its Service.
     pub service: String,
@@ -50,7 +49,6 @@ pub struct SecretValues {
 }
 
 /// Credentials for a registry.
-#[allow(missing_docs, reason = "the names say it")]
 pub struct Login {
     pub server: String,
     pub username: String,

@@ -28,7 +28,6 @@ impl Format {
         if quality("text/plain") > quality("application/openmetrics-text") { Self::Text } else { Self::OpenMetrics }
     }
 
-    /// Its `Content-Type`.
     pub fn content_type(self) -> &'static str {
         match self {
             Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
