@@ -101,7 +101,12 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     headers.append(&header::CACHE_CONTROL, &HeaderValue::from_static("no-store"));
     let is_told = rejection.response.as_ref().is_some_and(|configured| plugins::refusal(configured, &mut response));
     if !is_told {
-        explain(&mut response, rejection.code, &String::from_utf8_lossy(id.as_flattened()), &exchange.request);
+        explain(
+            &mut response,
+            rejection.code,
+            str::from_utf8(id.as_flattened()).unwrap_or_default(),
+            &exchange.request,
+        );
     }
     response
 }
