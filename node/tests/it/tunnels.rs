@@ -1,5 +1,4 @@
-//! Connected Sessions: `octelium connect` serves upstreams and reaches Services through a real node. Where only the node
-//! was built, the tests that need the program say so and pass.
+//! Connected Sessions: `octelium connect` serves upstreams and reaches Services through a real node.
 
 mod bad_clients;
 mod drain;
