@@ -122,6 +122,53 @@ fn packages_are_named_after_their_rooms_and_know_only_whom_they_may() {
     );
 }
 
+/// The modules of `node/src`, lowest first.
+const LAYERS: &str = "data_dir join_token startup outbound config system certificates operator cluster tunnel telemetry \
+                      endpoints served files listener pod admin node quickstart";
+
+/// The first names of the paths that begin with `crate::`, also within braces.
+fn imports(text: &str) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for rest in text.split("crate::").skip(1) {
+        let (mut depth, mut starts) = (0, vec![0]);
+        for (at, sign) in rest.char_indices() {
+            depth += i32::from(sign == '{') - i32::from(sign == '}');
+            match (depth, sign) {
+                (0, _) => break,
+                (1, '{' | ',') => starts.push(at + 1),
+                _ => {}
+            }
+        }
+        let name = |at: usize| {
+            rest[at..].trim_start().chars().take_while(|sign| sign.is_alphanumeric() || *sign == '_').collect()
+        };
+        names.extend(starts.into_iter().map(name).filter(|name: &String| !name.is_empty()));
+    }
+    names
+}
+
+#[test]
+fn the_modules_of_the_node_import_only_lower_ones() {
+    let layer =
+        |name: &str| LAYERS.split(' ').position(|layer| layer == name).unwrap_or_else(|| panic!("{name} has no layer"));
+    let top = root().join("node/src");
+    let mut paths = vec![top.clone()];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension() == Some("rs".as_ref())
+            && !path.ends_with("src/lib.rs")
+            && !path.ends_with("src/main.rs")
+        {
+            let module =
+                path.strip_prefix(&top).unwrap().iter().next().unwrap().to_str().unwrap().trim_end_matches(".rs");
+            for import in imports(&fs::read_to_string(&path).unwrap()) {
+                assert!(layer(&import) <= layer(module), "{} imports {import}", path.display());
+            }
+        }
+    }
+}
+
 /// `(name in a file, environment, flag)`, where there are such.
 fn settings<A: Args>() -> Vec<[String; 3]> {
     let command = A::augment_args(clap::Command::new("settings"));
