@@ -4,8 +4,12 @@ mod clocks;
 
 use std::{fs, path::PathBuf, sync::Arc};
 
-use octelium_api::control::{
-    Cluster as Nodes, GetClusterRequest, RemoveNodeRequest, SetNodeDrainedRequest, WaitForIndexRequest, node::Role,
+use octelium_api::{
+    control::{
+        ApplyRequest, Cluster as Nodes, GetClusterRequest, RemoveNodeRequest, SetNodeDrainedRequest,
+        WaitForIndexRequest, node::Role,
+    },
+    status::{self, ErrorInfo},
 };
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use serde_json::json;
@@ -21,7 +25,7 @@ use crate::{
         api::Api,
         cluster::DOMAIN,
         http::{Connection, get},
-        manifest::{resource, service, workload},
+        manifest::{self, resource, service, workload},
         process::{Process, run},
         soon, until,
     },
@@ -524,4 +528,23 @@ async fn strangers_get_no_further_than_the_door() {
         assert_eq!(response.status(), expected, "{path} {body:?}");
     }
     api.apply(&[resource("Group", "still-there", json!({}))]).await;
+}
+
+#[tokio::test]
+async fn a_change_that_was_overtaken_says_so_to_programs() {
+    let members = three(&[]).await;
+    let apis = [members[0].api(&members[0]).await, members[1].api(&members[0]).await];
+    let apply = async |api: &Api| {
+        let request_id = uuid::Uuid::new_v4().to_string();
+        let group = resource("Group", "staff", json!({ "attrs": { "by": request_id } }));
+        let changes = manifest::read(&manifest::text(&[group])).unwrap();
+        api.control().apply(ApplyRequest { changes, request_id, ..ApplyRequest::default() }).await.err()
+    };
+    let overtaken = until("two changes to meet", async || {
+        let (one, other) = tokio::join!(apply(&apis[0]), apply(&apis[1]));
+        one.into_iter().chain(other).find(|status| status.code() == tonic::Code::OutOfRange)
+    })
+    .await;
+    assert_eq!(status::details::<ErrorInfo>(&overtaken)[0].reason, "CONFLICT");
+    assert!(overtaken.message().contains("try again with another request id"), "released clients match this");
 }
