@@ -12,14 +12,18 @@ pub mod local;
 mod shares;
 mod smooth;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    hash::{BuildHasher, Hash, Hasher, RandomState},
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use aws_lc_rs::digest;
+use counter::LocalCounter;
+use counters::{Bounds, LocalCounters, WaitOutcome};
 use octelium_consensus::{boot_time_ns, state::grants::CounterDigest};
 use smallvec::SmallVec;
 
-use counter::LocalCounter;
-use counters::{Bounds, LocalCounters, WaitOutcome};
 pub use shares::Owner;
 
 /// The longest wait of a request whose limit isn't known to be reached, while the cluster answers. Most of these are the first of their key.
@@ -43,6 +47,16 @@ impl CounterId {
         let mut id = [0; 16];
         id.copy_from_slice(&digest::digest(&digest::SHA256, &text).as_ref()[..16]);
         Self(id)
+    }
+
+    /// The same for a counter that never leaves this process. A hash with a secret key is cheaper than SHA-256.
+    pub fn local(service_uid: &str, plugin: &str, key: &str, window: Duration) -> Self {
+        static KEYS: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        let mut hasher = KEYS.build_hasher();
+        (service_uid, plugin, key, window).hash(&mut hasher);
+        let high = hasher.finish();
+        hasher.write_u8(1);
+        Self((u128::from(high) << 64 | u128::from(hasher.finish())).to_be_bytes())
     }
 
     /// The counter with this name in the log.

@@ -264,11 +264,12 @@ impl Host for PluginHost<'_> {
     async fn spend(&mut self, limit: &RateLimit, key: &str) -> Spent {
         let Self { proxy, route, request, session, .. } = self;
         let owner = || Owner::new(&route.uid, &sharer(session.map(|session| caller(session)), &request.peer.ip));
-        let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
+        let local = || CounterId::local(&route.reference.uid, &limit.counter, key, limit.window);
         let result = match limit.mode {
-            Mode::Smooth(pace) => proxy.local_limits.spend_smoothly(counter, pace, owner),
-            Mode::Local => proxy.local_limits.spend(counter, limit.limit, limit.window, owner),
+            Mode::Smooth(pace) => proxy.local_limits.spend_smoothly(local(), pace, owner),
+            Mode::Local => proxy.local_limits.spend(local(), limit.limit, limit.window, owner),
             Mode::Strict => {
+                let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
                 let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
                 match proxy.views.limiter.try_spend(counter, rule) {
                     Some(admission) => Ok(admission),
