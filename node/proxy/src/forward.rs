@@ -92,62 +92,65 @@ impl Forwarder {
     ///
     /// # Errors
     /// If there is no response.
-    pub async fn deliver(
+    pub fn deliver(
         &self,
         exchange: &mut Exchange,
         route: &Route,
         routes: &Routes,
         prepared: Prepared<'_>,
-    ) -> Result<Response, Rejection> {
+    ) -> impl Future<Output = Result<Response, Rejection>> {
+        // Outside of the future, which would otherwise hold the request twice and copy it.
         let Prepared { mut request, config, upstream, credential, expectation } = prepared;
-        let sent = if let Some(delivery) = &config.delivery {
-            let attempt = Attempt { route, config, routes, credential: credential.as_deref() };
-            // Boxed: few requests need it, and the others shouldn't hold memory for it.
-            Box::pin(self.send_with_retries(exchange, &attempt, delivery, request)).await?
-        } else {
-            exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
-            let for_upgrade = for_upgrade(upstream, &request);
-            let upstream = for_upgrade.as_deref().unwrap_or(upstream);
-            let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
-            let sent = if upstream.is_http2 {
-                let recording = record(exchange, &mut request, true);
-                if let Some(body) = recording.as_ref().and_then(Recording::body) {
-                    request.body = body;
-                }
-                let replay = || recording.as_ref()?.body();
-                let sending = pin!(self.over_http2(connector.pool_key(), &connector, request, &replay));
-                in_flight::or_revoked(exchange, sending).await?
+        async move {
+            let sent = if let Some(delivery) = &config.delivery {
+                let attempt = Attempt { route, config, routes, credential: credential.as_deref() };
+                // Boxed: few requests need it, and the others shouldn't hold memory for it.
+                Box::pin(self.send_with_retries(exchange, &attempt, delivery, request)).await?
             } else {
-                request.body = trailers::strip(std::mem::take(&mut request.body));
-                let sending = pin!(self.pool.send(connector.pool_key(), &connector, request));
-                in_flight::or_revoked(exchange, sending).await?
+                exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
+                let for_upgrade = for_upgrade(upstream, &request);
+                let upstream = for_upgrade.as_deref().unwrap_or(upstream);
+                let connector = self.dialer.connector(upstream, routes, &self.secrets)?;
+                let sent = if upstream.is_http2 {
+                    let recording = record(exchange, &mut request, true);
+                    if let Some(body) = recording.as_ref().and_then(Recording::body) {
+                        request.body = body;
+                    }
+                    let replay = || recording.as_ref()?.body();
+                    let sending = pin!(self.over_http2(connector.pool_key(), &connector, request, &replay));
+                    in_flight::or_revoked(exchange, sending).await?
+                } else {
+                    request.body = trailers::strip(std::mem::take(&mut request.body));
+                    let sending = pin!(self.pool.send(connector.pool_key(), &connector, request));
+                    in_flight::or_revoked(exchange, sending).await?
+                };
+                exchange.request.timeline.end(ending(&sent));
+                sent
             };
-            exchange.request.timeline.end(ending(&sent));
-            sent
-        };
-        let mut response = sent.map_err(|error| {
-            if let SendError::Reset(reset) | SendError::RequestBody(BodyError::Reset(reset)) = error {
-                grpc::note_reset(&mut exchange.request, reset);
+            let mut response = sent.map_err(|error| {
+                if let SendError::Reset(reset) | SendError::RequestBody(BodyError::Reset(reset)) = error {
+                    grpc::note_reset(&mut exchange.request, reset);
+                }
+                Rejection::new(code(&error), error.to_string())
+            })?;
+            if let Some(expectation) = expectation.filter(|_| response.status.is_success()) {
+                interims::release_body(&expectation, &mut response).await?;
             }
-            Rejection::new(code(&error), error.to_string())
-        })?;
-        if let Some(expectation) = expectation.filter(|_| response.status.is_success()) {
-            interims::release_body(&expectation, &mut response).await?;
+            if let Some(UpstreamAuth::ClientCredentials(client)) = config.auth.as_deref()
+                && (response.status == StatusCode::UNAUTHORIZED || grpc::status::is_unauthenticated(&response.headers))
+            {
+                self.upstream_tokens.mark_rejected(client);
+            }
+            if response.status == StatusCode::LOOP_DETECTED
+                && response.headers.get(respond::ERROR) == Some(Code::LoopDetected.text().as_bytes())
+            {
+                return Err(Rejection::new(Code::LoopDetected, "the upstream leads back to this Service"));
+            }
+            scrub::upstream_response(&mut response);
+            cors::remove_upstream_headers(route, &mut response.headers);
+            upstream_addresses::rewrite(exchange, route, config, &mut response.headers);
+            Ok(response)
         }
-        if let Some(UpstreamAuth::ClientCredentials(client)) = config.auth.as_deref()
-            && (response.status == StatusCode::UNAUTHORIZED || grpc::status::is_unauthenticated(&response.headers))
-        {
-            self.upstream_tokens.mark_rejected(client);
-        }
-        if response.status == StatusCode::LOOP_DETECTED
-            && response.headers.get(respond::ERROR) == Some(Code::LoopDetected.text().as_bytes())
-        {
-            return Err(Rejection::new(Code::LoopDetected, "the upstream leads back to this Service"));
-        }
-        scrub::upstream_response(&mut response);
-        cors::remove_upstream_headers(route, &mut response.headers);
-        upstream_addresses::rewrite(exchange, route, config, &mut response.headers);
-        Ok(response)
     }
 
     /// Sends one attempt to one destination, where there are several or retries.

@@ -168,11 +168,15 @@ pub(crate) fn method(request: &Request) -> Option<Grpc<'_>> {
 
 /// Splits `/package.Service/Method` or `/Service/Method`; `None` if the path is neither.
 pub fn parse_path(path: &str) -> Option<Grpc<'_>> {
-    let (service_full_name, method) = path.strip_prefix('/')?.split_once('/')?;
-    let (package, service) = service_full_name.rsplit_once('.').unwrap_or(("", service_full_name));
+    // By bytes: on texts this short, searching for characters costs several times as much.
+    let path = path.strip_prefix('/')?;
+    let slash = path.bytes().position(|byte| byte == b'/')?;
+    let (service_full_name, method) = (&path[..slash], &path[slash + 1..]);
+    let dot = service_full_name.bytes().rposition(|byte| byte == b'.');
+    let (package, service) = dot.map_or(("", service_full_name), |dot| (&path[..dot], &path[dot + 1..slash]));
     let is_name =
-        |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    let is_valid = is_name(method) && service_full_name.split('.').all(is_name);
+        |text: &[u8]| !text.is_empty() && text.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
+    let is_valid = is_name(method.as_bytes()) && service_full_name.as_bytes().split(|byte| *byte == b'.').all(is_name);
     is_valid.then_some(Grpc { service, service_full_name, method, package })
 }
 
