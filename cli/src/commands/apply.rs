@@ -202,7 +202,13 @@ async fn send(cluster: &mut Cluster, request: &mut ApplyRequest) -> anyhow::Resu
 }
 
 fn is_overtaken(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<rpc::Error>().is_some_and(|error| error.reason() == Some(octelium_api::status::CONFLICT))
+    error.downcast_ref::<rpc::Error>().is_some_and(|error| match error.reason() {
+        Some(reason) => reason == octelium_api::status::CONFLICT,
+        // Nodes of 0.2.0 give no reason.
+        None => {
+            error.code() == tonic::Code::OutOfRange && error.to_string().contains("try again with another request id")
+        }
+    })
 }
 
 fn put(document: &Document) -> Change {
