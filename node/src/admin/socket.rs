@@ -100,7 +100,7 @@ pub struct Token {
     pub address: String,
 }
 
-/// The way back in; see [`Control::rescue`].
+/// The way back in; see [`octelium_control::Control::rescue`].
 #[derive(Serialize, Deserialize)]
 pub struct Rescued {
     #[serde(with = "wiped")]

@@ -43,9 +43,12 @@ const CRATES: &[(&str, &[&str])] = &[
     ("octelium_node::proxy", &["octelium_proxy", "octelium_plugins"]),
     ("octelium_control", &["octelium_tokens"]),
     ("octelium_node::admin_socket", &["octelium_node::admin"]),
+    ("octelium_node::cluster", &["octelium_node::node::quorum"]),
     ("octelium_node::docker", &["octelium_node::operator::docker"]),
     ("octelium_node::identity", &["octelium_node::certificates"]),
     ("octelium_node::listener", &["octelium_node::endpoints", "octelium_node::system::descriptors"]),
+    ("octelium_node::memory", &["octelium_node::system::memory"]),
+    ("octelium_node::time_zones", &["octelium_node::system::time_zones"]),
 ];
 
 /// The same directive for the crates that its part stands for.
