@@ -167,6 +167,9 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     let tools = faults::Tools::find(nodes);
     println!("{count} nodes, seed {seed}, {} minutes", options.minutes);
     for missing in &tools.missing {
+        if std::env::var_os("OCTELIUM_TEST_TOOLS").is_some() {
+            bail!("OCTELIUM_TEST_TOOLS is set, and this would be left out: {missing}");
+        }
         println!("left out: {missing}");
     }
     let mut callers = world.begin(seed);
