@@ -52,3 +52,6 @@ impl Forwarder {
         self.deliver(&mut exchange, route, routes, prepared).await
     }
 }
+
+#[cfg(test)]
+mod tests;
