@@ -191,7 +191,7 @@ pub struct Settings {
     /// Initial flow-control window of an HTTP/2 connection [default: 1048576]
     #[arg(long, env = "OCTELIUM_NODE_HTTP2_CONNECTION_WINDOW_BYTES", value_name = "N")]
     pub http2_connection_window_bytes: Option<usize>,
-    /// Maximum number of streams that an HTTP/2 caller may reset, beyond the number of responses that it got [default: 1000]
+    /// Maximum number of streams that an HTTP/2 caller may reset right after opening them, in a minute [default: 1000]
     #[arg(long, env = "OCTELIUM_NODE_HTTP2_RESETS_MAX", value_name = "N")]
     pub http2_resets_max: Option<usize>,
     /// Maximum number of SETTINGS and PING frames per second on an HTTP/2 connection. The same limit applies to empty frames [default:
