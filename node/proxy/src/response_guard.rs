@@ -41,7 +41,9 @@ pub(crate) struct Guarded {
     pub(crate) exchange: Exchange,
     pub(crate) summary: ResponseSummary,
     body: Body,
-    deadline: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Instant>,
+    /// Made when the deadline is first checked.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl ResponseGuard {
@@ -52,7 +54,14 @@ impl ResponseGuard {
         let log = log.clone();
         Self(Box::write(
             memory,
-            Guarded { log, exchange: make(), summary: ResponseSummary::default(), body: Body::empty(), deadline: None },
+            Guarded {
+                log,
+                exchange: make(),
+                summary: ResponseSummary::default(),
+                body: Body::empty(),
+                deadline: None,
+                timer: None,
+            },
         ))
     }
 
@@ -71,7 +80,7 @@ impl ResponseGuard {
         let Self(mut guarded) = self;
         guarded.record_head(response);
         guarded.body = std::mem::take(&mut response.body);
-        guarded.deadline = deadline.map(|at| Box::pin(sleep_until(at)));
+        guarded.deadline = deadline;
         guarded
     }
 
@@ -113,7 +122,9 @@ impl Guarded {
     /// Whether the deadline of the whole request has passed, which is noted for the record. If not, the task is woken
     /// when it does.
     fn is_timed_out(&mut self, cx: &mut Context<'_>) -> bool {
-        let is_timed_out = self.deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready());
+        let Some(deadline) = self.deadline else { return false };
+        let is_timed_out =
+            self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(cx).is_ready();
         if is_timed_out {
             let cause = "the caller, or the answer, took too long";
             self.exchange.outcome.rejection.get_or_insert_with(|| Rejection::new(Code::RequestTimeout, cause));
@@ -181,10 +192,13 @@ impl Source for Guarded {
         if self.is_revoked(cx) {
             return Poll::Ready(Some(Err(BodyError::Withdrawn)));
         }
-        if self.is_timed_out(cx) {
+        let next = self.body.poll_next(cx);
+        // A last piece that is at hand, as all of a refusal is, needs no timer.
+        let is_last = || matches!(next, Poll::Ready(Some(Ok(_)))) && self.body.is_end();
+        if self.deadline.is_some() && !is_last() && self.is_timed_out(cx) {
             return Poll::Ready(Some(Err(BodyError::Timeout)));
         }
-        let next = std::task::ready!(self.body.poll_next(cx));
+        let next = std::task::ready!(next);
         match &next {
             Some(Ok(bytes)) => self.count(bytes.len()),
             Some(Err(error)) => {
