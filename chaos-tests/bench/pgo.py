@@ -66,6 +66,8 @@ TRAINED = [
     Load("hosts", headers=(":authority: h500.bench.local",), share=0.5),
     Load("paths", path="/svc500/b/1024", share=0.5),
     Load("rl", headers=("x-api-key: client",), share=0.25),
+    Load("smooth", headers=("x-api-key: client",), share=0.25),
+    Load("smoothdeny", headers=("x-api-key: client",), share=0.5),
     Load("cache", share=0.25),
     Load("luahdr", share=0.25),
 ]
@@ -108,7 +110,11 @@ class Node(NamedTuple):
         used = self.cpu_ns() - before
         # A gRPC error has status 200, and no body.
         found = re.search(r"status codes: (\d+) 2xx.*\((\d+)\) data", output, re.DOTALL)
-        if not found or int(found[1]) != requests or int(found[2]) < requests * len(MESSAGE):
+        if load.scenario == "smoothdeny":
+            is_right = bool(found) and int(found[1]) < requests and f"{requests - int(found[1])} 4xx" in output
+        else:
+            is_right = bool(found) and int(found[1]) == requests and int(found[2]) >= requests * len(MESSAGE)
+        if not is_right:
             sys.exit(f"pgo.py: requests failed: {load}\n{output}")
         return used / 1000 / requests
 
