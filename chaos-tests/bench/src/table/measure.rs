@@ -50,6 +50,7 @@ pub async fn row(row: &Row, programs: [&Program; 2], setup: &Setup, options: &Op
         check(row, &contenders[index]).await.context(side(index))?;
     }
     if matches!(row.kind, Kind::IdleMemory | Kind::ConnectionMemory) {
+        // No gateway tells when it has freed what it needed to start.
         sleep(if row.kind == Kind::IdleMemory { UNTIL_IDLE } else { Duration::from_secs(1) }).await;
         for (index, contender) in contenders.iter().enumerate() {
             figures.values[index].push(memory(row, contender).await.context(side(index))?);
@@ -137,6 +138,7 @@ async fn memory(row: &Row, contender: &Contender) -> Result<f64> {
         ensure!(timeout(PATIENCE, connection.send(request)).await?? == expected, "a request failed");
         connections.push(connection);
     }
+    // The row is about idle connections, so a gateway gets time to release what the requests needed.
     sleep(Duration::from_millis(1500)).await;
     let added = contender.process.memory_kib("RssAnon")? - before;
     // This shows that the gateway has kept all of them open.
