@@ -15,12 +15,13 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 23] = [
+const ROOMS: [(&str, &[&str]); 24] = [
     ("actors", &["api", "consensus", "http", "llm", "mcp", "plugins", "policy"]),
     ("api", &[]),
     ("api/http", &[]),
     ("api/llm", &[]),
     ("api/mcp", &["llm"]),
+    ("api/translate", &["llm"]),
     ("api/tunnel", &[]),
     ("chaos-tests", &["actors", "api", "consensus"]),
     // Runs whole processes and links none of them.
@@ -43,6 +44,7 @@ const ROOMS: [(&str, &[&str]); 23] = [
             "portal",
             "proxy",
             "tokens",
+            "translate",
             "tunnel",
         ],
     ),
@@ -89,6 +91,7 @@ const ROOMS: [(&str, &[&str]); 23] = [
             "policy",
             "telemetry",
             "tokens",
+            "translate",
         ],
     ),
     ("node/telemetry", &[]),

@@ -106,7 +106,7 @@ pub struct Failure {
 
 impl Failure {
     /// Reads an `error` object. `kind` is the type of a Bedrock exception, which stands beside it.
-    pub(crate) fn of(error: Json<'_>, kind: &[u8]) -> Self {
+    pub fn of(error: Json<'_>, kind: &[u8]) -> Self {
         let [code, error_type, status, message] = error.pick(["code", "type", "status", "message"]);
         let kinds = searched(&[kind, code.raw(), error_type.raw(), status.raw()].concat());
         let by_type = || TYPES.iter().find(|(_, words)| has_any(&kinds, words)).map(|(status, _)| *status);

@@ -17,7 +17,7 @@ pub enum Framing {
 
 impl Framing {
     /// The type of a Bedrock event, and the JSON of any.
-    pub(crate) fn data(self, event: &[u8]) -> (&[u8], Cow<'_, [u8]>) {
+    pub fn data(self, event: &[u8]) -> (&[u8], Cow<'_, [u8]>) {
         match self {
             Self::Sse => (&[], sse_data(event)),
             Self::Array => (&[], event[memchr::memchr(b'{', event).unwrap_or(event.len())..].into()),
@@ -47,13 +47,15 @@ fn sse_data(mut event: &[u8]) -> Cow<'_, [u8]> {
 
 /// Where in an event a stream is.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Position {
+#[allow(missing_docs, reason = "one for each framing")]
+pub enum Position {
     Sse { is_in_line: bool, is_after_return: bool },
     Array { depth: usize, is_in_string: bool, is_escaped: bool },
     EventStream { read: usize, length: usize },
 }
 
 impl Position {
+    /// Before the first event.
     pub fn start(framing: Framing) -> Self {
         match framing {
             Framing::Sse => Self::Sse { is_in_line: false, is_after_return: false },

@@ -20,7 +20,7 @@ mod stream;
 pub use self::{
     endpoint::{Endpoint, Protocol, Recognized, upstream_path},
     failure::{Cause, Failure},
-    framing::Framing,
+    framing::{Framing, Position},
     prompt::{Invalid, Prompt},
     reading::{FinishReason, Reading, Usage},
     refusal::Refusal,

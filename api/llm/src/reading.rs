@@ -153,7 +153,7 @@ impl Reading {
 
     /// Reads an event, or a whole response. `kind` is the type of a Bedrock event. Returns whether it is a chunk of Chat that
     /// has nothing but the usage.
-    pub(crate) fn add(&mut self, endpoint: Endpoint, kind: &[u8], data: Json<'_>) -> bool {
+    pub fn add(&mut self, endpoint: Endpoint, kind: &[u8], data: Json<'_>) -> bool {
         match endpoint {
             Endpoint::ChatCompletions | Endpoint::Completions | Endpoint::Embeddings => {
                 return self.chat(data, endpoint.has_output());

@@ -1,0 +1,183 @@
+//! The way back: what a provider responds, in the caller's format.
+
+use octelium_llm::{
+    Cause, Endpoint, Failure, Framing, Protocol, Reading, Refusal,
+    json::{self, Json},
+};
+
+use crate::{
+    Stream, Target, chat, converse,
+    gemini::{self, embeddings::Vectors},
+    messages,
+    out::{escape, word},
+    request::{Aliases, Shape},
+    response::{Fault, Response, Stop, Writer},
+    responses,
+    signature::Signer,
+};
+
+const MESSAGE_BYTES_MAX: usize = 2048;
+
+/// Translates the response to one request.
+#[derive(Debug, Clone)]
+pub struct Back {
+    pub(crate) caller: Endpoint,
+    pub(crate) provider: Endpoint,
+    pub(crate) aliases: Aliases,
+    pub(crate) shape: Shape,
+    pub(crate) vectors: Option<Vectors>,
+    signer: Signer,
+    id: String,
+    model: String,
+    now: u64,
+}
+
+pub(crate) fn senseless(fault: Fault) -> Failure {
+    Failure { cause: Cause::ServerError, message: fault.into() }
+}
+
+impl Back {
+    pub(crate) fn new(caller: Endpoint, provider: Endpoint, target: &Target<'_>) -> Self {
+        Self {
+            caller,
+            provider,
+            aliases: Aliases::new(),
+            shape: Shape::default(),
+            vectors: None,
+            signer: Signer::of(target),
+            id: target.id.into(),
+            model: target.model.into(),
+            now: target.now,
+        }
+    }
+
+    /// Translates a successful response that is no stream, and that was read as `reading`.
+    ///
+    /// # Errors
+    /// If it makes no sense, or says that the model has failed.
+    pub fn whole(&self, body: &[u8], reading: &Reading) -> Result<Vec<u8>, Failure> {
+        json::check(body).map_err(|_| senseless("the response isn't JSON"))?;
+        let (body, unknown) = (Json::new(body), || senseless("the response isn't of the provider's protocol"));
+        if let Some(failure) = &reading.failure {
+            return Err(failure.clone());
+        }
+        if let Some(vectors) = self.vectors {
+            let (model, tokens) = (escape(self.model.as_bytes()), reading.usage.unwrap_or_default().input);
+            return gemini::embeddings::write_response(body, vectors, &model, tokens).ok_or_else(unknown);
+        }
+        if self.caller == Endpoint::CountTokens {
+            let count = body.pick(["totalTokens", "inputTokens"]).into_iter().find_map(Json::count);
+            return Ok(format!(r#"{{"input_tokens":{}}}"#, count.ok_or_else(unknown)?).into());
+        }
+        let (mut response, mut out) = (self.response(self.aliases.clone()), Vec::with_capacity(body.raw().len() + 256));
+        self.read(&mut response, b"", body, reading);
+        if response.blocks.is_empty() && reading.finish_reason().is_none() {
+            return Err(unknown());
+        }
+        self.conclude(&mut response, reading)?;
+        response.write_whole(self.writer(), &mut out).map_err(senseless)?;
+        Ok(out)
+    }
+
+    /// The body of a provider's error, with its message.
+    pub fn error(&self, status: u16, body: &[u8]) -> Vec<u8> {
+        let json = Json::new(body);
+        let [error, lower, upper, detail] =
+            json.items().next().unwrap_or(json).pick(["error", "message", "Message", "detail"]);
+        let message = [error.get("message"), error, lower, upper, detail].map(word);
+        let message =
+            message.iter().find(|text| !text.is_empty()).map_or("the provider has refused the request", |text| text);
+        let message = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
+        self.refusal(status, Cause::of(status, body), message, |refusal| refusal.body().into())
+    }
+
+    /// Translates a stream that is divided into events in this way. The caller gets server-sent events.
+    pub fn stream(mut self, framing: Framing) -> Stream {
+        let aliases = std::mem::take(&mut self.aliases);
+        let response = self.response(aliases);
+        Stream::new(self, response, framing)
+    }
+
+    /// The event that ends a stream after `events` others.
+    pub(crate) fn error_event(&self, failure: &Failure, events: u64) -> Vec<u8> {
+        let (status, message) = match failure.cause {
+            Cause::Credential => (502, "the provider has refused the gateway's credential or account"),
+            Cause::Overloaded if self.caller == Endpoint::Messages => (529, &*failure.message),
+            Cause::Overloaded => (503, &*failure.message),
+            Cause::RateLimited => (429, &*failure.message),
+            Cause::Timeout => (504, &*failure.message),
+            Cause::Connect | Cause::ServerError => (502, &*failure.message),
+            Cause::ContextTooLong | Cause::ContentFilter | Cause::Request => (400, &*failure.message),
+        };
+        self.refusal(status, failure.cause, message, |refusal| refusal.event(self.caller, Framing::Sse, events))
+    }
+
+    fn refusal(&self, status: u16, cause: Cause, message: &str, write: impl FnOnce(Refusal<'_>) -> Vec<u8>) -> Vec<u8> {
+        let is_anthropic = matches!(self.caller, Endpoint::Messages | Endpoint::CountTokens);
+        let code = match cause {
+            Cause::ContextTooLong => "context_length_exceeded",
+            Cause::ContentFilter => "content_filter",
+            Cause::RateLimited => "rate_limit_exceeded",
+            Cause::Overloaded => "overloaded",
+            Cause::Timeout => "timeout",
+            Cause::Credential => "octelium_upstream_auth",
+            Cause::Request => "invalid_request",
+            Cause::Connect | Cause::ServerError => "server_error",
+        };
+        // Anthropic's errors have no code, so agents look for these words before they shorten their history.
+        let start = if is_anthropic && cause == Cause::ContextTooLong { "prompt is too long: " } else { "" };
+        let protocol = if is_anthropic { Protocol::Anthropic } else { Protocol::OpenAi };
+        write(Refusal { protocol, status, code, message: &[start, message].concat(), id: &self.id })
+    }
+
+    fn response(&self, aliases: Aliases) -> Response {
+        let mut response = Response::default();
+        response.name(&self.id, &self.model);
+        (response.created, response.shape, response.signer) = (self.now, self.shape, self.signer);
+        (response.aliases, response.salt) = (aliases, crc32fast::hash(self.id.as_bytes()));
+        response.takes_lone_signatures = self.caller == Endpoint::ChatCompletions;
+        response
+    }
+
+    pub(crate) fn writer(&self) -> &'static dyn Writer {
+        match self.caller {
+            Endpoint::Messages => &messages::write_response::Messages,
+            Endpoint::Responses => &responses::write_response::Responses,
+            _ => &chat::write_response::Chat,
+        }
+    }
+
+    /// Reads a whole response or an event, after `reading` has. `kind` is the type of Bedrock's event.
+    pub(crate) fn read(&self, response: &mut Response, kind: &[u8], data: Json<'_>, reading: &Reading) {
+        response.name(&reading.id, &reading.model);
+        match self.provider {
+            Endpoint::Messages => messages::read_response::read(response, data),
+            Endpoint::GenerateContent => gemini::read_response::read(response, data),
+            Endpoint::Converse => converse::read_response::read(response, kind, data),
+            _ => chat::read_response::read(response, data),
+        }
+    }
+
+    /// Sets how a complete response has ended.
+    pub(crate) fn conclude(&self, response: &mut Response, reading: &Reading) -> Result<(), Failure> {
+        let (name, raw) = reading.finish_reason().map_or(("STOP", ""), |reason| (reason.name(), reason.raw));
+        let is_filter =
+            ["SAFETY", "PROHIBITED", "RECITATION", "ARMOR", "LANGUAGE"].iter().any(|word| raw.contains(word));
+        // Servers of Chat have words of their own for an ordinary end.
+        let is_ordinary = name == "OTHER" && self.provider == Endpoint::ChatCompletions && raw != "abort";
+        response.usage = reading.usage.unwrap_or_default();
+        response.stop = match name {
+            _ if response.stop == Stop::Filter || is_filter || name == "CONTENT_FILTER" => Stop::Filter,
+            "LENGTH" => Stop::Length,
+            "ERROR" | "OTHER" if !is_ordinary => {
+                return Err(Failure {
+                    cause: Cause::ServerError,
+                    message: format!("the model has stopped with {raw}"),
+                });
+            }
+            _ if response.has_calls() => Stop::Calls,
+            _ => Stop::End,
+        };
+        Ok(())
+    }
+}

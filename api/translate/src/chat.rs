@@ -1,0 +1,6 @@
+//! OpenAI's Chat Completions.
+
+pub mod read_request;
+pub mod read_response;
+pub mod write_request;
+pub mod write_response;

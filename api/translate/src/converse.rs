@@ -1,0 +1,4 @@
+//! Bedrock's Converse, which only providers speak.
+
+pub mod read_response;
+pub mod write_request;

@@ -1,0 +1,44 @@
+//! Reads a response of Converse, or an event of one.
+
+use octelium_llm::json::Json;
+
+use crate::{
+    out::{escape, text},
+    response::{Kind, Response},
+};
+
+/// `kind` is the type of an event, and empty for a whole response.
+pub fn read(response: &mut Response, kind: &[u8], data: Json<'_>) {
+    let [index, start, delta, output] = data.pick(["contentBlockIndex", "start", "delta", "output"]);
+    let number = index.count().unwrap_or_default();
+    match kind {
+        b"contentBlockStart" => block(response, number, start, false),
+        b"contentBlockDelta" => block(response, number, delta, false),
+        b"contentBlockStop" => response.end_block(Some(number)),
+        _ => {
+            for (number, one) in (0..).zip(output.get("message").get("content").items()) {
+                block(response, number, one, true);
+                response.end_block(Some(number));
+            }
+        }
+    }
+}
+
+fn block(response: &mut Response, number: u64, block: Json<'_>, is_whole: bool) {
+    let [words, reasoning, call, image] = block.pick(["text", "reasoningContent", "toolUse", "image"]);
+    response.add(Kind::Text, text(words));
+    response.add_redacted(text(reasoning.get("redactedContent")));
+    let [thought, signature] =
+        if is_whole { reasoning.get("reasoningText") } else { reasoning }.pick(["text", "signature"]);
+    response.add(Kind::Reasoning, text(thought));
+    response.sign(text(signature));
+    if call.is_set() {
+        let [id, name, input] = call.pick(["toolUseId", "name", "input"]);
+        response.name_call(number, text(id), text(name), b"");
+        let escaped = (is_whole && input.is_set()).then(|| escape(input.raw()));
+        response.add_arguments(number, escaped.as_deref().unwrap_or(text(input)));
+    }
+    if image.is_set() {
+        response.fault = Some("the response has an image, which can't be translated");
+    }
+}

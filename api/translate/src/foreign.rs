@@ -1,0 +1,78 @@
+//! Takes what translations have given out back out of a history, for a provider that gets the request untranslated. It would
+//! refuse another's signature, and an ID that is so long.
+
+use octelium_llm::{Endpoint, Recognized, json::Json};
+
+use crate::{
+    out::{Plain, end, put, text},
+    signature::{MARKER, split},
+};
+
+/// The request without wrapped signatures and the reasoning that they belong to; `None` if it has none.
+pub fn without_signatures(route: &Recognized, body: &[u8]) -> Option<Vec<u8>> {
+    use Endpoint as E;
+    let has_history = matches!(route.endpoint, E::ChatCompletions | E::Responses | E::Messages | E::CountTokens);
+    memchr::memmem::find(body, MARKER.as_bytes()).filter(|_| has_history)?;
+    let mut cleaner = Cleaner { out: Vec::with_capacity(body.len()), has_changed: false };
+    cleaner.object(Json::new(body), 0);
+    cleaner.out.pop();
+    cleaner.has_changed.then_some(cleaner.out)
+}
+
+struct Cleaner {
+    out: Vec<u8>,
+    has_changed: bool,
+}
+
+fn is_foreign(item: Json<'_>) -> bool {
+    let signatures = item.pick(["signature", "data", "encrypted_content"]);
+    signatures.into_iter().any(|signature| text(signature).starts_with(MARKER.as_bytes()))
+}
+
+impl Cleaner {
+    /// Copies the request (depth 0), a message (1) or a block (2). Arguments and schemas are never entered.
+    fn object(&mut self, object: Json<'_>, depth: u8) {
+        let start = self.out.len();
+        let is_signed = depth == 1 && object.get("reasoning_details").items().any(is_foreign);
+        put!(&mut self.out, "{");
+        for member in object.members() {
+            let value = member.value;
+            if is_signed && matches!(&*member.key, b"reasoning_details" | b"reasoning_content") {
+                self.has_changed = true;
+                continue;
+            }
+            put!(&mut self.out, r#""$":"#, Plain(&member.key));
+            match (depth, &*member.key) {
+                (0, b"messages" | b"input") | (1, b"content" | b"tool_calls") if value.is_array() => {
+                    // Anthropic refuses a message without content.
+                    if !self.list(value, depth + 1) && depth == 1 {
+                        return self.out.truncate(start);
+                    }
+                }
+                (1.., b"id" | b"call_id" | b"tool_call_id" | b"tool_use_id") if split(text(value)).1.is_some() => {
+                    self.has_changed = true;
+                    put!(&mut self.out, r#""$","#, split(text(value)).0);
+                }
+                _ => put!(&mut self.out, "$,", value),
+            }
+        }
+        end(&mut self.out, "},");
+    }
+
+    /// Returns `false` if it had items and none is left.
+    fn list(&mut self, list: Json<'_>, depth: u8) -> bool {
+        put!(&mut self.out, "[");
+        let (start, mut had_items) = (self.out.len(), false);
+        for item in list.items() {
+            had_items = true;
+            match () {
+                () if is_foreign(item) => self.has_changed = true,
+                () if item.is_object() => self.object(item, depth),
+                () => put!(&mut self.out, "$,", item),
+            }
+        }
+        let is_kept = !had_items || self.out.len() > start;
+        end(&mut self.out, "],");
+        is_kept
+    }
+}

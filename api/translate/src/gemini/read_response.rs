@@ -1,0 +1,33 @@
+//! Reads a response of `generateContent`. The events of a stream have the same form.
+
+use octelium_llm::json::Json;
+
+use crate::{
+    out::{escape, text},
+    response::{Kind, Response, Stop},
+};
+
+pub fn read(response: &mut Response, data: Json<'_>) {
+    let [candidates, feedback] = data.pick(["candidates", "promptFeedback"]);
+    if feedback.get("blockReason").is_set() {
+        response.stop = Stop::Filter;
+    }
+    for part in candidates.items().next().unwrap_or_default().get("content").get("parts").items() {
+        let [words, is_thought, signature, call, file] =
+            part.pick(["text", "thought", "thoughtSignature", "functionCall", "inlineData"]);
+        if file.is_set() {
+            response.fault = Some("the response has an image or sound, which can't be translated");
+        } else if call.is_set() {
+            let [id, name, arguments] = call.pick(["id", "name", "args"]);
+            let arguments = if arguments.is_set() { escape(arguments.raw()) } else { Vec::new() };
+            response.add_call(text(id), text(name), &arguments, text(signature));
+        } else {
+            response.add(if is_thought.raw() == b"true" { Kind::Reasoning } else { Kind::Text }, text(words));
+            // Gemini doesn't insist on getting this one back.
+            if response.takes_lone_signatures && !text(signature).is_empty() {
+                response.sign(text(signature));
+                response.end_block(None);
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Writes a request of `generateContent` or `countTokens`.
+
+use crate::{
+    Target,
+    losses::Losses,
+    out::{Plain, end, put, text_member},
+    request::{Block, Choice, Format, Ids, MADE_ID, Part, Request, Role, write_texts},
+    signature::Signer,
+};
+
+const IDS: Ids = Ids { bytes_max: 256, is_plain: false };
+/// `skip_thought_signature_validator`, which Google documents for calls that another model has made.
+const NO_SIGNATURE: &[u8] = b"c2tpcF90aG91Z2h0X3NpZ25hdHVyZV92YWxpZGF0b3I=";
+const OLDER_BUDGET_MAX: u64 = 24576;
+
+/// Models before Gemini 3 think with a budget, and need neither IDs nor signatures of calls.
+fn is_older(target: &Target<'_>) -> bool {
+    target.model.contains("gemini-2") || target.model.contains("gemini-1")
+}
+
+pub fn is_vertex(target: &Target<'_>) -> bool {
+    target.provider.is_vertex || target.base.contains("/publishers/")
+}
+
+pub fn write(out: &mut Vec<u8>, request: &mut Request<'_>, target: &Target<'_>, losses: &mut Losses) {
+    put!(out, "{");
+    prompt(out, request, target, losses);
+    if !request.tools.is_empty() {
+        let start = r#""toolConfig":{"functionCallingConfig":{"mode""#;
+        match &request.choice {
+            Choice::Auto => {}
+            Choice::None => put!(out, r#"$:"NONE"}},"#, start),
+            Choice::Any => put!(out, r#"$:"ANY"}},"#, start),
+            Choice::Tool(name) => put!(out, r#"$:"ANY","allowedFunctionNames":["$"]}},"#, start, name),
+        }
+        if request.is_serial {
+            losses.hint("parallel_tool_calls");
+        }
+    }
+    put!(out, r#""generationConfig":{"#);
+    if let Some(limit) = request.limit(target) {
+        put!(out, r#""maxOutputTokens":$,"#, limit);
+    }
+    request.write_sampling(
+        out,
+        ["temperature", "topP", "topK", "seed", "frequencyPenalty", "presencePenalty"],
+        2,
+        losses,
+    );
+    request.write_stops(out, "stopSequences", 5, losses);
+    thinking(out, request, target);
+    if !matches!(request.format, Format::Text) {
+        put!(out, r#""responseMimeType":"application/json","#);
+    }
+    if let Format::Schema { schema, description, .. } = request.format {
+        put!(out, r#""responseJsonSchema":$"#, schema);
+        if !description.is_empty() {
+            losses.hint("description");
+        }
+    }
+    end(out, "}}");
+}
+
+pub fn write_count(out: &mut Vec<u8>, request: &mut Request<'_>, target: &Target<'_>, losses: &mut Losses) {
+    if is_vertex(target) {
+        put!(out, "{");
+    } else {
+        put!(out, r#"{"generateContentRequest":{"model":"models/$","#, Plain(target.model.as_bytes()));
+    }
+    prompt(out, request, target, losses);
+    end(out, if is_vertex(target) { "}" } else { "}}" });
+}
+
+fn thinking(out: &mut Vec<u8>, request: &Request<'_>, target: &Target<'_>) {
+    let asked = &request.thinking;
+    if asked.is_on.is_none() && asked.effort.is_none() {
+        return;
+    }
+    let is_off = asked.is_on == Some(false);
+    put!(out, r#""thinkingConfig":{"#);
+    if !is_older(target) {
+        let effort = if is_off { Some("minimal") } else { asked.as_effort() };
+        let level = effort.unwrap_or_default().replace("max", "xhigh").to_ascii_uppercase();
+        text_member(out, "thinkingLevel", level.as_bytes());
+    } else if let Some(budget) = if is_off { Some(0) } else { asked.as_budget() } {
+        put!(out, r#""thinkingBudget":$,"#, budget.min(OLDER_BUDGET_MAX));
+    }
+    if asked.is_on == Some(true) && asked.display != Some(b"omitted") {
+        put!(out, r#""includeThoughts":true"#);
+    }
+    end(out, "},");
+}
+
+fn prompt(out: &mut Vec<u8>, request: &mut Request<'_>, target: &Target<'_>, losses: &mut Losses) {
+    request.settle(Signer::Gemini, IDS, losses);
+    request.drop_marks(losses);
+    if !request.system.is_empty() {
+        put!(out, r#""systemInstruction":{"parts":["#);
+        parts(out, &request.system, target, losses);
+        end(out, "]},");
+    }
+    put!(out, r#""contents":["#);
+    for turn in &request.turns {
+        put!(out, r#"{"role":"$","parts":["#, if turn.role == Role::Model { "model" } else { "user" });
+        parts(out, &turn.blocks, target, losses);
+        end(out, "]},");
+    }
+    end(out, "],");
+    if !request.tools.is_empty() {
+        put!(out, r#""tools":[{"functionDeclarations":["#);
+        for tool in &request.tools {
+            put!(out, r#"{"name":"$","#, tool.name);
+            text_member(out, "description", &tool.description);
+            put!(out, r#""parametersJsonSchema":$},"#, tool.schema);
+            if tool.is_strict {
+                losses.hint("strict");
+            }
+        }
+        end(out, "]}],");
+    }
+}
+
+fn parts(out: &mut Vec<u8>, blocks: &[Block<'_>], target: &Target<'_>, losses: &mut Losses) {
+    let id = |out: &mut Vec<u8>, id: &[u8]| {
+        if !is_older(target) && !id.starts_with(MADE_ID.as_bytes()) {
+            text_member(out, "id", id);
+        }
+    };
+    let (start, mut is_first_call, mut text_signature) = (out.len(), true, None);
+    let mut files = Vec::new();
+    for block in blocks {
+        match &block.part {
+            // Gemini's reasoning is a summary, which it doesn't read again.
+            Part::Reasoning { signature, .. } => text_signature = Some(&signature.data),
+            Part::Text(text) => {
+                put!(out, r#"{"text":"$","#, text);
+                text_member(out, "thoughtSignature", text_signature.take().map_or(&[], |data| data));
+                end(out, "},");
+            }
+            Part::Call(call) => {
+                put!(out, r#"{"functionCall":{"#);
+                id(out, &call.id);
+                put!(out, r#""name":"$","args":"#, call.name);
+                call.arguments.write_object(out);
+                put!(out, "},");
+                let stand_in = (std::mem::take(&mut is_first_call) && !is_older(target)).then_some(NO_SIGNATURE);
+                text_member(out, "thoughtSignature", call.signature.as_deref().or(stand_in).unwrap_or_default());
+                end(out, "},");
+            }
+            Part::Result(outcome) => {
+                put!(out, r#"{"functionResponse":{"#);
+                id(out, &outcome.id);
+                put!(
+                    out,
+                    r#""name":"$","response":{"$":""#,
+                    outcome.name,
+                    if outcome.is_error { "error" } else { "output" }
+                );
+                write_texts(out, &outcome.blocks);
+                put!(out, r#""}}},"#);
+                files.extend(outcome.blocks.iter().map(|block| &block.part));
+            }
+            other => file(out, other, losses),
+        }
+    }
+    files.into_iter().for_each(|part| file(out, part, losses));
+    // A turn needs a part.
+    if out.len() == start {
+        put!(out, r#"{"text":" "}"#);
+    }
+}
+
+fn file(out: &mut Vec<u8>, part: &Part<'_>, losses: &mut Losses) {
+    match part {
+        Part::File { media_type, data } => {
+            put!(out, r#"{"inlineData":{"mimeType":"$","data":"$"}},"#, media_type, data)
+        }
+        Part::Link(_) => losses.link(),
+        _ => {}
+    }
+}

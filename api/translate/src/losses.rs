@@ -1,0 +1,136 @@
+//! Keeps account of what a translation can't carry. Readers and writers go on after a fault, and the first one is reported.
+
+use octelium_llm::json::Json;
+
+use crate::{
+    Refused, Unsupported,
+    out::{Text, is_filled},
+};
+
+/// The names go into a header and into the access record.
+const NAMES_MAX: usize = 32;
+const NAME_CHARACTERS_MAX: usize = 48;
+
+pub struct Losses {
+    unsupported: Unsupported,
+    dropped: Vec<String>,
+    refused: Option<Refused>,
+}
+
+/// A name may be the caller's own.
+fn printable(name: &str) -> String {
+    let safe = |sign: char| if sign.is_ascii_alphanumeric() || matches!(sign, '.' | '-') { sign } else { '_' };
+    if name.is_empty() { "_".into() } else { name.chars().take(NAME_CHARACTERS_MAX).map(safe).collect() }
+}
+
+impl Losses {
+    pub fn new(unsupported: Unsupported) -> Self {
+        Self { unsupported, dropped: Vec::new(), refused: None }
+    }
+
+    /// Something is left out without which the response is still what was asked for.
+    pub fn hint(&mut self, name: &str) {
+        self.leave_out(name, self.unsupported == Unsupported::Refuse);
+    }
+
+    /// The same if `value` is there.
+    pub fn hint_if(&mut self, name: &str, value: Json<'_>) {
+        if is_filled(value) {
+            self.hint(name);
+        }
+    }
+
+    /// Something is left out that the caller relies on.
+    pub fn essential(&mut self, name: &str) {
+        self.leave_out(name, self.unsupported != Unsupported::Drop);
+    }
+
+    /// An image is given by its URL to a provider that fetches none. Nor does the gateway.
+    pub fn link(&mut self) {
+        if self.unsupported != Unsupported::Drop {
+            self.invalid("image_url", "isn't fetched for this model; send the image itself, in Base64");
+        }
+        self.essential("image_url");
+    }
+
+    fn leave_out(&mut self, name: &str, is_refused: bool) {
+        if is_refused {
+            self.invalid(name, "can't be translated for this model; leave it out, or use another model");
+        } else if self.dropped.len() < NAMES_MAX {
+            let name = printable(name);
+            if !self.dropped.contains(&name) {
+                self.dropped.push(name);
+            }
+        }
+    }
+
+    /// The request is refused, whatever `unsupported` says.
+    pub fn invalid(&mut self, name: &str, reason: &str) {
+        self.refused.get_or_insert_with(|| {
+            let param = printable(name);
+            Refused { message: format!("`{param}` {reason}"), param }
+        });
+    }
+
+    /// The members of a part of the conversation. Any other member is essential, unless it is among the `idle` ones, which say
+    /// nothing to a model.
+    pub fn members<'a, const N: usize>(&mut self, object: Json<'a>, names: [&str; N], idle: &[&str]) -> [Json<'a>; N] {
+        pick(object, names, |name, _| {
+            if !idle.contains(&name) {
+                self.essential(name);
+            }
+        })
+    }
+
+    /// The members of an object of settings. Any other member is a hint.
+    pub fn settings<'a, const N: usize>(&mut self, object: Json<'a>, names: [&str; N]) -> [Json<'a>; N] {
+        pick(object, names, |name, _| self.hint(name))
+    }
+
+    /// The text of a member that must be a string, if it is there.
+    pub fn text<'a>(&mut self, name: &str, value: Json<'a>) -> Text<'a> {
+        if value.is_set() && value.escaped().is_none() {
+            self.invalid(name, "must be a string");
+        }
+        value.escaped().unwrap_or_default()
+    }
+
+    /// The items of a member that must be a list of objects, if it is there.
+    pub fn objects<'a>(&mut self, name: &str, value: Json<'a>, mut read: impl FnMut(&mut Self, Json<'a>)) {
+        let mut is_valid = value.is_array() || !value.is_set();
+        for item in value.items() {
+            is_valid &= item.is_object();
+            read(self, item);
+            // A refused request needn't be read to its end.
+            if self.refused.is_some() {
+                break;
+            }
+        }
+        if !is_valid {
+            self.refused = None;
+            self.invalid(name, "must be a list of objects");
+        }
+    }
+
+    /// What was dropped.
+    pub fn finish(self) -> Result<Vec<String>, Refused> {
+        self.refused.map_or(Ok(self.dropped), Err)
+    }
+}
+
+/// The members of these names. `other` gets the rest, as far as they say anything.
+pub fn pick<'a, const N: usize>(
+    object: Json<'a>,
+    names: [&str; N],
+    mut other: impl FnMut(&str, Json<'a>),
+) -> [Json<'a>; N] {
+    let mut found = [Json::default(); N];
+    for member in object.members() {
+        match names.iter().position(|name| name.as_bytes() == &*member.key) {
+            Some(index) => found[index] = member.value,
+            None if is_filled(member.value) => other(&String::from_utf8_lossy(&member.key), member.value),
+            None => {}
+        }
+    }
+    found
+}

@@ -1,0 +1,6 @@
+//! Anthropic's Messages.
+
+pub mod read_request;
+pub mod read_response;
+pub mod write_request;
+pub mod write_response;

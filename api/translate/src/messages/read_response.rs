@@ -1,0 +1,51 @@
+//! Reads a response of Messages, or an event of one. A delta says what it is, so it needs no start: llama.cpp omits some.
+
+use octelium_llm::json::Json;
+
+use crate::{
+    out::{escape, is_filled, text},
+    response::{Kind, Response},
+};
+
+pub fn read(response: &mut Response, data: Json<'_>) {
+    let [kind, index, delta, start, content] = data.pick(["type", "index", "delta", "content_block", "content"]);
+    let number = index.count().unwrap_or_default();
+    match text(kind) {
+        b"content_block_start" => block(response, number, start),
+        b"content_block_delta" => {
+            let [words, thought, signature, arguments] =
+                delta.pick(["text", "thinking", "signature", "partial_json"]).map(text);
+            response.add(Kind::Text, words);
+            response.add(Kind::Reasoning, thought);
+            response.sign(signature);
+            response.add_arguments(number, arguments);
+        }
+        b"content_block_stop" => response.end_block(Some(number)),
+        _ => {
+            for (number, one) in (0..).zip(content.items()) {
+                block(response, number, one);
+                response.end_block(Some(number));
+            }
+        }
+    }
+}
+
+fn block(response: &mut Response, number: u64, block: Json<'_>) {
+    let [kind, words, thought, signature, data, id, name, input] =
+        block.pick(["type", "text", "thinking", "signature", "data", "id", "name", "input"]);
+    match text(kind) {
+        b"text" => response.add(Kind::Text, text(words)),
+        b"thinking" => {
+            response.add(Kind::Reasoning, text(thought));
+            response.sign(text(signature));
+        }
+        b"redacted_thinking" => response.add_redacted(text(data)),
+        b"tool_use" => {
+            response.name_call(number, text(id), text(name), b"");
+            if is_filled(input) {
+                response.add_arguments(number, &escape(input.raw()));
+            }
+        }
+        _ => response.fault = Some("the response has a block that can't be translated"),
+    }
+}

@@ -1,0 +1,140 @@
+//! Translates a stream while it arrives, wherever the network has cut it.
+
+use bytes::Bytes;
+use octelium_llm::{
+    Failure, Framing, Position, Reading,
+    json::{self, Json},
+};
+
+use crate::{
+    Back,
+    back::senseless,
+    response::{Events, Response},
+};
+
+/// What must be remembered of a response may take as much memory as so many of the largest events.
+const HELD_EVENTS_MAX: usize = 4;
+
+/// A provider's stream on its way to a caller of another format.
+#[derive(Debug)]
+pub struct Stream {
+    back: Back,
+    response: Response,
+    framing: Framing,
+    position: Position,
+    /// The beginning of an event.
+    held: Vec<u8>,
+    written: Events,
+    /// Whether the caller has its last event.
+    is_over: bool,
+    /// How many events were written.
+    pub events: u64,
+    /// What the provider's events said. After a `failure`, the caller has an error event.
+    pub reading: Reading,
+}
+
+impl Stream {
+    pub(crate) fn new(back: Back, response: Response, framing: Framing) -> Self {
+        Self {
+            back,
+            response,
+            framing,
+            position: Position::start(framing),
+            held: Vec::new(),
+            written: Events::default(),
+            is_over: false,
+            events: 0,
+            reading: Reading::default(),
+        }
+    }
+
+    /// The memory that it takes for an unfinished event and for what later events need.
+    pub fn held_bytes(&self) -> usize {
+        self.held.len() + self.response.held_bytes
+    }
+
+    /// Reads the next piece, and returns the whole events that the caller gets now.
+    pub fn push(&mut self, mut piece: &[u8], event_bytes_max: usize) -> Bytes {
+        self.written.bytes.reserve(if self.is_over { 0 } else { 2 * piece.len().min(32 << 10) + 256 });
+        while !piece.is_empty() && !self.is_over {
+            let length = self.position.advance(piece);
+            let part;
+            (part, piece) = piece.split_at(length.unwrap_or(piece.len()));
+            let result = if self.held.len() + part.len() > event_bytes_max {
+                Err(senseless("an event of the provider is too large to translate"))
+            } else if self.response.held_bytes / HELD_EVENTS_MAX > event_bytes_max {
+                Err(senseless("the response is too large to translate"))
+            } else if length.is_some() && self.held.is_empty() {
+                self.read(part)
+            } else {
+                self.held.extend_from_slice(part);
+                let event = length.map(|_| std::mem::take(&mut self.held));
+                event.map_or(Ok(()), |event| self.read(&event))
+            };
+            result.unwrap_or_else(|failure| self.fail(failure));
+        }
+        self.take()
+    }
+
+    /// The last events of a stream that has ended. There are none unless `reading` is complete or has failed.
+    pub fn end(&mut self) -> Bytes {
+        // Some servers leave out the empty line after their last event.
+        let rest = std::mem::take(&mut self.held);
+        let (_, data) = self.framing.data(&rest);
+        let is_whole = self.framing == Framing::Sse && (data.trim_ascii() == b"[DONE]" || json::check(&data).is_ok());
+        if is_whole && !self.is_over {
+            self.read(&rest).unwrap_or_else(|failure| self.fail(failure));
+        }
+        if self.reading.is_complete && !self.is_over {
+            self.finish().unwrap_or_else(|failure| self.fail(failure));
+        }
+        self.take()
+    }
+
+    fn take(&mut self) -> Bytes {
+        self.events = self.written.count;
+        if self.written.bytes.is_empty() { Bytes::new() } else { std::mem::take(&mut self.written.bytes).into() }
+    }
+
+    fn read(&mut self, event: &[u8]) -> Result<(), Failure> {
+        let (kind, data) = self.framing.data(event);
+        let data = Json::new(&data);
+        if self.framing == Framing::EventStream {
+            let is_intact =
+                event.split_last_chunk().is_some_and(|(rest, sum)| crc32fast::hash(rest).to_be_bytes() == *sum);
+            if !is_intact || data.raw().is_empty() {
+                return Err(senseless("an event of the provider is damaged"));
+            }
+        } else if data.raw().is_empty() {
+            return Ok(());
+        }
+        // Its texts are copied as they are, so they must be valid.
+        if data.raw() != b"[DONE]" && json::check(data.raw()).is_err() {
+            return Err(senseless("an event of the provider isn't JSON"));
+        }
+        self.reading.add(self.back.provider, kind, data);
+        if let Some(failure) = self.reading.failure.take() {
+            return Err(failure);
+        }
+        self.back.read(&mut self.response, kind, data, &self.reading);
+        // What the caller gets can't be taken back, so it is content even if it is only the name of a tool.
+        self.reading.has_content |= !self.response.blocks.is_empty();
+        if self.reading.is_over || self.reading.is_complete && kind == b"metadata" {
+            return self.finish();
+        }
+        self.response.write_events(self.back.writer(), &mut self.written, false).map_err(senseless)
+    }
+
+    fn finish(&mut self) -> Result<(), Failure> {
+        self.back.conclude(&mut self.response, &self.reading)?;
+        self.response.write_events(self.back.writer(), &mut self.written, true).map_err(senseless)?;
+        (self.is_over, self.reading.is_over) = (true, true);
+        Ok(())
+    }
+
+    fn fail(&mut self, failure: Failure) {
+        self.written.bytes.extend(self.back.error_event(&failure, self.written.count));
+        self.written.count += 1;
+        (self.is_over, self.reading.failure, self.held) = (true, Some(failure), Vec::new());
+    }
+}

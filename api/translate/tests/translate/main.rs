@@ -1,0 +1,15 @@
+//! Requests and responses, through every pairing of a caller's format and a provider's.
+
+#![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
+
+mod bad_streams;
+mod golden;
+mod manual;
+#[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/translate.rs"]
+mod properties;
+mod random;
+mod reasoning;
+mod replays;
+mod requests;
+mod responses;
+mod support;
