@@ -721,6 +721,9 @@ pub mod service {
                 /// Time limits that replace the node's.
                 #[prost(message, optional, tag = "10004")]
                 pub timeouts: ::core::option::Option<http::Timeouts>,
+                /// Serves the Agent2Agent protocol.
+                #[prost(message, optional, tag = "10005")]
+                pub a2a: ::core::option::Option<::prost_types::Struct>,
             }
             /// Nested message and enum types in `HTTP`.
             pub mod http {
@@ -3188,6 +3191,9 @@ pub mod service {
                 /// The models that callers can ask for; any other gets 404. At most 1000. Default: whatever `upstream` serves.
                 #[prost(message, repeated, tag = "10001")]
                 pub models: ::prost::alloc::vec::Vec<llm::ModelRoute>,
+                /// What happens to a parameter that a translation can't carry. Default: AUTO.
+                #[prost(enumeration = "llm::Unsupported", tag = "10002")]
+                pub unsupported: i32,
                 /// How often a silent stream gets a comment line; `seconds: 0`: never. Default: 15 seconds.
                 #[prost(message, optional, tag = "10003")]
                 pub keep_alive: ::core::option::Option<
@@ -3199,6 +3205,9 @@ pub mod service {
                 /// Prices that replace the built-in ones. `spec.config` only.
                 #[prost(message, optional, tag = "10005")]
                 pub prices: ::core::option::Option<llm::Prices>,
+                /// Further routes that are served, untranslated. `spec.config` only. Default: none.
+                #[prost(enumeration = "llm::PassThrough", repeated, tag = "10006")]
+                pub pass_through: ::prost::alloc::vec::Vec<i32>,
                 /// Time limits beside those of each model. Targets inherit those that they don't set.
                 #[prost(message, optional, tag = "10010")]
                 pub timeouts: ::core::option::Option<http::Timeouts>,
@@ -3522,9 +3531,59 @@ pub mod service {
                     #[prost(enumeration = "Protocol", tag = "1")]
                     pub upstream_protocol: i32,
                     /// The `max_tokens` of requests without one, which Anthropic's API refuses. Only with ANTHROPIC. Default:
-                    /// none.
+                    /// 4096 for a translated request, otherwise none.
                     #[prost(uint64, tag = "2")]
                     pub default_max_output_tokens: u64,
+                    /// The upstream has no `/v1/responses`, so those requests are translated to Chat. Only with OPENAI. Default: false.
+                    #[prost(bool, tag = "10001")]
+                    pub chat_only: bool,
+                    /// The cloud that serves the protocol. Only with ANTHROPIC or GEMINI. Default: none.
+                    #[prost(enumeration = "translation::Platform", tag = "10002")]
+                    pub platform: i32,
+                }
+                /// Nested message and enum types in `Translation`.
+                pub mod translation {
+                    /// Clouds that serve a protocol in their own way.
+                    #[derive(
+                        Clone,
+                        Copy,
+                        Debug,
+                        PartialEq,
+                        Eq,
+                        Hash,
+                        PartialOrd,
+                        Ord,
+                        ::prost::Enumeration
+                    )]
+                    #[repr(i32)]
+                    pub enum Platform {
+                        /// The protocol as its maker serves it.
+                        Unset = 0,
+                        /// Google's Vertex AI.
+                        Vertex = 1,
+                    }
+                    impl Platform {
+                        /// String value of the enum field names used in the ProtoBuf definition.
+                        ///
+                        /// The values are not transformed in any way and thus are considered stable
+                        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+                        pub fn as_str_name(&self) -> &'static str {
+                            match self {
+                                Self::Unset => "PLATFORM_UNSET",
+                                Self::Vertex => "VERTEX",
+                            }
+                        }
+                        /// Creates an enum from field names used in the ProtoBuf definition.
+                        pub fn from_str_name(
+                            value: &str,
+                        ) -> ::core::option::Option<Self> {
+                            match value {
+                                "PLATFORM_UNSET" => Some(Self::Unset),
+                                "VERTEX" => Some(Self::Vertex),
+                                _ => None,
+                            }
+                        }
+                    }
                 }
                 impl ::prost::Name for Translation {
                     const NAME: &'static str = "Translation";
@@ -4811,21 +4870,21 @@ pub mod service {
                         /// The model that turns prompts into vectors.
                         #[prost(message, optional, tag = "1")]
                         pub embedding: ::core::option::Option<super::Embedding>,
-                        /// Who shares stored responses.
+                        /// Who shares stored responses. Default: `perUser`.
                         #[prost(message, optional, tag = "2")]
                         pub scope: ::core::option::Option<semantic_cache::Scope>,
                         /// How similar two prompts must be.
                         #[prost(float, tag = "3")]
                         pub min_similarity: f32,
-                        /// How long a response is kept.
+                        /// How long a response is kept. At least 1 second. Default: 10 minutes.
                         #[prost(message, optional, tag = "4")]
                         pub ttl: ::core::option::Option<
                             super::super::super::super::super::super::super::meta::v1::Duration,
                         >,
-                        /// Most bytes of a response that is kept.
+                        /// Most bytes of a response that is kept. At most 8 MiB. Default: 1 MiB.
                         #[prost(uint64, tag = "5")]
                         pub max_size: u64,
-                        /// Says `X-Cache: HIT` or `MISS` in responses.
+                        /// Says `X-Cache: HIT` or `MISS` in responses. Default: false.
                         #[prost(bool, tag = "6")]
                         pub use_x_cache_header: bool,
                     }
@@ -4850,7 +4909,7 @@ pub mod service {
                                 /// true: everybody.
                                 #[prost(bool, tag = "3")]
                                 Shared(bool),
-                                /// Those for which this CEL expression over `ctx` gives the same text.
+                                /// Those for which this CEL expression over `ctx` gives the same text. At most 10000 bytes.
                                 #[prost(string, tag = "4")]
                                 Eval(::prost::alloc::string::String),
                             }
@@ -5285,6 +5344,108 @@ pub mod service {
                         match value {
                             "CALLER_ID_UNSET" => Some(Self::Unset),
                             "PSEUDONYM" => Some(Self::Pseudonym),
+                            _ => None,
+                        }
+                    }
+                }
+                /// What happens to a parameter that a translation can't carry.
+                #[derive(
+                    Clone,
+                    Copy,
+                    Debug,
+                    PartialEq,
+                    Eq,
+                    Hash,
+                    PartialOrd,
+                    Ord,
+                    ::prost::Enumeration
+                )]
+                #[repr(i32)]
+                pub enum Unsupported {
+                    /// Not chosen: AUTO.
+                    Unset = 0,
+                    /// One that only tunes the answer is left out and named in `X-Octelium-Dropped`. Any other gets 400.
+                    Auto = 1,
+                    /// All get 400.
+                    Refuse = 2,
+                    /// All that can be are left out and named.
+                    Drop = 3,
+                }
+                impl Unsupported {
+                    /// String value of the enum field names used in the ProtoBuf definition.
+                    ///
+                    /// The values are not transformed in any way and thus are considered stable
+                    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+                    pub fn as_str_name(&self) -> &'static str {
+                        match self {
+                            Self::Unset => "UNSUPPORTED_UNSET",
+                            Self::Auto => "AUTO",
+                            Self::Refuse => "REFUSE",
+                            Self::Drop => "DROP",
+                        }
+                    }
+                    /// Creates an enum from field names used in the ProtoBuf definition.
+                    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                        match value {
+                            "UNSUPPORTED_UNSET" => Some(Self::Unset),
+                            "AUTO" => Some(Self::Auto),
+                            "REFUSE" => Some(Self::Refuse),
+                            "DROP" => Some(Self::Drop),
+                            _ => None,
+                        }
+                    }
+                }
+                /// Further routes of OpenAI's protocol.
+                #[derive(
+                    Clone,
+                    Copy,
+                    Debug,
+                    PartialEq,
+                    Eq,
+                    Hash,
+                    PartialOrd,
+                    Ord,
+                    ::prost::Enumeration
+                )]
+                #[repr(i32)]
+                pub enum PassThrough {
+                    /// Not chosen; refused.
+                    Unset = 0,
+                    /// `/v1/audio/speech`, `/transcriptions` and `/translations`.
+                    Audio = 1,
+                    /// `/v1/images/generations`, `/edits` and `/variations`.
+                    Images = 2,
+                    /// `/v1/rerank`.
+                    Rerank = 3,
+                    /// `/v1/realtime`; refused.
+                    Realtime = 4,
+                    /// `/v1/files` and `/v1/batches`; refused.
+                    Batches = 5,
+                }
+                impl PassThrough {
+                    /// String value of the enum field names used in the ProtoBuf definition.
+                    ///
+                    /// The values are not transformed in any way and thus are considered stable
+                    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+                    pub fn as_str_name(&self) -> &'static str {
+                        match self {
+                            Self::Unset => "PASS_THROUGH_UNSET",
+                            Self::Audio => "AUDIO",
+                            Self::Images => "IMAGES",
+                            Self::Rerank => "RERANK",
+                            Self::Realtime => "REALTIME",
+                            Self::Batches => "BATCHES",
+                        }
+                    }
+                    /// Creates an enum from field names used in the ProtoBuf definition.
+                    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                        match value {
+                            "PASS_THROUGH_UNSET" => Some(Self::Unset),
+                            "AUDIO" => Some(Self::Audio),
+                            "IMAGES" => Some(Self::Images),
+                            "RERANK" => Some(Self::Rerank),
+                            "REALTIME" => Some(Self::Realtime),
+                            "BATCHES" => Some(Self::Batches),
                             _ => None,
                         }
                     }
@@ -12090,6 +12251,9 @@ pub mod access_log {
                 pub cost: u64,
                 #[prost(message, repeated, tag = "10002")]
                 pub attempts: ::prost::alloc::vec::Vec<llm::Attempt>,
+                /// The parameters that the translation left out.
+                #[prost(string, repeated, tag = "10003")]
+                pub dropped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
                 #[prost(message, repeated, tag = "10004")]
                 pub budgets: ::prost::alloc::vec::Vec<llm::Budget>,
             }
@@ -16931,6 +17095,9 @@ pub mod request_context {
                 EmbedContent = 11,
                 Converse = 12,
                 InvokeModel = 13,
+                Audio = 10000,
+                Images = 10001,
+                Rerank = 10002,
             }
             impl Route {
                 /// String value of the enum field names used in the ProtoBuf definition.
@@ -16953,6 +17120,9 @@ pub mod request_context {
                         Self::EmbedContent => "EMBED_CONTENT",
                         Self::Converse => "CONVERSE",
                         Self::InvokeModel => "INVOKE_MODEL",
+                        Self::Audio => "AUDIO",
+                        Self::Images => "IMAGES",
+                        Self::Rerank => "RERANK",
                     }
                 }
                 /// Creates an enum from field names used in the ProtoBuf definition.
@@ -16972,6 +17142,9 @@ pub mod request_context {
                         "EMBED_CONTENT" => Some(Self::EmbedContent),
                         "CONVERSE" => Some(Self::Converse),
                         "INVOKE_MODEL" => Some(Self::InvokeModel),
+                        "AUDIO" => Some(Self::Audio),
+                        "IMAGES" => Some(Self::Images),
+                        "RERANK" => Some(Self::Rerank),
                         _ => None,
                     }
                 }

@@ -32,7 +32,14 @@ pub fn is_chosen(spec: &Spec, name: &str) -> bool {
 pub fn may_be_generated(block: &Llm) -> bool {
     let has_budget =
         block.plugins.iter().any(|plugin| matches!(plugin.r#type, Some(llm::plugin::Type::TokenRateLimit(_))));
-    block.models.is_empty() && block.protocol == 0 && block.limits.is_none() && block.prices.is_none() && !has_budget
+    let is_early =
+        block.protocol != 0 || block.limits.is_some() || block.prices.is_some() || !block.pass_through.is_empty();
+    block.models.is_empty() && !is_early && !has_budget
+}
+
+/// Whether a block has a cache of responses.
+pub fn has_cache(block: &Llm) -> bool {
+    block.plugins.iter().any(|plugin| matches!(plugin.r#type, Some(llm::plugin::Type::SemanticCache(_))))
 }
 
 /// A configuration in either form, without its `models`.

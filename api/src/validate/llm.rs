@@ -16,8 +16,10 @@ use crate::{
                 Llm, Type,
                 http::plugin::{Phase, rate_limit},
                 llm::{
-                    ModelRoute, Plugin, Protocol, model, model_route,
-                    plugin::{self, TokenRateLimit, token_rate_limit::calendar::Every},
+                    ModelRoute, PassThrough, Plugin, Protocol, Translation, model, model_route,
+                    plugin::{
+                        self, SemanticCache, TokenRateLimit, semantic_cache::scope, token_rate_limit::calendar::Every,
+                    },
                 },
             },
             dynamic_config::rule,
@@ -30,6 +32,7 @@ const MODELS_MAX: usize = 1000;
 const TARGETS_MAX: usize = 32;
 const PLUGINS_MAX: usize = 256;
 const MODEL_BYTES_MAX: usize = 256;
+const CACHED_BYTES_MAX: u64 = 8 << 20;
 const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
 /// The configurations that targets name.
@@ -87,6 +90,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
                 (".protocol", block.protocol != 0),
                 (".limits", block.limits.is_some()),
                 (".prices", block.prices.is_some()),
+                (".passThrough", !block.pass_through.is_empty()),
             ];
             refuse(&early, "only `spec.config` can set this: requests are read before a configuration is chosen");
         }
@@ -98,6 +102,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
                 (".plugins", !block.plugins.is_empty()),
                 (".keepAlive", block.keep_alive.is_some()),
                 (".callerID", block.caller_id != 0),
+                (".unsupported", block.unsupported != 0),
             ];
             refuse(&unused, "has no effect in a target's configuration; write it beside `models`");
         }
@@ -132,11 +137,8 @@ fn settings(path: &str, block: &Llm, spec: &Spec, report: &mut Report) {
     if let Some(prices) = &block.prices {
         report.plain_name(&format!("{path}.prices.fromConfig"), &prices.from_config);
     }
-    if let Some(translation) = block.translation.filter(|translation| translation.default_max_output_tokens > 0)
-        && translation.upstream_protocol() != Protocol::Anthropic
-    {
-        report.add(&format!("{path}.translation.defaultMaxOutputTokens"), "needs `upstreamProtocol: ANTHROPIC`");
-    }
+    translation(&format!("{path}.translation"), block.translation.unwrap_or_default(), report);
+    pass_through(&format!("{path}.passThrough"), block, report);
     match block.model.as_ref().map(|model| &model.r#type) {
         Some(Some(model::Type::Value(name))) => model_name(&format!("{path}.model.value"), name, report),
         Some(Some(model::Type::Eval(text))) => {
@@ -156,6 +158,35 @@ fn settings(path: &str, block: &Llm, spec: &Spec, report: &mut Report) {
                 report.add(&format!("{path}.name"), "is given twice");
             }
             model_route(&path, model, spec, report);
+        }
+    }
+}
+
+fn translation(path: &str, block: Translation, report: &mut Report) {
+    let spoken = block.upstream_protocol();
+    if block.default_max_output_tokens > 0 && spoken != Protocol::Anthropic {
+        report.add(&format!("{path}.defaultMaxOutputTokens"), "needs `upstreamProtocol: ANTHROPIC`");
+    }
+    if block.chat_only && !matches!(spoken, Protocol::Unset | Protocol::Openai) {
+        report.add(&format!("{path}.chatOnly"), "is for `upstreamProtocol: OPENAI`; no other has Chat or Responses");
+    }
+    if block.platform != 0 && !matches!(spoken, Protocol::Anthropic | Protocol::Gemini) {
+        report.add(&format!("{path}.platform"), "needs `upstreamProtocol: ANTHROPIC` or `GEMINI`");
+    }
+}
+
+fn pass_through(path: &str, block: &Llm, report: &mut Report) {
+    if !report.count(path, block.pass_through.len(), 8) {
+        return;
+    }
+    for routes in block.pass_through() {
+        let name = routes.as_str_name();
+        match routes {
+            PassThrough::Unset | PassThrough::Realtime | PassThrough::Batches => {
+                report.add(path, format!("{name} is not supported yet; AUDIO, IMAGES and RERANK are"));
+            }
+            _ if matches!(block.protocol(), Protocol::Unset | Protocol::Openai) => {}
+            _ => report.add(path, format!("{name} has routes of OpenAI's protocol, which `protocol` shuts out")),
         }
     }
 }
@@ -257,11 +288,32 @@ fn check_plugins<'s>(
                 }
                 budget(&format!("{path}.tokenRateLimit"), limit, report);
             }
-            Some(_) if is_checked => {}
-            Some(_) => {
-                report.add(&path, "`http.llm.plugins` has only `tokenRateLimit`; write this one into `http.plugins`")
+            Some(plugin::Type::SemanticCache(settings)) => {
+                if block.phase() == Phase::PreAuth {
+                    report.add(&format!("{path}.phase"), "policies are asked before a cache");
+                }
+                cache(&format!("{path}.semanticCache"), settings, report);
             }
+            Some(_) if is_checked => {}
+            Some(_) => report
+                .add(&path, "`http.llm.plugins` has only the plugins for models; write this one into `http.plugins`"),
             None => report.add(&path, format!("needs one of {}", supported::alternatives::<Plugin>("type"))),
+        }
+    }
+}
+
+fn cache(path: &str, cache: &SemanticCache, report: &mut Report) {
+    values::check_duration(&format!("{path}.ttl"), cache.ttl.as_ref(), report);
+    if cache.max_size > CACHED_BYTES_MAX {
+        report.add(&format!("{path}.maxSize"), format!("is {}; at most {CACHED_BYTES_MAX}", cache.max_size));
+    }
+    match cache.scope.as_ref().map(|scope| &scope.r#type) {
+        None | Some(Some(scope::Type::PerUser(true) | scope::Type::PerSession(true) | scope::Type::Shared(true))) => {}
+        Some(Some(scope::Type::Eval(text))) => {
+            access::expression(&format!("{path}.scope.eval"), text, access::EXPRESSION_BYTES_MAX, report);
+        }
+        Some(_) => {
+            report.add(&format!("{path}.scope"), "needs `perUser: true`, `perSession: true`, `shared: true` or `eval`");
         }
     }
 }

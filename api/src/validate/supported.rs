@@ -20,6 +20,7 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.isTLS", "TLS on a Service's own listener is"),
     ("Service.Spec.region", "regions are"),
     ("Service.Spec.deployment", "replicas of a Service are"),
+    ("Service.Spec.Config.HTTP.a2a", "A2A is"),
     ("Service.Spec.Config.ssh", "SSH upstreams are"),
     ("Service.Spec.Config.postgres", "PostgreSQL upstreams are"),
     ("Service.Spec.Config.mysql", "MySQL upstreams are"),
@@ -28,7 +29,11 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.Config.rdp", "RDP is"),
     ("Service.Spec.Config.MCP.Plugin.guardrail", "guardrails are"),
     ("Service.Spec.Config.LLM.Plugin.guardrail", "guardrails are"),
-    ("Service.Spec.Config.LLM.Plugin.semanticCache", "caches of models' responses are"),
+    ("Service.Spec.Config.LLM.Plugin.SemanticCache.embedding", "semantic caches (this one is exact without it) are"),
+    (
+        "Service.Spec.Config.LLM.Plugin.SemanticCache.minSimilarity",
+        "semantic caches (this one is exact without it) are",
+    ),
     ("Service.Spec.Config.LLM.Plugin.semanticRouter", "semantic routing is"),
     (
         "IdentityProvider.Spec.saml",

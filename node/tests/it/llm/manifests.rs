@@ -31,7 +31,7 @@ async fn what_is_not_built_or_cannot_work_is_refused_by_name() {
     let calendar = json!({ "every": "DAY", "zone": "Mars/Olympus" });
     for (llm, field) in [
         (plugin(json!({ "guardrail": { "leg": "REQUEST" } })), "plugins[0].guardrail"),
-        (plugin(json!({ "semanticCache": { "maxSize": 1 } })), "plugins[0].semanticCache"),
+        (plugin(json!({ "semanticCache": { "minSimilarity": 0.9 } })), "semanticCache.minSimilarity"),
         (plugin(json!({ "semanticRouter": { "minSimilarity": 0.5 } })), "plugins[0].semanticRouter"),
         (plugin(json!({ "prompt": { "system": { "mode": "STRIP" } } })), "plugins[0].prompt"),
         (plugin(json!({ "tools": { "filters": [{ "name": "a", "decision": "DENY" }] } })), "plugins[0].tools"),
