@@ -413,10 +413,10 @@ pub mod user {
             /// Its ID of the person, which is never reassigned.
             #[prost(string, tag = "2")]
             pub subject: ::prost::alloc::string::String,
-            /// The Groups that its `groupRules` gave at the last log-in.
+            /// The Groups that its `groupRules` gave last.
             #[prost(string, repeated, tag = "3")]
             pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-            /// When that was.
+            /// When the person last logged in, or these changed.
             #[prost(message, optional, tag = "4")]
             pub checked_at: ::core::option::Option<::prost_types::Timestamp>,
             /// The provider's URL. With another one, the subject may be another person.
@@ -8076,6 +8076,9 @@ pub mod session {
         /// HUMAN Users only: when it last made a request, to within 15 minutes, or one with an `idleTimeout`.
         #[prost(message, optional, tag = "10002")]
         pub last_used_at: ::core::option::Option<::prost_types::Timestamp>,
+        /// Counts the step-ups of a browser. A cookie from before one doesn't gain what was proven.
+        #[prost(uint32, tag = "10010")]
+        pub step_ups: u32,
         /// How many wrong one-time codes it has sent in a row. Five end it.
         #[prost(uint32, tag = "10003")]
         pub wrong_codes: u32,
@@ -8099,9 +8102,18 @@ pub mod session {
             /// When they last reached it.
             #[prost(message, optional, tag = "3")]
             pub aal_at: ::core::option::Option<::prost_types::Timestamp>,
-            /// When they last proved anything.
+            /// When they last proved anything. A provider that doesn't tell that sets neither time.
             #[prost(message, optional, tag = "4")]
             pub at: ::core::option::Option<::prost_types::Timestamp>,
+            /// Equal in all Sessions that rest on one log-in at the provider. They are rechecked and ended together.
+            #[prost(string, tag = "5")]
+            pub login_id: ::prost::alloc::string::String,
+            /// The provider's URL when it vouched. The Session stops if that changes.
+            #[prost(string, tag = "6")]
+            pub issuer: ::prost::alloc::string::String,
+            /// When the provider last sent their browser back.
+            #[prost(message, optional, tag = "7")]
+            pub vouched_at: ::core::option::Option<::prost_types::Timestamp>,
         }
         impl ::prost::Name for Proof {
             const NAME: &'static str = "Proof";
@@ -13497,7 +13509,7 @@ pub mod identity_provider {
         /// Makes a User for each admitted person who has none. Needs `admission`. Default: false.
         #[prost(bool, tag = "10001")]
         pub create_users: bool,
-        /// Groups that people get at each log-in. The provider's groups count in no other way. At most 1000.
+        /// Groups that people get at each log-in and recheck. The provider's groups count in no other way. At most 1000.
         #[prost(message, repeated, tag = "10002")]
         pub group_rules: ::prost::alloc::vec::Vec<spec::GroupRule>,
         /// Domains whose addresses count as verified where the provider doesn't say. At most 100.
@@ -13508,6 +13520,11 @@ pub mod identity_provider {
         /// How the provider's certificate is verified. Default: by the system's CAs.
         #[prost(message, optional, tag = "10005")]
         pub tls: ::core::option::Option<super::service::spec::config::Tls>,
+        /// How often the provider is asked whether a person may stay logged in. At most 1 day. Default: 15 minutes.
+        #[prost(message, optional, tag = "10006")]
+        pub recheck_interval: ::core::option::Option<
+            super::super::super::meta::v1::Duration,
+        >,
         #[prost(oneof = "spec::Type", tags = "5, 6, 7, 8")]
         pub r#type: ::core::option::Option<spec::Type>,
     }

@@ -206,6 +206,9 @@ pub struct CheckIdentityProviderResponse {
     /// Valid for 5 minutes.
     #[prost(string, tag = "4")]
     pub trial_url: ::prost::alloc::string::String,
+    /// Where an OpenID provider can report log-outs.
+    #[prost(string, tag = "5")]
+    pub back_channel_logout_uri: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `CheckIdentityProviderResponse`.
 pub mod check_identity_provider_response {
@@ -300,6 +303,9 @@ pub struct TrialResult {
     /// Why it would be refused; empty if it wouldn't.
     #[prost(string, tag = "5")]
     pub refusal: ::prost::alloc::string::String,
+    /// What wouldn't work with this log-in.
+    #[prost(string, repeated, tag = "6")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 impl ::prost::Name for TrialResult {
     const NAME: &'static str = "TrialResult";

@@ -104,4 +104,12 @@ impl Assurance {
         };
         self.age_max.is_none_or(|max| at.is_some_and(|at| now_unix.saturating_sub(at.seconds) <= max))
     }
+
+    /// The same, but at AAL1 it is enough that a provider has just vouched without a date. Its people could else never add
+    /// their first factor.
+    pub fn is_met_or_vouched(self, status: &session::Status, now_unix: i64) -> bool {
+        let vouched = status.proof.as_ref().and_then(|proof| proof.vouched_at).filter(|_| self.aal <= Aal::Aal1);
+        self.is_met(status, now_unix)
+            || vouched.zip(self.age_max).is_some_and(|(at, max)| now_unix.saturating_sub(at.seconds) <= max)
+    }
 }

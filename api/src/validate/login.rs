@@ -4,7 +4,7 @@ use std::time::Duration as Time;
 
 use super::{Report, access, hostnames, identity::CREDENTIAL_LIFE_MAX, values};
 use crate::{
-    core::{Condition, authenticator, cluster_config, device, service, user},
+    core::{Condition, authenticator, cluster_config, device, identity_provider, service, user},
     duration, login,
     meta::Duration,
     name,
@@ -15,6 +15,7 @@ const ALSO_MAX: usize = 3;
 const IDENTITIES_MAX: usize = 100;
 const RULES_MAX: usize = 256;
 const DEVICES_MAX: u32 = 1000;
+const RECHECK_INTERVAL_MAX: Time = Time::from_secs(24 * 60 * 60);
 
 pub(super) fn service(spec: &service::Spec, report: &mut Report) {
     if spec.is_anonymous && login::has_identity_token(spec) {
@@ -85,6 +86,17 @@ pub(super) fn cluster_config(spec: &cluster_config::Spec, report: &mut Report) {
     rules("spec.authenticator.postAuthenticationRules", last, RULES_MAX, ("effect", "ALLOW or DENY"), report);
     for (index, rule) in block.post_authentication_rules.iter().enumerate().take(RULES_MAX) {
         report.length(&format!("spec.authenticator.postAuthenticationRules[{index}].name"), &rule.name, 128);
+    }
+}
+
+pub(super) fn recheck_interval(spec: &identity_provider::Spec, report: &mut Report) {
+    const PATH: &str = "spec.recheckInterval";
+    values::check_duration(PATH, spec.recheck_interval.as_ref(), report);
+    let Some(interval) = spec.recheck_interval.as_ref().and_then(duration::to_std) else { return };
+    if matches!(spec.r#type, Some(identity_provider::spec::Type::OidcIdentityToken(_))) {
+        report.add(PATH, "only the log-ins of people are rechecked");
+    } else if !(Time::from_secs(1)..=RECHECK_INTERVAL_MAX).contains(&interval) {
+        report.add(PATH, "from 1 second to 1 day");
     }
 }
 

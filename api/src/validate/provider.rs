@@ -65,6 +65,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     if let Some(tls) = &spec.tls {
         service::check_tls("spec.tls", tls, report);
     }
+    super::login::recheck_interval(spec, report);
     rules(spec, report);
 }
 

@@ -192,12 +192,7 @@ pub(super) fn info_of(authenticator: &Authenticator, mode: Mode) -> Info {
 
 /// The proof that an Authenticator gives now.
 pub(super) fn proof_at(now: Now) -> Proof {
-    Proof {
-        identity_provider_ref: None,
-        aal: Aal::Aal2.into(),
-        aal_at: Some(now.timestamp()),
-        at: Some(now.timestamp()),
-    }
+    Proof { aal: Aal::Aal2.into(), aal_at: Some(now.timestamp()), at: Some(now.timestamp()), ..Proof::default() }
 }
 
 /// Asks the ClusterConfig's `postAuthenticationRules` about an Authenticator that was shown.
