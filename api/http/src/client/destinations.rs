@@ -36,6 +36,8 @@ fn networks(list: &str) -> Vec<IpNet> {
 pub struct Destinations {
     entries: Vec<(Pattern, Option<u16>)>,
     key: String,
+    /// Whether the names of Kubernetes services count as named.
+    has_services: bool,
 }
 
 enum Pattern {
@@ -53,7 +55,13 @@ impl Destinations {
     /// The index of an entry that can't be read.
     pub fn parse(list: &[String]) -> Result<Self, usize> {
         let entries = list.iter().enumerate().map(|(index, text)| parse_entry(text).ok_or(index));
-        Ok(Self { entries: entries.collect::<Result<_, _>>()?, key: list.join(",") })
+        Ok(Self { entries: entries.collect::<Result<_, _>>()?, key: list.join(","), has_services: true })
+    }
+
+    /// Public addresses alone, for a URL that a caller has chosen.
+    pub fn public() -> Self {
+        // No list has this key: an entry can't contain a space.
+        Self { entries: Vec::new(), key: "only public".to_owned(), has_services: false }
     }
 
     /// Equal for lists whose requests may share connections.
@@ -65,7 +73,7 @@ impl Destinations {
     pub fn allows(&self, host: &str, address: SocketAddr, is_local: impl FnOnce() -> bool) -> bool {
         let (host, ip) = (host.trim_end_matches('.'), address.ip().to_canonical());
         let is_in = |networks: &[IpNet]| networks.iter().any(|network| network.contains(&ip));
-        let mut is_named = SERVICE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix));
+        let mut is_named = self.has_services && SERVICE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix));
         for (pattern, _) in self.entries.iter().filter(|(_, port)| port.is_none_or(|port| port == address.port())) {
             is_named |= match pattern {
                 // Only these two open a restricted address: whoever controls a name could point it there.
@@ -139,6 +147,12 @@ mod tests {
             assert!(allows(ip, "a.svc", ip, false), "{ip}");
         }
         assert!(allows("localhost:80", "localhost", "::1", true) && !allows("[::1]:81", "localhost", "::1", true));
+    }
+
+    #[test]
+    fn a_callers_url_reaches_no_kubernetes_service() {
+        let allows = |host, address: &str| Destinations::public().allows(host, address.parse().unwrap(), || false);
+        assert!(allows("a.example", "93.184.216.34:443") && !allows("a.b.svc", "10.1.2.3:443"));
     }
 
     #[test]
