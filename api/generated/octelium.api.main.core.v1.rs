@@ -587,6 +587,9 @@ pub mod service {
             /// Accepts a token or key as the password of HTTP Basic, for git, pip and docker. Default: false.
             #[prost(bool, tag = "2")]
             pub allow_basic: bool,
+            /// People can approve OAuth clients, such as IDEs, for this Service. Needs `isPublic`. Always so for MCP.
+            #[prost(bool, tag = "3")]
+            pub allow_o_auth_clients: bool,
             /// The lowest assurance level. A second factor or a passkey gives AAL2. Default: AAL1.
             #[prost(
                 enumeration = "super::super::identity_provider::spec::aal_rule::Aal",
@@ -8070,6 +8073,9 @@ pub mod session {
         pub required_authenticator_ref: ::core::option::Option<
             super::super::super::meta::v1::ObjectReference,
         >,
+        /// Set if the Session is that of an OAuth client.
+        #[prost(message, optional, tag = "10000")]
+        pub oauth_client: ::core::option::Option<status::OAuthClient>,
         /// Absent if only a Credential was shown.
         #[prost(message, optional, tag = "10001")]
         pub proof: ::core::option::Option<status::Proof>,
@@ -8088,6 +8094,37 @@ pub mod session {
     }
     /// Nested message and enum types in `Status`.
     pub mod status {
+        /// A program that a person has approved for one Service.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct OAuthClient {
+            /// Its `client_id`: from its registration, or the URL of its metadata document.
+            #[prost(string, tag = "1")]
+            pub id: ::prost::alloc::string::String,
+            /// What it calls itself. Nobody has verified that.
+            #[prost(string, tag = "2")]
+            pub name: ::prost::alloc::string::String,
+            /// Where the approval went: a host, or the scheme of an app with its colon.
+            #[prost(string, tag = "3")]
+            pub redirect_host: ::prost::alloc::string::String,
+            /// The only Service that accepts the Session's tokens.
+            #[prost(message, optional, tag = "4")]
+            pub service_ref: ::core::option::Option<
+                super::super::super::super::meta::v1::ObjectReference,
+            >,
+            /// The URL that it asked for.
+            #[prost(string, tag = "5")]
+            pub resource: ::prost::alloc::string::String,
+        }
+        impl ::prost::Name for OAuthClient {
+            const NAME: &'static str = "OAuthClient";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Session.Status.OAuthClient".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Session.Status.OAuthClient".into()
+            }
+        }
         /// How a person has proven who they are. A refresh doesn't change it.
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Proof {

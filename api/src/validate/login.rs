@@ -25,6 +25,9 @@ pub(super) fn service(spec: &service::Spec, report: &mut Report) {
     if spec.is_anonymous {
         report.add("spec.authentication", "an anonymous Service authenticates nobody");
     }
+    if block.allow_o_auth_clients && !spec.is_public {
+        report.add("spec.authentication.allowOAuthClients", "OAuth clients have no tunnel; set `isPublic`");
+    }
     at_least_a_minute("spec.authentication.maxAge", block.max_age.as_ref(), report);
     if report.count("spec.authentication.alsoLogInTo", block.also_log_in_to.len(), ALSO_MAX) {
         for (index, other) in block.also_log_in_to.iter().enumerate() {
