@@ -133,6 +133,7 @@ impl UpstreamAuth {
                 }),
                 None => return Err("sigv4 needs `secretAccessKey.fromSecret`".into()),
             },
+            Some(_) => return Err("this kind of credential isn't served".into()),
         }))
     }
 }

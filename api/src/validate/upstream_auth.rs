@@ -1,7 +1,10 @@
 //! What upstreams are shown instead of the caller's credential.
 
 use super::{Report, access, headers, url};
-use crate::core::service::spec::config::http::{Auth, auth};
+use crate::core::service::spec::config::http::{
+    Auth,
+    auth::{self, workload_identity::Type as Cloud},
+};
 
 const SCOPES_MAX: usize = 64;
 const CLIENT_ID_BYTES_MAX: usize = 256;
@@ -13,7 +16,7 @@ pub(super) fn check(path: &str, auth: &Auth, report: &mut Report) {
         report.plain_name(&format!("{path}.{member}.fromSecret"), name.map_or("", String::as_str));
     };
     match &auth.r#type {
-        None => report.add(path, "needs one of bearer, basic, custom, oauth2ClientCredentials, sigv4"),
+        None => report.add(path, "needs one of bearer, basic, custom, oauth2ClientCredentials, sigv4, googleServiceAccount, workloadIdentity"),
         Some(auth::Type::Bearer(bearer)) => match &bearer.r#type {
             Some(auth::bearer::Type::FromSecretEval(text)) => eval(&format!("{path}.bearer"), text, report),
             Some(auth::bearer::Type::FromSecret(name)) => secret("bearer", Some(name)),
@@ -52,19 +55,41 @@ pub(super) fn check(path: &str, auth: &Auth, report: &mut Report) {
             let from = key.secret_access_key.as_ref().and_then(|secret| secret.r#type.as_ref());
             let name = from.map(|auth::sigv4::secret_access_key::Type::FromSecret(name)| name);
             secret("sigv4.secretAccessKey", name);
-            for (member, value) in
-                [("accessKeyID", &key.access_key_id), ("region", &key.region), ("service", &key.service)]
-            {
-                let path = format!("{path}.sigv4.{member}");
-                if value.is_empty() {
-                    report.add(&path, "missing");
-                } else if !value.bytes().all(|byte| byte.is_ascii_graphic() && !b"/,=".contains(&byte)) {
-                    // These separate the parts of a signature's header.
-                    report.add(&path, "only printable ASCII characters other than spaces, `/`, `,` and `=`");
+            if let Some(token) = &key.session_token {
+                secret("sigv4.sessionToken", Some(&token.from_secret));
+            }
+            let parts = [("accessKeyID", &key.access_key_id), ("region", &key.region), ("service", &key.service)];
+            signature_parts(&format!("{path}.sigv4"), &parts, report);
+        }
+        Some(auth::Type::GoogleServiceAccount(account)) => {
+            secret("googleServiceAccount", Some(&account.from_secret));
+            scopes(&format!("{path}.googleServiceAccount"), &account.scopes, report);
+        }
+        Some(auth::Type::WorkloadIdentity(identity)) => {
+            let path = format!("{path}.workloadIdentity");
+            match &identity.r#type {
+                None => report.add(&path, "needs one of azure, google, aws"),
+                Some(Cloud::Azure(token)) => scopes(&format!("{path}.azure"), &token.scopes, report),
+                Some(Cloud::Google(token)) => scopes(&format!("{path}.google"), &token.scopes, report),
+                Some(Cloud::Aws(aws)) => {
+                    let parts = [("region", &aws.region), ("service", &aws.service)];
+                    signature_parts(&format!("{path}.aws"), &parts, report);
                 }
-                report.length(&path, value, NAME_BYTES_MAX);
             }
         }
+    }
+}
+
+fn signature_parts(path: &str, parts: &[(&str, &String)], report: &mut Report) {
+    for (member, value) in parts {
+        let path = format!("{path}.{member}");
+        if value.is_empty() {
+            report.add(&path, "missing");
+        } else if !value.bytes().all(|byte| byte.is_ascii_graphic() && !b"/,=".contains(&byte)) {
+            // These separate the parts of a signature's header.
+            report.add(&path, "only printable ASCII characters other than spaces, `/`, `,` and `=`");
+        }
+        report.length(&path, value, NAME_BYTES_MAX);
     }
 }
 
@@ -73,18 +98,26 @@ fn eval(path: &str, text: &str, report: &mut Report) {
 }
 
 fn client_credentials(path: &str, client: &auth::OAuth2ClientCredentials, report: &mut Report) {
-    let id = format!("{path}.clientID");
-    if client.client_id.is_empty() {
-        report.add(&id, "missing");
-    } else if !is_printable(&client.client_id) {
-        report.add(&id, "only printable ASCII characters");
-    }
-    report.length(&id, &client.client_id, CLIENT_ID_BYTES_MAX);
+    client_id(path, &client.client_id, report);
     if let Err(message) = url::token_endpoint(&client.token_url) {
         report.add(&format!("{path}.tokenURL"), message);
     }
-    if report.count(&format!("{path}.scopes"), client.scopes.len(), SCOPES_MAX) {
-        for (index, scope) in client.scopes.iter().enumerate() {
+    scopes(path, &client.scopes, report);
+}
+
+fn client_id(path: &str, id: &str, report: &mut Report) {
+    let path = format!("{path}.clientID");
+    if id.is_empty() {
+        report.add(&path, "missing");
+    } else if !is_printable(id) {
+        report.add(&path, "only printable ASCII characters");
+    }
+    report.length(&path, id, CLIENT_ID_BYTES_MAX);
+}
+
+fn scopes(path: &str, scopes: &[String], report: &mut Report) {
+    if report.count(&format!("{path}.scopes"), scopes.len(), SCOPES_MAX) {
+        for (index, scope) in scopes.iter().enumerate() {
             let path = format!("{path}.scopes[{index}]");
             // RFC 6749 §3.3: scope-token.
             if scope.is_empty() || !scope.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte)) {

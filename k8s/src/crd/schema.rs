@@ -99,6 +99,8 @@ impl Walk {
                 members[short] = alias(&members["http"]["properties"][short], &format!("http.{short}"));
             }
             for block in ["llm", "mcp"] {
+                let auth = &mut members[block]["properties"]["auth"];
+                *auth = alias(auth, "http.auth");
                 members["http"]["properties"][block] = alias(&members[block], &format!("config.{block}"));
             }
         } else if name.ends_with(".HTTP.Plugin") || name.ends_with(".MCP.Plugin") {
