@@ -775,7 +775,10 @@ pub mod service {
                 /// The credential that the gateway adds to requests to the upstream.
                 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                 pub struct Auth {
-                    #[prost(oneof = "auth::Type", tags = "1, 2, 3, 4, 5")]
+                    #[prost(
+                        oneof = "auth::Type",
+                        tags = "1, 2, 3, 4, 5, 10001, 10002, 10003"
+                    )]
                     pub r#type: ::core::option::Option<auth::Type>,
                 }
                 /// Nested message and enum types in `Auth`.
@@ -998,6 +1001,9 @@ pub mod service {
                         /// AWS name of the upstream's service, e.g. `s3`. Required.
                         #[prost(string, tag = "4")]
                         pub service: ::prost::alloc::string::String,
+                        /// The session token of a temporary key.
+                        #[prost(message, optional, tag = "10001")]
+                        pub session_token: ::core::option::Option<SecretName>,
                     }
                     /// Nested message and enum types in `Sigv4`.
                     pub mod sigv4 {
@@ -1041,6 +1047,164 @@ pub mod service {
                                 .into()
                         }
                     }
+                    /// Names a Secret.
+                    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct SecretName {
+                        /// The Secret's name. Required.
+                        #[prost(string, tag = "1")]
+                        pub from_secret: ::prost::alloc::string::String,
+                    }
+                    impl ::prost::Name for SecretName {
+                        const NAME: &'static str = "SecretName";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.SecretName"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.SecretName"
+                                .into()
+                        }
+                    }
+                    /// The gateway as a client of the OAuth2 server that gives each person a token for the upstream.
+                    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct UserToken {
+                        /// The client's id at the server. ASCII, at most 256 characters. Required.
+                        #[prost(string, tag = "1")]
+                        pub client_id: ::prost::alloc::string::String,
+                        /// Default: none, for a public client.
+                        #[prost(message, optional, tag = "2")]
+                        pub client_secret: ::core::option::Option<SecretName>,
+                        /// Scopes to ask for. At most 64 of 256 bytes.
+                        #[prost(string, repeated, tag = "3")]
+                        pub scopes: ::prost::alloc::vec::Vec<
+                            ::prost::alloc::string::String,
+                        >,
+                        /// The server, whose metadata has its endpoints (RFC 8414). Default: the one that the upstream names (RFC 9728).
+                        #[prost(string, tag = "4")]
+                        pub issuer_url: ::prost::alloc::string::String,
+                        /// For a server without metadata, with `tokenURL`. Its query is kept.
+                        #[prost(string, tag = "5")]
+                        pub authorization_url: ::prost::alloc::string::String,
+                        /// Needed with `authorizationURL`.
+                        #[prost(string, tag = "6")]
+                        pub token_url: ::prost::alloc::string::String,
+                        /// Where an ended connection's token is revoked (RFC 7009), with `authorizationURL`.
+                        #[prost(string, tag = "7")]
+                        pub revocation_url: ::prost::alloc::string::String,
+                    }
+                    impl ::prost::Name for UserToken {
+                        const NAME: &'static str = "UserToken";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.UserToken"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.UserToken"
+                                .into()
+                        }
+                    }
+                    /// A service account of Google Cloud.
+                    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct GoogleServiceAccount {
+                        /// Name of the Secret that holds its JSON key file. Required.
+                        #[prost(string, tag = "1")]
+                        pub from_secret: ::prost::alloc::string::String,
+                        /// At most 64. Default: `<https://www.googleapis.com/auth/cloud-platform`.>
+                        #[prost(string, repeated, tag = "2")]
+                        pub scopes: ::prost::alloc::vec::Vec<
+                            ::prost::alloc::string::String,
+                        >,
+                    }
+                    impl ::prost::Name for GoogleServiceAccount {
+                        const NAME: &'static str = "GoogleServiceAccount";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.GoogleServiceAccount"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.GoogleServiceAccount"
+                                .into()
+                        }
+                    }
+                    /// The cloud that takes the pod's token. The node's environment says who the pod is there.
+                    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct WorkloadIdentity {
+                        #[prost(oneof = "workload_identity::Type", tags = "1, 2, 3")]
+                        pub r#type: ::core::option::Option<workload_identity::Type>,
+                    }
+                    /// Nested message and enum types in `WorkloadIdentity`.
+                    pub mod workload_identity {
+                        /// What a token is asked for.
+                        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                        pub struct Token {
+                            /// At most 64. Default: that of Azure OpenAI, or Google's `cloud-platform`.
+                            #[prost(string, repeated, tag = "1")]
+                            pub scopes: ::prost::alloc::vec::Vec<
+                                ::prost::alloc::string::String,
+                            >,
+                        }
+                        impl ::prost::Name for Token {
+                            const NAME: &'static str = "Token";
+                            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                            fn full_name() -> ::prost::alloc::string::String {
+                                "octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.WorkloadIdentity.Token"
+                                    .into()
+                            }
+                            fn type_url() -> ::prost::alloc::string::String {
+                                "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.WorkloadIdentity.Token"
+                                    .into()
+                            }
+                        }
+                        /// What requests are signed for.
+                        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                        pub struct Aws {
+                            /// As in `sigv4`. Required.
+                            #[prost(string, tag = "1")]
+                            pub region: ::prost::alloc::string::String,
+                            /// As in `sigv4`, e.g. `bedrock`. Required.
+                            #[prost(string, tag = "2")]
+                            pub service: ::prost::alloc::string::String,
+                        }
+                        impl ::prost::Name for Aws {
+                            const NAME: &'static str = "AWS";
+                            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                            fn full_name() -> ::prost::alloc::string::String {
+                                "octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.WorkloadIdentity.AWS"
+                                    .into()
+                            }
+                            fn type_url() -> ::prost::alloc::string::String {
+                                "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.WorkloadIdentity.AWS"
+                                    .into()
+                            }
+                        }
+                        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+                        pub enum Type {
+                            /// Sends a token of Microsoft Entra.
+                            #[prost(message, tag = "1")]
+                            Azure(Token),
+                            /// Sends a token of Google Cloud.
+                            #[prost(message, tag = "2")]
+                            Google(Token),
+                            /// Signs with a temporary key of an AWS role.
+                            #[prost(message, tag = "3")]
+                            Aws(Aws),
+                        }
+                    }
+                    impl ::prost::Name for WorkloadIdentity {
+                        const NAME: &'static str = "WorkloadIdentity";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.WorkloadIdentity"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.Auth.WorkloadIdentity"
+                                .into()
+                        }
+                    }
                     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                     pub enum Type {
                         /// Sends `Authorization: Bearer` with a Secret.
@@ -1059,6 +1223,16 @@ pub mod service {
                         /// Signs requests for AWS with Signature Version 4. Bodies are buffered for it.
                         #[prost(message, tag = "5")]
                         Sigv4(Sigv4),
+                        /// Sends the calling User's own OAuth2 token, which they agree to once in a browser.
+                        #[prost(message, tag = "10001")]
+                        UserToken(UserToken),
+                        /// Trades a Google service account's key for access tokens (RFC 7523).
+                        #[prost(message, tag = "10002")]
+                        GoogleServiceAccount(GoogleServiceAccount),
+                        /// Trades the pod's projected token for a cloud's credential. The node's `workloadIdentityHosts` must list the
+                        /// upstream.
+                        #[prost(message, tag = "10003")]
+                        WorkloadIdentity(WorkloadIdentity),
                     }
                 }
                 impl ::prost::Name for Auth {

@@ -259,6 +259,70 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// The tokens that people have given the gateway for upstreams with `userToken`, without the tokens themselves.
+        pub async fn list_connections(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListConnectionsRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::ListConnectionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ListConnections",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "ListConnections",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends such connections, and has their providers revoke the tokens.
+        pub async fn delete_connections(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::DeleteConnectionsRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::DeleteConnectionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/DeleteConnections",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "DeleteConnections",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// The nodes of the cluster, as its leader sees them and as they say themselves.
         pub async fn get_cluster(
             &mut self,

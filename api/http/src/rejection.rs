@@ -125,6 +125,8 @@ codes! {
     SecretUnavailable = "SECRET_UNAVAILABLE", BAD_GATEWAY,
     /// The OAuth2 server issued no token for the upstream, so the request was not sent.
     TokenUnavailable = "TOKEN_UNAVAILABLE", BAD_GATEWAY,
+    /// The Service acts in your name at its upstream. Connect your account first.
+    ConnectionRequired = "CONNECTION_REQUIRED", FORBIDDEN,
     /// An expression in dynamicConfig returned an invalid configuration.
     ConfigInvalid = "CONFIG_INVALID", BAD_GATEWAY,
     /// An expression in a header rule returned no valid value.

@@ -257,6 +257,7 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
             report.add(&format!("{path}.http"), format!("doesn't fit mode {}", mode.as_str_name()));
         }
         check_http(&format!("{path}.http"), http, spec, report);
+        upstream_auth::check_upstream(path, config, spec, report);
     }
 }
 

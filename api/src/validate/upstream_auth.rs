@@ -1,9 +1,19 @@
 //! What upstreams are shown instead of the caller's credential.
 
 use super::{Report, access, headers, url};
-use crate::core::service::spec::config::http::{
-    Auth,
-    auth::{self, workload_identity::Type as Cloud},
+use crate::core::service::{
+    Spec,
+    spec::{
+        Config,
+        config::{
+            Type as Protocol,
+            http::{
+                Auth,
+                auth::{self, workload_identity::Type as Cloud},
+            },
+            upstream,
+        },
+    },
 };
 
 const SCOPES_MAX: usize = 64;
@@ -16,7 +26,7 @@ pub(super) fn check(path: &str, auth: &Auth, report: &mut Report) {
         report.plain_name(&format!("{path}.{member}.fromSecret"), name.map_or("", String::as_str));
     };
     match &auth.r#type {
-        None => report.add(path, "needs one of bearer, basic, custom, oauth2ClientCredentials, sigv4, googleServiceAccount, workloadIdentity"),
+        None => report.add(path, "needs one of bearer, basic, custom, oauth2ClientCredentials, sigv4, userToken, googleServiceAccount, workloadIdentity"),
         Some(auth::Type::Bearer(bearer)) => match &bearer.r#type {
             Some(auth::bearer::Type::FromSecretEval(text)) => eval(&format!("{path}.bearer"), text, report),
             Some(auth::bearer::Type::FromSecret(name)) => secret("bearer", Some(name)),
@@ -61,6 +71,12 @@ pub(super) fn check(path: &str, auth: &Auth, report: &mut Report) {
             let parts = [("accessKeyID", &key.access_key_id), ("region", &key.region), ("service", &key.service)];
             signature_parts(&format!("{path}.sigv4"), &parts, report);
         }
+        Some(auth::Type::UserToken(client)) => {
+            if let Some(name) = &client.client_secret {
+                secret("userToken.clientSecret", Some(&name.from_secret));
+            }
+            user_token(&format!("{path}.userToken"), client, report);
+        }
         Some(auth::Type::GoogleServiceAccount(account)) => {
             secret("googleServiceAccount", Some(&account.from_secret));
             scopes(&format!("{path}.googleServiceAccount"), &account.scopes, report);
@@ -103,6 +119,49 @@ fn client_credentials(path: &str, client: &auth::OAuth2ClientCredentials, report
         report.add(&format!("{path}.tokenURL"), message);
     }
     scopes(path, &client.scopes, report);
+}
+
+fn user_token(path: &str, client: &auth::UserToken, report: &mut Report) {
+    client_id(path, &client.client_id, report);
+    scopes(path, &client.scopes, report);
+    let endpoints = [
+        ("authorizationURL", &client.authorization_url),
+        ("tokenURL", &client.token_url),
+        ("revocationURL", &client.revocation_url),
+    ];
+    let is_explicit = endpoints.iter().any(|(_, text)| !text.is_empty());
+    for (member, text) in endpoints {
+        if is_explicit
+            && (member != "revocationURL" || !text.is_empty())
+            && let Err(message) = url::protected(text)
+        {
+            report.add(&format!("{path}.{member}"), message);
+        }
+    }
+    let fault = match url::protected(&client.issuer_url) {
+        _ if client.issuer_url.is_empty() => return,
+        _ if is_explicit => "set either this, or `authorizationURL` and `tokenURL`".to_owned(),
+        Ok(url) if url.query().is_none() => return,
+        Ok(_) => "an issuer has no query".to_owned(),
+        Err(message) => message,
+    };
+    report.add(&format!("{path}.issuerURL"), fault);
+}
+
+/// Checks what a configuration needs so that its credential reaches only the upstream that it is meant for.
+pub(super) fn check_upstream(path: &str, config: &Config, spec: &Spec, report: &mut Report) {
+    let Some(Protocol::Http(http)) = &config.r#type else { return };
+    if let Some(auth::Type::UserToken(_)) = http.auth.as_ref().and_then(|auth| auth.r#type.as_ref()) {
+        let path = format!("{path}.http.auth.userToken");
+        if spec.is_anonymous {
+            report.add(&path, "an anonymous Service has no User whose token it could send");
+        }
+        // A parent may leave the upstream to its children.
+        let kind = config.upstream.as_ref().and_then(|upstream| upstream.r#type.as_ref());
+        if !matches!(kind, None | Some(upstream::Type::Url(_))) {
+            report.add(&path, "needs `upstream.url`: a person agrees to one upstream");
+        }
+    }
 }
 
 fn client_id(path: &str, id: &str, report: &mut Report) {

@@ -66,6 +66,24 @@ pub fn token_endpoint(text: &str) -> Result<Url, String> {
     }
 }
 
+/// A URL to which a person's or the node's own token may be sent: https, or http within this machine.
+///
+/// # Errors
+/// What is wrong with it, in a sentence.
+pub fn protected(text: &str) -> Result<Url, String> {
+    let (url, _) = strict(text)?;
+    let is_loopback = match url.host() {
+        Some(url::Host::Ipv4(address)) => address.is_loopback(),
+        Some(url::Host::Ipv6(address)) => address.is_loopback(),
+        _ => url.host_str() == Some("localhost"),
+    };
+    match url.scheme() {
+        "https" => Ok(url),
+        "http" if is_loopback => Ok(url),
+        _ => Err("expected an https URL".to_owned()),
+    }
+}
+
 /// A URL that has one reading, and what it has after host and port.
 pub(super) fn strict(text: &str) -> Result<(Url, &str), String> {
     if text.is_empty() {

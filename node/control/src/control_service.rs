@@ -77,6 +77,14 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(api::UnlinkUserResponse {}))
     }
 
+    async fn list_connections(&self, _: Request<api::ListConnectionsRequest>) -> Result<Response<api::ListConnectionsResponse>, Status> {
+        Err(Status::unimplemented("ListConnections"))
+    }
+
+    async fn delete_connections(&self, _: Request<api::DeleteConnectionsRequest>) -> Result<Response<api::DeleteConnectionsResponse>, Status> {
+        Err(Status::unimplemented("DeleteConnections"))
+    }
+
     async fn get_cluster(&self, request: Request<GetClusterRequest>) -> Result<Response<api::Cluster>, Status> {
         actor(&request, SERVICE, "GetCluster")?;
         Ok(Response::new(nodes::cluster(&self.0).await))

@@ -143,6 +143,20 @@ impl control::control_service_server::ControlService for Cluster {
         Ok(Response::new(control::SetLockResponse { index: u64::from(changed) * 7 }))
     }
 
+    async fn list_connections(
+        &self,
+        _: Request<control::ListConnectionsRequest>,
+    ) -> Result<Response<control::ListConnectionsResponse>, Status> {
+        Err(Status::unimplemented("ListConnections"))
+    }
+
+    async fn delete_connections(
+        &self,
+        _: Request<control::DeleteConnectionsRequest>,
+    ) -> Result<Response<control::DeleteConnectionsResponse>, Status> {
+        Err(Status::unimplemented("DeleteConnections"))
+    }
+
     async fn get_cluster(
         &self,
         request: Request<control::GetClusterRequest>,
