@@ -584,6 +584,11 @@ pub mod service {
         /// How callers prove who they are.
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Authentication {
+            /// IdentityProviders of type `oidcIdentityToken` whose JWTs count as bearer tokens here. At most 16.
+            #[prost(string, repeated, tag = "1")]
+            pub bearer_providers: ::prost::alloc::vec::Vec<
+                ::prost::alloc::string::String,
+            >,
             /// Accepts a token or key as the password of HTTP Basic, for git, pip and docker. Default: false.
             #[prost(bool, tag = "2")]
             pub allow_basic: bool,
@@ -13723,6 +13728,10 @@ pub mod identity_provider {
         /// Groups that people get at each log-in and recheck. The provider's groups count in no other way. At most 1000.
         #[prost(message, repeated, tag = "10002")]
         pub group_rules: ::prost::alloc::vec::Vec<spec::GroupRule>,
+        /// Only with `oidcIdentityToken`: the User of a token whose `sub` no User has among its `identities`. The first rule
+        /// whose condition is true says. At most 128.
+        #[prost(message, repeated, tag = "10003")]
+        pub user_rules: ::prost::alloc::vec::Vec<spec::UserRule>,
         /// Domains whose addresses count as verified where the provider doesn't say. At most 100.
         #[prost(string, repeated, tag = "10004")]
         pub trusted_email_domains: ::prost::alloc::vec::Vec<
@@ -13770,6 +13779,37 @@ pub mod identity_provider {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.IdentityProvider.Spec.GroupRule".into()
+            }
+        }
+        /// A condition, and the User of a token for which it is true. Exactly one of `user` and `emailEval`.
+        #[derive(Clone, PartialEq, ::prost::Message)]
+        pub struct UserRule {
+            /// Over `ctx.assertionMap`. Required.
+            #[prost(message, optional, tag = "1")]
+            pub condition: ::core::option::Option<super::super::Condition>,
+            #[prost(oneof = "user_rule::Type", tags = "2, 3")]
+            pub r#type: ::core::option::Option<user_rule::Type>,
+        }
+        /// Nested message and enum types in `UserRule`.
+        pub mod user_rule {
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+            pub enum Type {
+                /// Name of a User that exists.
+                #[prost(string, tag = "2")]
+                User(::prost::alloc::string::String),
+                /// A CEL expression over `ctx.assertionMap` that gives the User's `email`. Needs `isBearerOnly`.
+                #[prost(string, tag = "3")]
+                EmailEval(::prost::alloc::string::String),
+            }
+        }
+        impl ::prost::Name for UserRule {
+            const NAME: &'static str = "UserRule";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.IdentityProvider.Spec.UserRule".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.IdentityProvider.Spec.UserRule".into()
             }
         }
         /// An OAuth app of GitHub. The identifier is the login.
@@ -13946,17 +13986,44 @@ pub mod identity_provider {
         /// An issuer of signed tokens (JWT) for programs.
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct OidcIdentityToken {
-            /// What tokens must say in `iss`. At most 2048 bytes. Not with `issuerURL`, which it then is.
+            /// What tokens must say in `iss`. At most 2048 bytes. Only with `jwksURL` and `jwksContent`.
             #[prost(string, tag = "4")]
             pub issuer: ::prost::alloc::string::String,
             /// What tokens must say in `aud`. At most 512 bytes. Default: `<https://<domain>`.>
             #[prost(string, tag = "5")]
             pub audience: ::prost::alloc::string::String,
-            #[prost(oneof = "oidc_identity_token::Type", tags = "1, 2, 3")]
+            /// The claim that must have the audience. At most 256 bytes. Default: `aud`.
+            #[prost(string, tag = "10001")]
+            pub audience_claim: ::prost::alloc::string::String,
+            /// The longest life of a Session that a token starts; at least 1 minute. Default: 1 hour.
+            #[prost(message, optional, tag = "10002")]
+            pub session_duration: ::core::option::Option<
+                super::super::super::super::meta::v1::Duration,
+            >,
+            /// Its tokens never start a Session, and count only on Services that list it in `bearerProviders`. They may then
+            /// stand for HUMAN Users too. Default: false.
+            #[prost(bool, tag = "10003")]
+            pub is_bearer_only: bool,
+            #[prost(oneof = "oidc_identity_token::Type", tags = "1, 2, 3, 10000")]
             pub r#type: ::core::option::Option<oidc_identity_token::Type>,
         }
         /// Nested message and enum types in `OIDCIdentityToken`.
         pub mod oidc_identity_token {
+            /// The service accounts of the Kubernetes cluster in which the nodes run.
+            #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Kubernetes {}
+            impl ::prost::Name for Kubernetes {
+                const NAME: &'static str = "Kubernetes";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.IdentityProvider.Spec.OIDCIdentityToken.Kubernetes"
+                        .into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.IdentityProvider.Spec.OIDCIdentityToken.Kubernetes"
+                        .into()
+                }
+            }
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
             pub enum Type {
                 /// The issuer's https URL, where its keys are found by discovery.
@@ -13968,6 +14035,9 @@ pub mod identity_provider {
                 /// The issuer's keys themselves: JSON of at most 256 KiB. Needs `issuer`.
                 #[prost(string, tag = "3")]
                 JwksContent(::prost::alloc::string::String),
+                /// Reads issuer and keys from the API server of the nodes' own cluster.
+                #[prost(message, tag = "10000")]
+                Kubernetes(Kubernetes),
             }
         }
         impl ::prost::Name for OidcIdentityToken {
@@ -14131,7 +14201,7 @@ pub mod identity_provider {
             /// A provider that speaks SAML 2.0.
             #[prost(message, tag = "7")]
             Saml(Saml),
-            /// An issuer of tokens for programs, e.g. of a CI system or of Kubernetes. WORKLOAD Users only.
+            /// An issuer of tokens for programs, e.g. of a CI system or of Kubernetes. The identifier is `sub`.
             #[prost(message, tag = "8")]
             OidcIdentityToken(OidcIdentityToken),
         }
@@ -16722,6 +16792,9 @@ pub struct RequestContext {
     /// Who would serve the request. Set only when Policies decide again, for each connected Session that serves the upstream.
     #[prost(message, optional, tag = "10000")]
     pub upstream: ::core::option::Option<request_context::Upstream>,
+    /// The claims of the caller's JWT, if one of the Service's `bearerProviders` has issued it; otherwise empty.
+    #[prost(message, optional, tag = "10001")]
+    pub claims: ::core::option::Option<::prost_types::Struct>,
 }
 /// Nested message and enum types in `RequestContext`.
 pub mod request_context {
@@ -18920,7 +18993,7 @@ impl ::prost::Name for AuthenticatorList {
 pub struct LoginContext {}
 /// Nested message and enum types in `LoginContext`.
 pub mod login_context {
-    /// For `admission`, `groupRules` and `aalRules`.
+    /// For `admission`, `groupRules`, `userRules` and `aalRules`.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Assertion {
         /// The provider's claims about the person.

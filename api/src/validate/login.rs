@@ -12,6 +12,7 @@ use crate::{
 
 /// Each adds three redirects to a log-in, and Chromium follows 19.
 const ALSO_MAX: usize = 3;
+const BEARER_PROVIDERS_MAX: usize = 16;
 const IDENTITIES_MAX: usize = 100;
 const RULES_MAX: usize = 256;
 const DEVICES_MAX: u32 = 1000;
@@ -27,6 +28,17 @@ pub(super) fn service(spec: &service::Spec, report: &mut Report) {
     }
     if block.allow_o_auth_clients && !spec.is_public {
         report.add("spec.authentication.allowOAuthClients", "OAuth clients have no tunnel; set `isPublic`");
+    }
+    if report.count("spec.authentication.bearerProviders", block.bearer_providers.len(), BEARER_PROVIDERS_MAX) {
+        for (index, provider) in block.bearer_providers.iter().enumerate() {
+            report.plain_name(&format!("spec.authentication.bearerProviders[{index}]"), provider);
+        }
+    }
+    if !block.bearer_providers.is_empty() && !spec.is_public {
+        report.add(
+            "spec.authentication.bearerProviders",
+            "needs `isPublic`: other Services are only for connected clients",
+        );
     }
     at_least_a_minute("spec.authentication.maxAge", block.max_age.as_ref(), report);
     if report.count("spec.authentication.alsoLogInTo", block.also_log_in_to.len(), ALSO_MAX) {
@@ -121,7 +133,7 @@ pub(super) fn rules<'r>(
     }
 }
 
-fn at_least_a_minute(path: &str, time: Option<&Duration>, report: &mut Report) {
+pub(super) fn at_least_a_minute(path: &str, time: Option<&Duration>, report: &mut Report) {
     values::check_duration(path, time, report);
     if time.and_then(duration::to_std).is_some_and(|time| time < Time::from_secs(60)) {
         report.add(path, "at least 1 minute");

@@ -4,7 +4,7 @@ use super::{Report, access, hostnames, service, url};
 use crate::{
     core::identity_provider::{
         Spec,
-        spec::{Oidc, Type, group_rule},
+        spec::{Oidc, OidcIdentityToken, Type, group_rule, oidc_identity_token::Type as Keys, user_rule},
     },
     login,
 };
@@ -14,6 +14,8 @@ const GROUP_RULES_MAX: usize = 1000;
 const DOMAINS_MAX: usize = 100;
 const TEXT_BYTES_MAX: usize = 256;
 const URL_BYTES_MAX: usize = 2048;
+const AUDIENCE_BYTES_MAX: usize = 512;
+const JWKS_BYTES_MAX: usize = 256 << 10;
 /// The gateway sets these in the authorization request, or relies on their defaults.
 const OWN_PARAMETERS: [&str; 11] = [
     "client_id",
@@ -31,7 +33,7 @@ const OWN_PARAMETERS: [&str; 11] = [
 
 pub(super) fn check(spec: &Spec, report: &mut Report) {
     match &spec.r#type {
-        None => report.add("spec", "needs one of github, oidc"),
+        None => report.add("spec", "needs one of github, oidc, oidcIdentityToken"),
         Some(Type::Oidc(block)) => {
             client("spec.oidc", spec, report);
             oidc(block, spec, report);
@@ -42,7 +44,14 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
                 https_url("spec.github.url", &block.url, report);
             }
         }
-        Some(Type::Saml(_) | Type::OidcIdentityToken(_)) => {}
+        Some(Type::OidcIdentityToken(block)) => {
+            identity_token(block, spec, report);
+            user_rules(block, spec, report);
+        }
+        Some(Type::Saml(_)) => {}
+    }
+    if !spec.user_rules.is_empty() && !matches!(spec.r#type, Some(Type::OidcIdentityToken(_))) {
+        report.add("spec.userRules", "needs `oidcIdentityToken`; people are found by their identity or address");
     }
     report.length("spec.displayName", &spec.display_name, TEXT_BYTES_MAX);
     if spec.display_name.chars().any(char::is_control) {
@@ -89,20 +98,82 @@ fn https_url(path: &str, text: &str, report: &mut Report) -> Option<::url::Url> 
     None
 }
 
-fn oidc(block: &Oidc, spec: &Spec, report: &mut Report) {
-    if let Some(url) = https_url("spec.oidc.issuerURL", &block.issuer_url, report) {
-        let tenant = url.path().split('/').nth(1).unwrap_or_default();
-        let is_entra = url.host_str().is_some_and(|host| host.starts_with("login.microsoftonline."));
-        if is_entra && matches!(tenant, "common" | "organizations" | "consumers") {
-            let host = url.host_str().unwrap_or_default();
-            let message =
-                format!("`{tenant}` admits any organization; use your tenant's URL, https://{host}/TENANT-ID/v2.0");
-            report.add("spec.oidc.issuerURL", message);
-        }
-        if url.path().contains("/.well-known/") {
-            report.add("spec.oidc.issuerURL", "leave out `/.well-known/…`");
+fn issuer_url(path: &str, text: &str, report: &mut Report) {
+    let Some(url) = https_url(path, text, report) else { return };
+    let (host, tenant) = (url.host_str().unwrap_or_default(), url.path().split('/').nth(1).unwrap_or_default());
+    if host.starts_with("login.microsoftonline.") && matches!(tenant, "common" | "organizations" | "consumers") {
+        report.add(
+            path,
+            format!("`{tenant}` admits any organization; use your tenant's URL, https://{host}/TENANT-ID/v2.0"),
+        );
+    }
+    if url.path().contains("/.well-known/") {
+        report.add(path, "leave out `/.well-known/…`");
+    }
+}
+
+/// The control plane reads the keys of `jwksContent`.
+fn identity_token(block: &OidcIdentityToken, spec: &Spec, report: &mut Report) {
+    let at = |field: &str| format!("spec.oidcIdentityToken.{field}");
+    match &block.r#type {
+        Some(Keys::IssuerUrl(url)) => issuer_url(&at("issuerURL"), url, report),
+        Some(Keys::JwksUrl(url)) => _ = https_url(&at("jwksURL"), url, report),
+        Some(Keys::JwksContent(text)) => access::expression(&at("jwksContent"), text, JWKS_BYTES_MAX, report),
+        Some(Keys::Kubernetes(_)) => {}
+        None => report.add("spec.oidcIdentityToken", "needs one of issuerURL, jwksURL, jwksContent, kubernetes"),
+    }
+    match (matches!(block.r#type, Some(Keys::JwksUrl(_) | Keys::JwksContent(_))), block.issuer.is_empty()) {
+        (true, true) => report.add(&at("issuer"), "missing: what the tokens have in `iss`"),
+        (false, false) => report.add(&at("issuer"), "needs `jwksURL` or `jwksContent`; otherwise it is discovered"),
+        _ => report.length(&at("issuer"), &block.issuer, URL_BYTES_MAX),
+    }
+    report.length(&at("audience"), &block.audience, AUDIENCE_BYTES_MAX);
+    report.length(&at("audienceClaim"), &block.audience_claim, TEXT_BYTES_MAX);
+    if block.audience_claim == "iss" {
+        report.add(&at("audienceClaim"), "`iss` is the same in all of an issuer's tokens, whoever they are for");
+    }
+    super::login::at_least_a_minute(&at("sessionDuration"), block.session_duration.as_ref(), report);
+    if block.is_bearer_only && block.session_duration.is_some() {
+        report.add(&at("sessionDuration"), "with `isBearerOnly`, no token starts a Session");
+    }
+    if spec.tls.is_some() && matches!(block.r#type, Some(Keys::JwksContent(_) | Keys::Kubernetes(_))) {
+        report.add("spec.tls", "needs `issuerURL` or `jwksURL`");
+    }
+    let for_people = [
+        ("createUsers", spec.create_users),
+        ("groupRules", !spec.group_rules.is_empty()),
+        ("trustedEmailDomains", !spec.trusted_email_domains.is_empty()),
+    ];
+    for (field, _) in for_people.into_iter().filter(|(_, is_set)| *is_set) {
+        report.add(&format!("spec.{field}"), "is for the log-in of people, and needs `oidc` or `github`");
+    }
+}
+
+fn user_rules(block: &OidcIdentityToken, spec: &Spec, report: &mut Report) {
+    if !report.count("spec.userRules", spec.user_rules.len(), RULES_MAX) {
+        return;
+    }
+    for (index, rule) in spec.user_rules.iter().enumerate() {
+        let path = format!("spec.userRules[{index}]");
+        access::condition(&format!("{path}.condition"), rule.condition.as_ref(), report);
+        match &rule.r#type {
+            Some(user_rule::Type::User(user)) => report.plain_name(&format!("{path}.user"), user),
+            Some(user_rule::Type::EmailEval(text)) => {
+                let path = format!("{path}.emailEval");
+                access::expression(&path, text, access::EXPRESSION_BYTES_MAX, report);
+                if !block.is_bearer_only {
+                    report.add(&path, "needs `isBearerOnly`: a person's access token must not start a Session");
+                } else if spec.disable_email_as_identity {
+                    report.add(&path, "contradicts `disableEmailAsIdentity`");
+                }
+            }
+            None => report.add(&path, "needs one of user, emailEval"),
         }
     }
+}
+
+fn oidc(block: &Oidc, spec: &Spec, report: &mut Report) {
+    issuer_url("spec.oidc.issuerURL", &block.issuer_url, report);
     if report.count("spec.oidc.scopes", block.scopes.len(), 32) {
         for (index, scope) in block.scopes.iter().enumerate() {
             if !(1..=128).contains(&scope.len()) || !scope.bytes().all(|byte| byte.is_ascii_graphic()) {

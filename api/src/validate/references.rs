@@ -2,7 +2,7 @@
 
 use prost_reflect::{DynamicMessage, Value};
 
-use crate::{Kind, Object, login, name};
+use crate::{Kind, Object, core::identity_provider::spec::user_rule, login, name};
 
 /// A name that must exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +49,18 @@ pub fn references(object: &Object) -> Vec<Reference> {
         Object::IdentityProvider(provider) => {
             for (index, rule) in provider.spec.iter().flat_map(|spec| &spec.group_rules).enumerate() {
                 add(&mut list, &format!("spec.groupRules[{index}].group"), Kind::Group, &rule.group);
+            }
+            for (index, rule) in provider.spec.iter().flat_map(|spec| &spec.user_rules).enumerate() {
+                if let Some(user_rule::Type::User(user)) = &rule.r#type {
+                    add(&mut list, &format!("spec.userRules[{index}].user"), Kind::User, user);
+                }
+            }
+        }
+        Object::Service(service) => {
+            let blocks = service.spec.iter().filter_map(|spec| spec.authentication.as_ref());
+            for (index, provider) in blocks.flat_map(|block| &block.bearer_providers).enumerate() {
+                let path = format!("spec.authentication.bearerProviders[{index}]");
+                add(&mut list, &path, Kind::IdentityProvider, provider);
             }
         }
         Object::Credential(credential) => {

@@ -39,7 +39,6 @@ const FEATURES: &[(&str, &str)] = &[
         "IdentityProvider.Spec.saml",
         "log-ins with SAML (use the provider's OpenID Connect, or Keycloak as a broker) are",
     ),
-    ("IdentityProvider.Spec.oidcIdentityToken", "log-ins with assertions of an OpenID provider are"),
     ("ClusterConfig.Spec.ingress", "settings of the ingress are"),
     ("ClusterConfig.Spec.gateway", "cluster-wide settings of tunnels (each node has `tunnelListen`) are"),
     ("ClusterConfig.Spec.dns", "cluster-wide settings of DNS (each node has `tunnelResolvers`) are"),
