@@ -3069,20 +3069,25 @@ pub mod service {
                     /// Looks for patterns in requests and results.
                     #[derive(Clone, PartialEq, ::prost::Message)]
                     pub struct Guardrail {
-                        /// What is inspected.
+                        /// What is inspected. Default: REQUEST.
                         #[prost(enumeration = "guardrail::Leg", tag = "1")]
                         pub leg: i32,
-                        /// Which parts are inspected.
+                        /// Which parts are inspected. Default: TOOL_ARGUMENTS and TOOL_RESULTS.
                         #[prost(enumeration = "guardrail::Scope", repeated, tag = "2")]
                         pub scopes: ::prost::alloc::vec::Vec<i32>,
-                        /// What is looked for.
+                        /// What is looked for. At most 64. Required, unless there is `external`.
                         #[prost(message, repeated, tag = "3")]
                         pub patterns: ::prost::alloc::vec::Vec<
                             super::super::llm::plugin::guardrail::Pattern,
                         >,
-                        /// What a refused caller is told.
+                        /// What a refused caller is told, after the plugin's name. At most 1024 bytes.
                         #[prost(string, tag = "4")]
                         pub deny_message: ::prost::alloc::string::String,
+                        /// A service that judges the texts, after the patterns.
+                        #[prost(message, optional, tag = "10001")]
+                        pub external: ::core::option::Option<
+                            super::super::llm::plugin::guardrail::External,
+                        >,
                     }
                     /// Nested message and enum types in `Guardrail`.
                     pub mod guardrail {
@@ -3100,7 +3105,7 @@ pub mod service {
                         )]
                         #[repr(i32)]
                         pub enum Leg {
-                            /// Not chosen.
+                            /// Not chosen: REQUEST.
                             Unset = 0,
                             /// The request.
                             Request = 1,
@@ -3149,7 +3154,7 @@ pub mod service {
                         )]
                         #[repr(i32)]
                         pub enum Scope {
-                            /// Not chosen.
+                            /// Not chosen: TOOL_ARGUMENTS and TOOL_RESULTS.
                             Unset = 0,
                             /// Arguments of tool calls.
                             ToolArguments = 1,
@@ -4413,28 +4418,31 @@ pub mod service {
                     /// Looks for patterns in requests and responses.
                     #[derive(Clone, PartialEq, ::prost::Message)]
                     pub struct Guardrail {
-                        /// What is inspected.
+                        /// What is inspected. Default: REQUEST.
                         #[prost(enumeration = "guardrail::Leg", tag = "1")]
                         pub leg: i32,
-                        /// Which parts are inspected.
+                        /// Which parts of a request are inspected; a response is inspected whole. Default: CONTENT.
                         #[prost(enumeration = "guardrail::Scope", repeated, tag = "2")]
                         pub scopes: ::prost::alloc::vec::Vec<i32>,
-                        /// What is looked for.
+                        /// What is looked for. At most 64. Required, unless there is `external`.
                         #[prost(message, repeated, tag = "3")]
                         pub patterns: ::prost::alloc::vec::Vec<guardrail::Pattern>,
-                        /// What a refused caller is told.
+                        /// What a refused caller is told, after the plugin's name. At most 1024 bytes.
                         #[prost(string, tag = "4")]
                         pub deny_message: ::prost::alloc::string::String,
+                        /// A service that judges the texts, after the patterns.
+                        #[prost(message, optional, tag = "10001")]
+                        pub external: ::core::option::Option<guardrail::External>,
                     }
                     /// Nested message and enum types in `Guardrail`.
                     pub mod guardrail {
                         /// What is looked for, and what happens to it.
                         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                         pub struct Pattern {
-                            /// What happens to a match.
+                            /// What happens to a match. Default: DENY.
                             #[prost(enumeration = "pattern::Action", tag = "4")]
                             pub action: i32,
-                            /// The text that takes its place.
+                            /// The text that takes its place. Required with REPLACE.
                             #[prost(message, optional, tag = "5")]
                             pub replace: ::core::option::Option<pattern::Replace>,
                             #[prost(oneof = "pattern::Match", tags = "1, 2, 3")]
@@ -4445,7 +4453,7 @@ pub mod service {
                             /// Keys and tokens of known forms.
                             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                             pub struct Secrets {
-                                /// Names of forms that aren't looked for.
+                                /// Names of forms that aren't looked for, like `jwt`. At most 64.
                                 #[prost(string, repeated, tag = "1")]
                                 pub exclude_rules: ::prost::alloc::vec::Vec<
                                     ::prost::alloc::string::String,
@@ -4473,7 +4481,7 @@ pub mod service {
                             pub mod replace {
                                 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                                 pub enum Type {
-                                    /// The text, as written.
+                                    /// The text, as written. At most 256 bytes.
                                     #[prost(string, tag = "1")]
                                     Value(::prost::alloc::string::String),
                                     /// A CEL expression over `ctx` that makes it.
@@ -4510,7 +4518,7 @@ pub mod service {
                             )]
                             #[repr(i32)]
                             pub enum Type {
-                                /// Not chosen.
+                                /// Not chosen; refused.
                                 Unset = 0,
                                 /// E-mail addresses.
                                 Email = 1,
@@ -4563,11 +4571,11 @@ pub mod service {
                             )]
                             #[repr(i32)]
                             pub enum Action {
-                                /// Not chosen.
+                                /// Not chosen: DENY.
                                 Unset = 0,
-                                /// The request is refused.
+                                /// The request or response is refused.
                                 Deny = 1,
-                                /// A placeholder replaces it.
+                                /// A placeholder like `\[REDACTED:email\]` replaces it.
                                 Redact = 2,
                                 /// It is removed.
                                 Strip = 3,
@@ -4604,7 +4612,7 @@ pub mod service {
                             }
                             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                             pub enum Match {
-                                /// A regular expression.
+                                /// A regular expression in the syntax of RE2. At most 1024 bytes.
                                 #[prost(string, tag = "1")]
                                 Regex(::prost::alloc::string::String),
                                 /// A kind of personal data.
@@ -4627,6 +4635,135 @@ pub mod service {
                                     .into()
                             }
                         }
+                        /// A moderation service.
+                        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                        pub struct External {
+                            /// The named configuration that has its `upstream`, `tls`, `auth` and `header`. Required.
+                            #[prost(string, tag = "1")]
+                            pub config: ::prost::alloc::string::String,
+                            /// How it is asked. Required.
+                            #[prost(enumeration = "external::Format", tag = "2")]
+                            pub format: i32,
+                            /// How long a verdict may take. At most 1 minute. Default: 5 seconds.
+                            #[prost(message, optional, tag = "3")]
+                            pub timeout: ::core::option::Option<
+                                super::super::super::super::super::super::super::super::meta::v1::Duration,
+                            >,
+                            /// What happens without a verdict. Default: DENY.
+                            #[prost(enumeration = "external::OnError", tag = "4")]
+                            pub on_error: i32,
+                            /// A model's stream is judged and released in pieces of so many characters. At most 100000. Default: 2000.
+                            #[prost(uint32, tag = "5")]
+                            pub chunk: u32,
+                            /// Judges a request while the model works on it. A denied text has then reached the provider. Default: false.
+                            #[prost(bool, tag = "6")]
+                            pub parallel: bool,
+                        }
+                        /// Nested message and enum types in `External`.
+                        pub mod external {
+                            /// How it is asked.
+                            #[derive(
+                                Clone,
+                                Copy,
+                                Debug,
+                                PartialEq,
+                                Eq,
+                                Hash,
+                                PartialOrd,
+                                Ord,
+                                ::prost::Enumeration
+                            )]
+                            #[repr(i32)]
+                            pub enum Format {
+                                /// Not chosen; refused.
+                                Unset = 0,
+                                /// OpenAI's `POST /v1/moderations`. A flagged text is denied.
+                                OpenaiModeration = 1,
+                                /// The gateway's own JSON, posted to the URL. The service allows, denies or replaces the texts.
+                                Webhook = 2,
+                            }
+                            impl Format {
+                                /// String value of the enum field names used in the ProtoBuf definition.
+                                ///
+                                /// The values are not transformed in any way and thus are considered stable
+                                /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+                                pub fn as_str_name(&self) -> &'static str {
+                                    match self {
+                                        Self::Unset => "FORMAT_UNSET",
+                                        Self::OpenaiModeration => "OPENAI_MODERATION",
+                                        Self::Webhook => "WEBHOOK",
+                                    }
+                                }
+                                /// Creates an enum from field names used in the ProtoBuf definition.
+                                pub fn from_str_name(
+                                    value: &str,
+                                ) -> ::core::option::Option<Self> {
+                                    match value {
+                                        "FORMAT_UNSET" => Some(Self::Unset),
+                                        "OPENAI_MODERATION" => Some(Self::OpenaiModeration),
+                                        "WEBHOOK" => Some(Self::Webhook),
+                                        _ => None,
+                                    }
+                                }
+                            }
+                            /// What happens without a verdict.
+                            #[derive(
+                                Clone,
+                                Copy,
+                                Debug,
+                                PartialEq,
+                                Eq,
+                                Hash,
+                                PartialOrd,
+                                Ord,
+                                ::prost::Enumeration
+                            )]
+                            #[repr(i32)]
+                            pub enum OnError {
+                                /// Not chosen: DENY.
+                                Unset = 0,
+                                /// The caller gets an error.
+                                Deny = 1,
+                                /// The texts go on, and the access record says so.
+                                Allow = 2,
+                            }
+                            impl OnError {
+                                /// String value of the enum field names used in the ProtoBuf definition.
+                                ///
+                                /// The values are not transformed in any way and thus are considered stable
+                                /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+                                pub fn as_str_name(&self) -> &'static str {
+                                    match self {
+                                        Self::Unset => "ON_ERROR_UNSET",
+                                        Self::Deny => "DENY",
+                                        Self::Allow => "ALLOW",
+                                    }
+                                }
+                                /// Creates an enum from field names used in the ProtoBuf definition.
+                                pub fn from_str_name(
+                                    value: &str,
+                                ) -> ::core::option::Option<Self> {
+                                    match value {
+                                        "ON_ERROR_UNSET" => Some(Self::Unset),
+                                        "DENY" => Some(Self::Deny),
+                                        "ALLOW" => Some(Self::Allow),
+                                        _ => None,
+                                    }
+                                }
+                            }
+                        }
+                        impl ::prost::Name for External {
+                            const NAME: &'static str = "External";
+                            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                            fn full_name() -> ::prost::alloc::string::String {
+                                "octelium.api.main.core.v1.Service.Spec.Config.LLM.Plugin.Guardrail.External"
+                                    .into()
+                            }
+                            fn type_url() -> ::prost::alloc::string::String {
+                                "/octelium.api.main.core.v1.Service.Spec.Config.LLM.Plugin.Guardrail.External"
+                                    .into()
+                            }
+                        }
                         /// What is inspected.
                         #[derive(
                             Clone,
@@ -4641,7 +4778,7 @@ pub mod service {
                         )]
                         #[repr(i32)]
                         pub enum Leg {
-                            /// Not chosen.
+                            /// Not chosen: REQUEST.
                             Unset = 0,
                             /// The request.
                             Request = 1,
@@ -4690,9 +4827,9 @@ pub mod service {
                         )]
                         #[repr(i32)]
                         pub enum Scope {
-                            /// Not chosen.
+                            /// Not chosen: CONTENT.
                             Unset = 0,
-                            /// Messages.
+                            /// Messages, with reasoning and the arguments of tool calls.
                             Content = 1,
                             /// The system prompt.
                             Instructions = 2,
@@ -8327,7 +8464,7 @@ pub mod session {
             /// The provider's URL when it vouched. The Session stops if that changes.
             #[prost(string, tag = "6")]
             pub issuer: ::prost::alloc::string::String,
-            /// When the provider last sent their browser back.
+            /// When the provider last vouched for them, if it didn't tell when they had logged in there.
             #[prost(message, optional, tag = "7")]
             pub vouched_at: ::core::option::Option<::prost_types::Timestamp>,
         }
@@ -12302,6 +12439,8 @@ pub mod access_log {
                 >,
                 #[prost(message, repeated, tag = "10006")]
                 pub warnings: ::prost::alloc::vec::Vec<mcp::Warning>,
+                #[prost(message, repeated, tag = "10007")]
+                pub guardrails: ::prost::alloc::vec::Vec<llm::Guardrail>,
             }
             /// Nested message and enum types in `MCP`.
             pub mod mcp {

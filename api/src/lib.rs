@@ -7,6 +7,7 @@ pub mod descriptor;
 pub mod duration;
 #[cfg(feature = "explain")]
 pub mod explain;
+pub mod guard;
 pub mod json;
 pub mod kind;
 pub mod kubernetes;

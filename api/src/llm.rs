@@ -28,13 +28,14 @@ pub fn is_chosen(spec: &Spec, name: &str) -> bool {
     rules.any(|rule| matches!(&rule.r#type, Some(rule::Type::ConfigName(chosen)) if chosen == name))
 }
 
-/// Whether an expression may make this block: it sets nothing that is read early or counts across requests.
+/// Whether an expression may make this block: it sets nothing that is read early, counts across requests or is costly to compile.
 pub fn may_be_generated(block: &Llm) -> bool {
-    let has_budget =
-        block.plugins.iter().any(|plugin| matches!(plugin.r#type, Some(llm::plugin::Type::TokenRateLimit(_))));
+    use llm::plugin::Type::{Guardrail, TokenRateLimit};
+    let has_lasting_plugin =
+        block.plugins.iter().any(|plugin| matches!(plugin.r#type, Some(TokenRateLimit(_) | Guardrail(_))));
     let is_early =
         block.protocol != 0 || block.limits.is_some() || block.prices.is_some() || !block.pass_through.is_empty();
-    block.models.is_empty() && !is_early && !has_budget
+    block.models.is_empty() && !is_early && !has_lasting_plugin
 }
 
 /// Whether a block has a cache of responses.

@@ -37,7 +37,14 @@ pub fn of_service(block: &Mcp) -> [(&'static str, bool); 5] {
 
 /// Whether an expression may make this block.
 pub fn may_be_generated(block: &Mcp) -> bool {
-    block.servers.is_empty() && of_service(block).iter().all(|(_, is_set)| !is_set)
+    block.servers.is_empty()
+        && !block.plugins.iter().any(is_guard)
+        && of_service(block).iter().all(|(_, is_set)| !is_set)
+}
+
+/// Whether a plugin is a `guardrail`, the only kind that `http.plugins` can't hold.
+pub(crate) fn is_guard(plugin: &mcp::Plugin) -> bool {
+    matches!(plugin.r#type, Some(mcp::plugin::Type::Guardrail(_)))
 }
 
 /// A configuration in either form, without its `servers`.
@@ -59,7 +66,7 @@ pub(crate) fn expand(mcp: &mut Box<Mcp>) -> Http {
         is_upstream_http2: std::mem::take(&mut mcp.is_upstream_http2),
         listen_http2: std::mem::take(&mut mcp.listen_http2),
         visibility: mcp.visibility.take().map(visibility),
-        plugins: mcp.plugins.drain(..).map(plugin).collect(),
+        plugins: mcp.plugins.iter().cloned().map(plugin).collect(),
         mcp: Some(std::mem::take(mcp)),
         ..Http::default()
     }
@@ -80,8 +87,10 @@ fn visibility(block: mcp::Visibility) -> http::Visibility {
     }
 }
 
+/// A guard leaves a disabled plugin in its place, so that positions in errors stay right.
 fn plugin(block: mcp::Plugin) -> http::Plugin {
     use {http::plugin::Type as To, mcp::plugin::Type as From};
+    let is_disabled = block.is_disabled || is_guard(&block);
     let kind = block.r#type.map(|kind| match kind {
         From::ExtProc(block) => To::ExtProc(block),
         From::Lua(block) => To::Lua(block),
@@ -89,9 +98,8 @@ fn plugin(block: mcp::Plugin) -> http::Plugin {
         From::RateLimit(block) => To::RateLimit(block),
         From::JsonSchema(block) => To::JsonSchema(block),
         From::Path(block) => To::Path(block),
-        // It is refused as unsupported, and needs no second error.
         From::Guardrail(_) => To::Direct(http::plugin::Direct::default()),
     });
-    let mcp::Plugin { name, is_disabled, phase, condition, .. } = block;
+    let mcp::Plugin { name, phase, condition, .. } = block;
     http::Plugin { name, is_disabled, phase, condition, r#type: kind, ..http::Plugin::default() }
 }

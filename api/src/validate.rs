@@ -15,6 +15,7 @@ mod cors;
 mod direct;
 mod endpoints;
 mod ext_proc;
+mod guard;
 mod headers;
 mod hostnames;
 mod identity;
@@ -107,6 +108,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 service::check(&expanded, &mut report);
                 llm::check(&expanded, &mut report);
                 mcp::check(&expanded, &mut report);
+                guard::check(&expanded, &mut report);
                 timeouts::check_targets(&expanded, &mut report);
                 crate::long_form::as_written(spec.mode(), &mut report.list[earlier..]);
                 llm::check_blocks(spec, &mut report);

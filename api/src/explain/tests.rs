@@ -72,7 +72,7 @@ fn what_is_not_served_is_said() {
         ("Service.spec.config.http", None),
         ("Service.spec.region", Some("regions are not supported yet")),
         // Below what isn't served nothing is, also what would be elsewhere.
-        ("Service.spec.config.mcp.plugins.guardrail.leg", Some("guardrails are not supported yet")),
+        ("Service.spec.config.llm.plugins.semanticRouter.minSimilarity", Some("semantic routing is not supported yet")),
         ("IdentityProvider.spec.displayName", None),
         ("Region.status.index", None),
         ("Service.spec", None),

@@ -294,6 +294,7 @@ fn check_plugins<'s>(
                 }
                 cache(&format!("{path}.semanticCache"), settings, report);
             }
+            Some(plugin::Type::Guardrail(_)) => {}
             Some(_) if is_checked => {}
             Some(_) => report
                 .add(&path, "`http.llm.plugins` has only the plugins for models; write this one into `http.plugins`"),

@@ -66,7 +66,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
             ("cors", block.cors.is_some()),
             ("visibility", block.visibility.is_some()),
             ("timeouts", block.timeouts.is_some()),
-            ("plugins", !block.plugins.is_empty()),
+            ("plugins", spec.mode() != Mode::Mcp && !block.plugins.iter().all(mcp::is_guard)),
             ("isUpstreamHTTP2", block.is_upstream_http2),
             ("listenHTTP2", block.listen_http2),
         ];
@@ -81,7 +81,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
         if !is_default && !is_inherited && named.contains(name) && !llm::is_chosen(spec, name) {
             let unused = [
                 ("servers", !block.servers.is_empty()),
-                ("plugins", is_short && !http.plugins.is_empty()),
+                ("plugins", !block.plugins.is_empty()),
                 ("visibility", is_short && http.visibility.is_some()),
             ];
             refuse(&unused, "has no effect in a server's configuration; write it beside `servers`");

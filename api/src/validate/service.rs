@@ -181,7 +181,8 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
             path != "spec.config"
                 && !crate::llm::is_chosen(spec, &config.name)
                 && (crate::llm::is_served(spec) && llm::targets(spec).contains(&*config.name)
-                    || crate::mcp::is_served(spec) && mcp::servers(spec).contains(&*config.name))
+                    || crate::mcp::is_served(spec) && mcp::servers(spec).contains(&*config.name)
+                    || super::guard::is_service(spec, &config.name))
         };
         let has_path = matches!(mode, Mode::Llm | Mode::Mcp) || is_target();
         let parse: url::Parse = if has_path { url::provider } else { url::upstream };

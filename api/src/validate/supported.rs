@@ -27,8 +27,6 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.Config.kubernetes", "Kubernetes upstreams are"),
     ("Service.Spec.Config.socks5", "SOCKS5 is"),
     ("Service.Spec.Config.rdp", "RDP is"),
-    ("Service.Spec.Config.MCP.Plugin.guardrail", "guardrails are"),
-    ("Service.Spec.Config.LLM.Plugin.guardrail", "guardrails are"),
     ("Service.Spec.Config.LLM.Plugin.SemanticCache.embedding", "semantic caches (this one is exact without it) are"),
     (
         "Service.Spec.Config.LLM.Plugin.SemanticCache.minSimilarity",
