@@ -399,6 +399,9 @@ pub mod user {
         /// When the User typed one-time codes in the last hour.
         #[prost(message, repeated, tag = "10001")]
         pub code_tries: ::prost::alloc::vec::Vec<::prost_types::Timestamp>,
+        /// At most one for each IdentityProvider.
+        #[prost(message, repeated, tag = "10002")]
+        pub provisions: ::prost::alloc::vec::Vec<status::Provision>,
     }
     /// Nested message and enum types in `Status`.
     pub mod status {
@@ -484,6 +487,105 @@ pub mod user {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.User.Status.Link".into()
+            }
+        }
+        /// What an IdentityProvider has said about the person by SCIM, as it wrote it.
+        #[derive(Clone, PartialEq, ::prost::Message)]
+        pub struct Provision {
+            /// The provider's name.
+            #[prost(string, tag = "1")]
+            pub identity_provider: ::prost::alloc::string::String,
+            /// Unique at that provider, in any case.
+            #[prost(string, tag = "2")]
+            pub user_name: ::prost::alloc::string::String,
+            /// The provider's ID of the person. It needn't be the subject of their log-ins.
+            #[prost(string, tag = "3")]
+            pub external_id: ::prost::alloc::string::String,
+            /// The name to show.
+            #[prost(string, tag = "4")]
+            pub display_name: ::prost::alloc::string::String,
+            /// The whole name.
+            #[prost(string, tag = "5")]
+            pub formatted_name: ::prost::alloc::string::String,
+            /// Given name.
+            #[prost(string, tag = "6")]
+            pub given_name: ::prost::alloc::string::String,
+            /// Family name.
+            #[prost(string, tag = "7")]
+            pub family_name: ::prost::alloc::string::String,
+            /// At most 16.
+            #[prost(message, repeated, tag = "8")]
+            pub emails: ::prost::alloc::vec::Vec<provision::Email>,
+            /// At most 1000.
+            #[prost(message, repeated, tag = "9")]
+            pub groups: ::prost::alloc::vec::Vec<provision::Group>,
+            /// Refuses the User, however it logs in.
+            #[prost(bool, tag = "10")]
+            pub is_deactivated: bool,
+            /// Whether the provider has a value for `active`.
+            #[prost(bool, tag = "11")]
+            pub has_active: bool,
+            /// The provider has deleted the person, who stays deactivated. SCIM no longer shows them.
+            #[prost(bool, tag = "12")]
+            pub is_deleted: bool,
+        }
+        /// Nested message and enum types in `Provision`.
+        pub mod provision {
+            /// One of the person's addresses.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Email {
+                /// The address.
+                #[prost(string, tag = "1")]
+                pub value: ::prost::alloc::string::String,
+                /// Such as `work`.
+                #[prost(string, tag = "2")]
+                pub r#type: ::prost::alloc::string::String,
+                /// Whether it is the main one.
+                #[prost(bool, optional, tag = "3")]
+                pub primary: ::core::option::Option<bool>,
+            }
+            impl ::prost::Name for Email {
+                const NAME: &'static str = "Email";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.User.Status.Provision.Email".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.User.Status.Provision.Email".into()
+                }
+            }
+            /// A group at the provider. It counts only through a `from` in `groupRules`.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Group {
+                /// Its ID in SCIM.
+                #[prost(string, tag = "1")]
+                pub id: ::prost::alloc::string::String,
+                /// Its name.
+                #[prost(string, tag = "2")]
+                pub display_name: ::prost::alloc::string::String,
+                /// The provider's ID of it.
+                #[prost(string, tag = "3")]
+                pub external_id: ::prost::alloc::string::String,
+            }
+            impl ::prost::Name for Group {
+                const NAME: &'static str = "Group";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.User.Status.Provision.Group".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.User.Status.Provision.Group".into()
+                }
+            }
+        }
+        impl ::prost::Name for Provision {
+            const NAME: &'static str = "Provision";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.User.Status.Provision".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.User.Status.Provision".into()
             }
         }
     }
@@ -13884,11 +13986,52 @@ pub mod identity_provider {
         pub recheck_interval: ::core::option::Option<
             super::super::super::meta::v1::Duration,
         >,
+        /// Lets the provider create, group and deactivate people at `<https://<domain>/scim/<name>/v2`.> Needs `oidc` or
+        /// `github`.
+        #[prost(message, optional, tag = "10007")]
+        pub scim: ::core::option::Option<spec::Scim>,
         #[prost(oneof = "spec::Type", tags = "5, 6, 7, 8")]
         pub r#type: ::core::option::Option<spec::Type>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
+        /// How the provider's SCIM client is recognized.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Scim {
+            /// The client's bearer token, of at least 32 characters. Required.
+            #[prost(message, optional, tag = "1")]
+            pub token: ::core::option::Option<scim::Token>,
+        }
+        /// Nested message and enum types in `SCIM`.
+        pub mod scim {
+            /// Where the token comes from.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Token {
+                /// Name of the Secret that holds it. Required.
+                #[prost(string, tag = "1")]
+                pub from_secret: ::prost::alloc::string::String,
+            }
+            impl ::prost::Name for Token {
+                const NAME: &'static str = "Token";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.IdentityProvider.Spec.SCIM.Token".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.IdentityProvider.Spec.SCIM.Token".into()
+                }
+            }
+        }
+        impl ::prost::Name for Scim {
+            const NAME: &'static str = "SCIM";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.IdentityProvider.Spec.SCIM".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.IdentityProvider.Spec.SCIM".into()
+            }
+        }
         /// A Group, and who gets it. Exactly one of `from` and `condition`.
         #[derive(Clone, PartialEq, ::prost::Message)]
         pub struct GroupRule {
@@ -13902,7 +14045,7 @@ pub mod identity_provider {
         pub mod group_rule {
             #[derive(Clone, PartialEq, ::prost::Oneof)]
             pub enum Type {
-                /// A group at the provider, as its `groups` claim has it. At most 256 bytes.
+                /// A group at the provider, as its `groups` claim or SCIM has it. At most 256 bytes.
                 #[prost(string, tag = "2")]
                 From(::prost::alloc::string::String),
                 /// Over `ctx.assertionMap`.

@@ -8,7 +8,10 @@ use crate::core::{
         self,
         status::{AuthenticatorAction, authentication::info::Aal},
     },
-    user::{spec::authentication::Identity, status::Link},
+    user::{
+        spec::authentication::Identity,
+        status::{Link, Provision},
+    },
 };
 
 /// Where the identity token goes unless a Service names another header.
@@ -66,6 +69,26 @@ pub fn links(user: &User) -> &[Link] {
 /// The name of a link's provider. Links go by name, so that they outlast a provider that is deleted and applied again.
 pub fn provider_of(link: &Link) -> &str {
     link.identity_provider_ref.as_ref().map_or("", |reference| &reference.name)
+}
+
+/// The name of the Secret with the token of the provider's SCIM client, if it has one.
+pub fn scim_token(spec: &identity_provider::Spec) -> Option<&str> {
+    spec.scim.as_ref().map(|scim| scim.token.as_ref().map_or("", |token| &token.from_secret))
+}
+
+/// `status.provisions`.
+pub fn provisions(user: &User) -> &[Provision] {
+    user.status.as_ref().map_or(&[], |status| &status.provisions)
+}
+
+/// What the provider of this name has said about the User by SCIM.
+pub fn provision<'u>(user: &'u User, provider: &str) -> Option<&'u Provision> {
+    provisions(user).iter().find(|provision| provision.identity_provider == provider)
+}
+
+/// Whether a provider has deactivated or deleted the person by SCIM.
+pub fn is_deactivated(user: &User) -> bool {
+    provisions(user).iter().any(|provision| provision.is_deactivated)
 }
 
 /// Whether a configuration of the Service, in its long form, has an `identityToken`.

@@ -74,6 +74,12 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     if let Some(tls) = &spec.tls {
         service::check_tls("spec.tls", tls, report);
     }
+    if let Some(token) = login::scim_token(spec) {
+        report.plain_name("spec.scim.token.fromSecret", token);
+        if matches!(spec.r#type, Some(Type::OidcIdentityToken(_))) {
+            report.add("spec.scim", "needs `oidc` or `github`, through which people log in");
+        }
+    }
     super::login::recheck_interval(spec, report);
     rules(spec, report);
 }
