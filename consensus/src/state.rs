@@ -7,6 +7,7 @@ pub mod grants;
 mod records;
 mod requests;
 mod resources;
+mod terms;
 pub mod usage;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use octelium_api::{Kind, Object};
 
 pub use apply::apply;
 pub use changes::Change;
+pub use terms::Term;
 
 use crate::command::Outcome;
 use budgets::Accounts;
@@ -100,6 +102,16 @@ impl State {
     /// How many those are, without a look at each.
     pub fn count_owned_by(&self, kind: Kind, uid: &str) -> usize {
         self.table(kind).count_owned_by(uid)
+    }
+
+    /// The Users that have this term, in the order of their creation, without the first `skipped`.
+    pub fn users_with<'a>(&'a self, term: Term<'_>, skipped: usize) -> impl Iterator<Item = &'a Arc<Stored>> + use<'a> {
+        self.table(Kind::User).indexed_by(&term.text(), skipped)
+    }
+
+    /// How many those are, without a look at each.
+    pub fn count_users_with(&self, term: Term<'_>) -> usize {
+        self.table(Kind::User).count_owned_by(&term.text())
     }
 
     /// The log index of the last change of a resource of this kind. After a restart it may be that of the snapshot.

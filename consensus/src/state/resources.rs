@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet, ordmap::Entry};
 use octelium_api::Object;
 use uuid::Uuid;
 
-use super::Stored;
+use super::{Stored, terms};
 
 /// When a resource was created: the log index, then the place of the write in its command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +34,7 @@ pub struct Table {
     by_name: OrdMap<Arc<str>, Order>,
     /// See [`Object::hostnames`]. Only within a command may a name be there twice.
     by_hostname: OrdSet<(Arc<str>, Order)>,
-    /// What belongs to an owner, see [`Object::owners`].
+    /// What belongs to an owner, see [`Object::owners`]. Users have no owners, and are here by their [`terms`].
     by_owner: OrdSet<(Owner, Order)>,
     /// How many those are.
     owned: OrdMap<Owner, usize>,
@@ -57,6 +57,11 @@ fn owner(uid: &str) -> Owner {
         },
         |uuid| uuid.as_u128(),
     )
+}
+
+/// The keys of a resource in [`Table::by_owner`].
+fn owners(object: &Object) -> impl Iterator<Item = Owner> {
+    object.owners().map(owner).chain(terms::of(object).into_iter().map(|term| owner(&term)))
 }
 
 /// The range of an index's entries with this key.
@@ -85,9 +90,11 @@ impl Table {
 
     /// What belongs to the owner with this uid, in the order of creation.
     pub fn owned_by<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Arc<Stored>> {
-        let orders = self.by_owner.range(all_of(owner(uid)));
-        let owned = orders.filter_map(|(_, order)| self.at(*order));
-        owned.filter(move |stored| stored.object.owners().any(|of| of == uid))
+        self.indexed_by(uid, 0).filter(move |stored| stored.object.owners().any(|of| of == uid))
+    }
+
+    pub fn indexed_by<'a>(&'a self, key: &str, skipped: usize) -> impl Iterator<Item = &'a Arc<Stored>> + use<'a> {
+        self.by_owner.range(all_of(owner(key))).skip(skipped).filter_map(|(_, order)| self.at(*order))
     }
 
     pub fn count_owned_by(&self, uid: &str) -> usize {
@@ -114,7 +121,7 @@ impl Table {
     pub fn replace(&mut self, stored: Stored) {
         let Some(order) = self.by_uid.get(stored.object.uid()).copied() else { return };
         if let Some(before) = self.at(order).cloned()
-            && !before.object.owners().eq(stored.object.owners())
+            && !owners(&before.object).eq(owners(&stored.object))
         {
             self.forget_owners(&before.object, order);
             self.note_owners(&stored.object, order);
@@ -151,17 +158,17 @@ impl Table {
     }
 
     fn note_owners(&mut self, object: &Object, order: Order) {
-        for uid in object.owners() {
-            if self.by_owner.insert((owner(uid), order)).is_none() {
-                *self.owned.entry(owner(uid)).or_default() += 1;
+        for owner in owners(object) {
+            if self.by_owner.insert((owner, order)).is_none() {
+                *self.owned.entry(owner).or_default() += 1;
             }
         }
     }
 
     fn forget_owners(&mut self, object: &Object, order: Order) {
-        for uid in object.owners() {
-            if self.by_owner.remove(&(owner(uid), order)).is_some()
-                && let Entry::Occupied(mut owned) = self.owned.entry(owner(uid))
+        for owner in owners(object) {
+            if self.by_owner.remove(&(owner, order)).is_some()
+                && let Entry::Occupied(mut owned) = self.owned.entry(owner)
             {
                 match *owned.get() {
                     0 | 1 => drop(owned.remove()),

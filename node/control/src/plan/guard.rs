@@ -11,7 +11,7 @@ use octelium_api::{
     name::{self, API_NAMESPACE},
     validate,
 };
-use octelium_consensus::Requirement;
+use octelium_consensus::{Requirement, state::Term};
 use tonic::Code;
 
 use super::{Id, Plan, Step, is_system};
@@ -166,15 +166,14 @@ impl Plan {
                 changed.push((put.path.as_str(), now, id.1.as_str()));
             }
         }
-        if changed.is_empty() {
-            return;
+        let mut takers: HashMap<&str, Vec<&str>> = HashMap::new();
+        for (_, address, uid) in &changed {
+            takers.entry(address).or_default().push(uid);
         }
-        let mut owners: HashMap<&str, Vec<&Object>> = HashMap::new();
-        for user in self.list(Kind::User) {
-            owners.entry(email(user)).or_default().push(user);
-        }
-        for (path, email, uid) in changed {
-            let other = owners.get(email).into_iter().flatten().find(|user| user.uid() != uid);
+        for (path, address, uid) in changed {
+            let holders = self.state.users_with(Term::Address(address), 0).map(|stored| stored.object.uid());
+            let others = holders.chain(takers[address].iter().copied()).filter(|other| *other != uid);
+            let other = others.filter_map(|other| self.get(Kind::User, other)).find(|user| email(user) == address);
             if let Some(other) = other {
                 let message = format!("User `{}` already has this address", other.name());
                 found.push(Violation::at(format!("{path}spec.email"), message));
