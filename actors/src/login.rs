@@ -4,10 +4,15 @@ use std::{collections::HashSet, sync::Arc};
 
 use octelium_api::{
     Kind, Object,
-    core::{IdentityProvider, User, cluster_config, session},
+    core::{
+        IdentityProvider, User, cluster_config,
+        identity_provider::spec::{GroupRule, group_rule},
+        session,
+    },
     duration, login, name,
 };
 use octelium_consensus::{State, Stored};
+use uuid::Uuid;
 
 /// The `spec` of the ClusterConfig.
 pub fn settings(state: &State) -> Option<&cluster_config::Spec> {
@@ -53,22 +58,48 @@ pub fn last_used_unix(status: &session::Status) -> i64 {
     times.into_iter().flatten().map(|at| at.seconds).max().unwrap_or_default()
 }
 
-/// Adds the Groups of the User's links to its `spec.groups`. A Group that the provider's rules no longer name is left out at once.
+/// Adds the Groups that providers give the User to its `spec.groups`. One that their rules no longer name is left out at once.
 pub fn add_groups(state: &State, user: &mut User) {
-    let (Some(spec), Some(status)) = (&mut user.spec, &user.status) else { return };
-    for link in status.links.iter().filter(|link| !link.groups.is_empty()) {
-        let provider = state.by_name(Kind::IdentityProvider, login::provider_of(link)).map(|stored| &stored.object);
-        let Some(Object::IdentityProvider(IdentityProvider { spec: Some(provider), .. })) = provider else { continue };
-        let mut named: HashSet<&String> = provider.group_rules.iter().map(|rule| &rule.group).collect();
-        spec.groups.iter().for_each(|group| _ = named.remove(group));
-        spec.groups.extend(link.groups.iter().filter(|group| named.remove(group)).cloned());
+    let spec_of = |name: &str| match &state.by_name(Kind::IdentityProvider, name)?.object {
+        Object::IdentityProvider(provider) => provider.spec.as_ref(),
+        _ => None,
+    };
+    let mut given: Vec<&String> = Vec::new();
+    for link in login::links(user).iter().filter(|link| !link.groups.is_empty()) {
+        let Some(spec) = spec_of(login::provider_of(link)) else { continue };
+        let is_provisioned = spec.scim.is_some() && login::provision(user, login::provider_of(link)).is_some();
+        let rules = spec.group_rules.iter().filter(|rule| !is_provisioned || source(rule).is_none());
+        let named: HashSet<&String> = rules.map(|rule| &rule.group).collect();
+        given.extend(link.groups.iter().filter(|group| named.contains(group)));
     }
+    for provision in login::provisions(user).iter().filter(|provision| !provision.groups.is_empty()) {
+        let Some(spec) = spec_of(&provision.identity_provider).filter(|spec| spec.scim.is_some()) else { continue };
+        // Entra's rules name object IDs, and anyone who can create a group there could give it such a name.
+        let names =
+            provision.groups.iter().map(|group| &group.display_name).filter(|name| Uuid::try_parse(name).is_err());
+        let sources: HashSet<&String> = names.chain(provision.groups.iter().map(|group| &group.external_id)).collect();
+        let rules = spec.group_rules.iter().filter(|rule| source(rule).is_some_and(|from| sources.contains(from)));
+        given.extend(rules.map(|rule| &rule.group));
+    }
+    let mut known: HashSet<&String> = user.spec.iter().flat_map(|spec| &spec.groups).collect();
+    let added: Vec<String> = given.into_iter().filter(|group| known.insert(*group)).cloned().collect();
+    if let Some(spec) = &mut user.spec {
+        spec.groups.extend(added);
+    }
+}
+
+/// The `from` of a rule.
+pub fn source(rule: &GroupRule) -> Option<&String> {
+    if let Some(group_rule::Type::From(from)) = &rule.r#type { Some(from) } else { None }
 }
 
 /// A stored User as policies see it.
 pub fn with_groups(state: &State, stored: &Arc<Stored>) -> Arc<Stored> {
     match &stored.object {
-        Object::User(user) if login::links(user).iter().any(|link| !link.groups.is_empty()) => {
+        Object::User(user)
+            if login::links(user).iter().any(|link| !link.groups.is_empty())
+                || login::provisions(user).iter().any(|provision| !provision.groups.is_empty()) =>
+        {
             let mut user = user.clone();
             add_groups(state, &mut user);
             Arc::new(Stored { object: user.into(), sealed: None, created_index: stored.created_index })

@@ -183,7 +183,7 @@ impl Table {
             reference: stored.object.reference().into(),
             kind: spec.r#type(),
             is_locked: user.status.as_ref().is_some_and(|status| status.is_locked),
-            is_disabled: spec.is_disabled,
+            is_disabled: spec.is_disabled || octelium_api::login::is_deactivated(user),
             user: Resource::new(stored.clone()),
             groups: ResourceList::new(groups),
             policies: collected.policies,

@@ -352,10 +352,11 @@ pub fn is_blocked(session: &Session) -> bool {
         || session.spec.as_ref().is_none_or(|spec| spec.state() == session::spec::State::Rejected)
 }
 
-/// Whether an administrator disabled the User or the cluster locked it.
+/// Whether an administrator disabled the User, the cluster locked it or a provider deactivated it.
 pub fn is_off(user: &User) -> bool {
     user.spec.as_ref().is_none_or(|spec| spec.is_disabled)
         || user.status.as_ref().is_some_and(|status| status.is_locked)
+        || octelium_api::login::is_deactivated(user)
 }
 
 /// The kind of Session that a client gets where the Credential doesn't say.
