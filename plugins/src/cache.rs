@@ -7,6 +7,7 @@ mod bypass;
 mod capture;
 mod entry;
 mod eviction;
+mod exact;
 mod failure;
 pub mod fields;
 mod flight;
@@ -37,6 +38,7 @@ use self::{
     lookup::{Attempt, Lookup},
 };
 pub use self::{
+    exact::{Filling, Place},
     pending::is_upstream_failure,
     scope::{Scope, may_cache},
     share::Permit,

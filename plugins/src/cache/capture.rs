@@ -38,8 +38,13 @@ impl Buffer {
         Some(())
     }
 
+    /// Returns false if there is no room for the piece.
+    pub fn push(&mut self, piece: &[u8]) -> bool {
+        self.reserve(piece.len()).map(|()| self.bytes.extend_from_slice(piece)).is_some()
+    }
+
     /// The body keeps its share of the budget until its last reader is done, also after it has left the store.
-    fn freeze(mut self) -> Bytes {
+    pub fn freeze(mut self) -> Bytes {
         self.bytes.shrink_to_fit();
         self.reserved.resize(self.bytes.len());
         Bytes::from_owner(self)
@@ -81,10 +86,7 @@ impl<F: FnOnce(Option<Bytes>)> Source for Capture<F> {
         let next = ready!(self.body.poll_next(cx));
         match (&next, &mut self.copy) {
             (Some(Ok(chunk)), Some((buffer, _))) => {
-                let fits = buffer.reserve(chunk.len()).is_some();
-                if fits {
-                    buffer.bytes.extend_from_slice(chunk);
-                }
+                let fits = buffer.push(chunk);
                 // A body of known length isn't asked for more after its last byte.
                 if !fits || self.body.is_end() {
                     self.finish(fits);

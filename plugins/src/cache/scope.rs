@@ -38,8 +38,13 @@ pub fn may_cache(service: &Service) -> bool {
     let is_cache = |plugin: &config::http::Plugin| matches!(plugin.r#type, Some(plugin::Type::Cache(_)));
     let mut configs = spec.config.iter().chain(spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.configs));
     let mut rules = spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.rules);
-    configs.any(|config| matches!(&config.r#type, Some(config::Type::Http(http)) if http.plugins.iter().any(is_cache)))
-        || rules.any(|rule| !matches!(rule.r#type, Some(rule::Type::ConfigName(_))))
+    configs.any(|config| match &config.r#type {
+        Some(config::Type::Http(http)) => {
+            http.plugins.iter().any(is_cache) || http.llm.as_deref().is_some_and(octelium_api::llm::has_cache)
+        }
+        Some(config::Type::Llm(block)) => octelium_api::llm::has_cache(block),
+        _ => false,
+    }) || rules.any(|rule| !matches!(rule.r#type, Some(rule::Type::ConfigName(_))))
 }
 
 impl Scope {
