@@ -56,6 +56,9 @@ pub enum Endpoint {
     EmbedContent,
     Converse,
     InvokeModel,
+    Audio,
+    Images,
+    Rerank,
 }
 
 impl Endpoint {
@@ -75,12 +78,20 @@ impl Endpoint {
             Self::EmbedContent => ("EMBED_CONTENT", "EMBED"),
             Self::Converse => ("CONVERSE", "GENERATE"),
             Self::InvokeModel => ("INVOKE_MODEL", "RAW_INFERENCE"),
+            Self::Audio => ("AUDIO", "RAW_INFERENCE"),
+            Self::Images => ("IMAGES", "RAW_INFERENCE"),
+            Self::Rerank => ("RERANK", "RAW_INFERENCE"),
         }
     }
 
     /// Whether it reads the list of models.
     pub fn is_list(self) -> bool {
         matches!(self, Self::ModelsList | Self::ModelsGet)
+    }
+
+    /// Whether it is served only where `passThrough` names it.
+    pub fn is_passed(self) -> bool {
+        matches!(self, Self::Audio | Self::Images | Self::Rerank)
     }
 
     /// Whether providers charge for it.
@@ -90,7 +101,7 @@ impl Endpoint {
 
     /// Whether the model may write something.
     pub fn has_output(self) -> bool {
-        self.is_metered() && !matches!(self, Self::Embeddings | Self::EmbedContent)
+        self.is_metered() && !matches!(self, Self::Embeddings | Self::EmbedContent | Self::Rerank)
     }
 }
 
@@ -123,6 +134,13 @@ impl Recognized {
             ("POST", "v1", "completions") => (P::OpenAi, E::Completions, "", false),
             ("POST", "v1", "embeddings") => (P::OpenAi, E::Embeddings, "", false),
             ("POST", "v1", "moderations") => (P::OpenAi, E::Moderations, "", false),
+            ("POST", "v1", "audio/speech" | "audio/transcriptions" | "audio/translations") => {
+                (P::OpenAi, E::Audio, "", false)
+            }
+            ("POST", "v1", "images/generations" | "images/edits" | "images/variations") => {
+                (P::OpenAi, E::Images, "", false)
+            }
+            ("POST", "v1", "rerank") => (P::OpenAi, E::Rerank, "", false),
             ("POST", "v1", "messages") => (P::Anthropic, E::Messages, "", false),
             ("POST", "v1", "messages/count_tokens") => (P::Anthropic, E::CountTokens, "", false),
             ("GET", "v1" | "v1beta", "models") => (lister, E::ModelsList, "", false),

@@ -7,6 +7,7 @@ pub mod edit;
 mod endpoint;
 mod eventstream;
 mod failure;
+pub mod form;
 mod framing;
 pub mod json;
 pub mod list;

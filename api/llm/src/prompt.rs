@@ -1,6 +1,7 @@
 //! What the gateway needs to know of a request's body.
 
 mod content;
+mod passed;
 mod spelling;
 mod tools;
 
@@ -8,7 +9,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use self::{content::Content, spelling::named_members};
 use crate::{
-    Endpoint, Protocol, Recognized,
+    Endpoint, Protocol, Recognized, form,
     json::{self, Json, Malformed},
     price::Options,
 };
@@ -28,6 +29,9 @@ pub enum Invalid {
     /// It is another JSON value.
     #[error("the body must be a JSON object")]
     NoObject,
+    /// It is a form that is broken or ambiguous.
+    #[error("the form has {0}")]
+    Form(&'static str),
     /// This member is wrong in this way.
     #[error("`{0}` {1}")]
     Member(&'static str, &'static str),
@@ -76,16 +80,18 @@ impl Prompt {
     /// # Errors
     /// If it is ambiguous, or asks for something that would get around policies or budgets.
     pub fn read(route: &Recognized, body: &[u8]) -> Result<Self, Invalid> {
-        json::check(body)?;
         let mut reader = Reader::new(route, None);
-        reader.request(Json::new(body))?;
+        if !reader.is_form(body) {
+            json::check(body)?;
+        }
+        reader.body(body)?;
         reader.finish(body.len())
     }
 
     /// The texts of a body that [`Self::read`] has accepted, without those of tool definitions.
     pub fn texts<'a>(route: &Recognized, body: &'a [u8]) -> Vec<Cow<'a, str>> {
         let mut reader = Reader::new(route, Some(Vec::new()));
-        reader.request(Json::new(body)).ok();
+        reader.body(body).ok();
         reader.content.texts.unwrap_or_default()
     }
 }
@@ -119,9 +125,18 @@ impl<'a, 'r> Reader<'a, 'r> {
         Self { route, prompt, content: Content::new(texts), hidden: 0, is_unlimited: false, is_limited: false }
     }
 
+    fn is_form(&self, body: &[u8]) -> bool {
+        self.route.endpoint.is_passed() && form::is_form(body)
+    }
+
+    fn body(&mut self, body: &'a [u8]) -> Result<(), Invalid> {
+        if self.is_form(body) { self.form(body) } else { self.request(Json::new(body)) }
+    }
+
     /// The members of a request that matter here.
     fn names(&self) -> &'static [&'static str] {
         match (self.route.protocol, self.route.endpoint) {
+            (_, endpoint) if endpoint.is_passed() => passed::NAMES,
             (Protocol::Gemini, _) => &[
                 "contents",
                 "content",
@@ -220,8 +235,10 @@ impl<'a, 'r> Reader<'a, 'r> {
             "stream_options" => self.settings(value, &["include_usage"])?,
             "include_usage" => prompt.asks_for_usage = value.raw() == b"true",
             "prompt" if endpoint == Endpoint::Responses => self.content.lacks_bound("a stored prompt"),
-            "messages" | "contents" | "content" | "input" | "inputText" | "prompt" => self.input(value),
-            "system" | "systemInstruction" | "instructions" | "suffix" => self.content.add(value),
+            "messages" | "contents" | "content" | "input" | "inputText" | "prompt" | "documents" | "texts" => {
+                self.input(value)
+            }
+            "system" | "systemInstruction" | "instructions" | "suffix" | "query" => self.content.add(value),
             "n" | "best_of" | "n_cmpl" | "candidateCount" => {
                 let count = value.count().ok_or(Invalid::Member(name, "must be a whole number"))?;
                 prompt.choices = prompt.choices.max(count);
@@ -346,6 +363,9 @@ impl<'a, 'r> Reader<'a, 'r> {
         }
         if route.endpoint == Endpoint::InvokeModel {
             content.lacks_bound("a body in the model's own format");
+        }
+        if route.endpoint.is_passed() {
+            content.lacks_bound("sound, images or reranking");
         }
         prompt.output_max.take_if(|_| is_unlimited || !is_limited);
         prompt.tools.sort_unstable();

@@ -75,6 +75,8 @@ pub struct Reading {
     pub usage: Option<Usage>,
     /// Whether that usage covers the whole response.
     pub is_usage_final: bool,
+    /// Whether it says nothing of the input.
+    pub lacks_input: bool,
     /// The bytes of text, reasoning and tool arguments.
     pub output_bytes: u64,
     /// Whether the model has begun to answer.
@@ -163,6 +165,7 @@ impl Reading {
             Endpoint::GenerateContent | Endpoint::EmbedContent => self.gemini(data),
             Endpoint::Converse => self.converse(kind, data),
             Endpoint::InvokeModel => self.invoke(kind, data),
+            Endpoint::Audio | Endpoint::Images | Endpoint::Rerank => self.passed(data),
             Endpoint::Moderations | Endpoint::CountTokens | Endpoint::ModelsList | Endpoint::ModelsGet => {}
         }
         false
@@ -336,6 +339,8 @@ impl Reading {
             reasoning,
             ..known
         }));
+        // llama.cpp can leave out `message_start`.
+        self.lacks_input = self.usage.is_some_and(|usage| usage.input == 0);
         has_output && self.usage.is_some()
     }
 
@@ -398,6 +403,34 @@ impl Reading {
             output,
             ..Usage::default()
         }));
+    }
+
+    /// Sound, images and reranking. Servers count their tokens under either of OpenAI's names, or give only the total.
+    fn passed(&mut self, data: Json<'_>) {
+        let [kind, usage, error] = data.pick(["type", "usage", "error"]);
+        self.fail(error);
+        self.has_content |= !error.is_set();
+        let kind = kind.escaped().unwrap_or_default();
+        self.is_complete |= data.raw() == b"[DONE]" || kind.ends_with(b".done") || kind.ends_with(b".completed");
+        let [input, prompt, output, completion, total, details] = usage.pick([
+            "input_tokens",
+            "prompt_tokens",
+            "output_tokens",
+            "completion_tokens",
+            "total_tokens",
+            "input_token_details",
+        ]);
+        let counts = tokens([input, prompt, output, completion, total, details.get("audio_tokens")]);
+        self.report(counts.map(|[input, prompt, output, completion, total, audio_input]| {
+            let output = output.max(completion);
+            Usage {
+                input: input.max(prompt).max(total.saturating_sub(output)),
+                output,
+                audio_input,
+                ..Usage::default()
+            }
+        }));
+        self.is_usage_final = self.is_complete && self.usage.is_some();
     }
 
     /// Bodies and chunks are the model's own. Those of Anthropic are understood, and Bedrock adds its counts to any last chunk.

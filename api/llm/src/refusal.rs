@@ -59,6 +59,15 @@ impl Refusal<'_> {
         format!("{}\n", self.json())
     }
 
+    /// The same for an error in one parameter, which OpenAI's format names.
+    pub fn body_about(&self, param: &str) -> String {
+        let mut json = self.json();
+        if self.protocol == Protocol::OpenAi {
+            json["error"]["param"] = param.into();
+        }
+        format!("{json}\n")
+    }
+
     /// The event that ends a stream after `events` others.
     pub fn event(&self, endpoint: Endpoint, framing: Framing, events: u64) -> Vec<u8> {
         let mut json = self.json();

@@ -7,6 +7,7 @@ use crate::{
         Change::{Remove, Replace, Set, Within},
         Changes,
     },
+    form,
     json::{self, Json, resembles},
     prompt::MAXIMA,
 };
@@ -28,6 +29,11 @@ pub struct Rewrite<'a> {
 impl Rewrite<'_> {
     /// The new body of a request that was read as `prompt`; `None` if it stays as it is.
     pub fn apply(&self, route: &Recognized, prompt: &Prompt, body: &[u8]) -> Option<Vec<u8>> {
+        if form::is_form(body) {
+            let user = self.caller_id.filter(|_| route.endpoint == Endpoint::Images);
+            let stays = *self.model == *prompt.model && user.is_none() && !prompt.has_caller_id;
+            return if stays { None } else { form::with_fields(body, &[("model", Some(self.model)), ("user", user)]) };
+        }
         let (before, after) =
             (&body[..body.len() - body.trim_ascii_start().len()], &body[body.trim_ascii_end().len()..]);
         let (body, mut changes) = (Json::new(body), Changes::new());
@@ -67,9 +73,10 @@ impl Rewrite<'_> {
             Endpoint::ChatCompletions | Endpoint::Responses => {
                 changes.extend([("safety_identifier", id), ("user", Remove)])
             }
-            Endpoint::Completions | Endpoint::Embeddings => {
+            Endpoint::Completions | Endpoint::Embeddings | Endpoint::Images => {
                 changes.extend([("user", id), ("safety_identifier", Remove)])
             }
+            Endpoint::Audio | Endpoint::Rerank => changes.push(("user", Remove)),
             Endpoint::Messages => changes.push(("metadata", Within(vec![("user_id", id)]))),
             Endpoint::Converse => changes.push(("requestMetadata", Within(vec![("user_id", id)]))),
             _ => {}
