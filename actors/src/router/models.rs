@@ -1,5 +1,6 @@
 //! The models of a configuration, compiled: which targets serve a name, and which budgets a request passes.
 
+mod cache;
 mod compile;
 mod health;
 mod prices;
@@ -7,12 +8,13 @@ mod token_limit;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use octelium_api::core::service::spec::config::llm::{Limits, model_route::Choose};
-use octelium_llm::{Cause, Protocol, price::Price};
+use octelium_api::core::service::spec::config::llm::{Limits, Unsupported, model_route::Choose};
+use octelium_llm::{Cause, Endpoint, Protocol, price::Price};
 use octelium_policy::{Condition, Expression, Reads};
 
 pub(super) use self::compile::{Compiler, service};
 pub use self::{
+    cache::Cache,
     health::{Averages, Health, List},
     prices::{PriceConfig, Source},
     token_limit::{OUTPUT_DEFAULT, TokenLimit},
@@ -27,6 +29,8 @@ pub struct LlmService {
     pub is_exclusive: bool,
     /// Sizes have their defaults. The other limits are off where they are 0.
     pub limits: Limits,
+    /// The further routes that `passThrough` opens.
+    pub passed: Box<[Endpoint]>,
     /// The operator's table of prices.
     pub prices: Option<Arc<PriceConfig>>,
 }
@@ -43,6 +47,10 @@ pub struct Models {
     wildcards: Box<[usize]>,
     /// Its budgets.
     pub limits: Box<[Arc<TokenLimit>]>,
+    /// Its caches, of which a request uses the first that applies.
+    pub caches: Box<[Arc<Cache>]>,
+    /// What happens to parameters that a translation can't carry.
+    pub unsupported: Unsupported,
     /// How long a stream may be silent before it gets a comment.
     pub keep_alive: Option<Duration>,
     /// Whether providers get a pseudonym of the User.
@@ -79,6 +87,10 @@ pub struct Target {
     pub config: Arc<EffectiveConfig>,
     /// What it speaks.
     pub protocol: Protocol,
+    /// Whether it lacks `/v1/responses`.
+    pub is_chat_only: bool,
+    /// Whether it is on Google's Vertex AI.
+    pub is_vertex: bool,
     /// The path of its URL, without a slash at the end.
     pub base: Box<str>,
     /// Its name of the model.
@@ -106,6 +118,11 @@ pub enum ModelName {
 }
 
 impl LlmService {
+    /// Whether it has this route, in whichever protocol.
+    pub fn serves(&self, endpoint: Endpoint) -> bool {
+        !endpoint.is_passed() || self.passed.contains(&endpoint)
+    }
+
     /// `limits.maxOutputTokens`. It is also the maximum of a request that names none.
     pub fn output_max(&self) -> Option<u64> {
         Some(self.limits.max_output_tokens).filter(|max| *max > 0)

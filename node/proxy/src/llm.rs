@@ -2,18 +2,23 @@
 //! [`protocol`](crate::protocol) adds to it.
 //!
 //! [`admit`] recognizes the route and reads the body, and [`view`] shows it to rules. Then [`plan`] orders the targets,
-//! [`budgets`] reserves, [`attempts`] tries one target after the other, [`relay`] passes a stream on, and [`meter`] settles.
+//! [`cache`] may answer, and [`budgets`] reserves. [`attempts`] tries one target after the other: [`outgoing`] makes its request,
+//! translated if need be, and [`receive`] waits for content. [`relay`] passes a stream on, and [`meter`] settles.
 
 pub(crate) mod admit;
 mod attempts;
 mod budgets;
+pub(crate) mod cache;
 mod events;
 mod failed;
 mod list;
 pub(crate) mod meter;
+mod outgoing;
 mod plan;
+mod receive;
 pub(crate) mod refusal;
 mod relay;
+mod stream;
 pub(crate) mod view;
 
 use std::{
@@ -24,9 +29,10 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use http::{HeaderName, HeaderValue, header};
-use octelium_actors::router::{EffectiveConfig, Route, Routes};
-use octelium_http::Response;
+use octelium_actors::router::{EffectiveConfig, Route, Routes, models::Models};
+use octelium_http::{Headers, Response};
 use octelium_llm::{Prompt, Recognized, price};
 use octelium_policy::{Reads, Value};
 use tokio::time::{Instant, timeout};
@@ -46,6 +52,9 @@ const MODEL: HeaderName = HeaderName::from_static("x-octelium-model");
 const ATTEMPTS: HeaderName = HeaderName::from_static("x-octelium-attempts");
 /// What a response that isn't streamed has cost, in US dollars.
 const COST: HeaderName = HeaderName::from_static("x-octelium-cost");
+
+/// The parameters that a translation left out.
+const DROPPED: HeaderName = HeaderName::from_static("x-octelium-dropped");
 
 /// A request to a Service's models. Its exchange shares it with the attempts, which may outlast the response's head.
 pub struct Call {
@@ -78,8 +87,28 @@ pub(crate) async fn send(
     if recognized.endpoint.is_list() {
         return Box::pin(list::respond(proxy, exchange, (route, routes), models, recognized)).await;
     }
-    let (body, prompt) = admit::after_plugins(&call, recognized, exchange, route).await?;
+    let read = admit::after_plugins(&call, recognized, exchange, route).await?;
+    answer(&call, proxy, exchange, (route, routes), (models, recognized), read, reads).await
+}
+
+/// The response in the caller's format: from the cache, or from a target.
+async fn answer(
+    call: &Rc<Call>,
+    proxy: &Rc<Proxy>,
+    exchange: &mut Exchange,
+    (route, routes): (&Arc<Route>, &Arc<Routes>),
+    (models, recognized): (&Models, &Recognized),
+    (body, prompt): (Bytes, Rc<Prompt>),
+    reads: Reads,
+) -> Result<Response, Rejection> {
     let plan = Plan::new(proxy, exchange, route, models, recognized, prompt)?;
+    let keeper = match plan.cache {
+        Some(_) => match Box::pin(cache::look_up(call, proxy, exchange, route, &plan, &body)).await {
+            cache::Found::Hit(response) => return Ok(response),
+            cache::Found::Miss(keeper) => keeper,
+        },
+        None => None,
+    };
     let wants_events = plan.prompt.is_stream && admit::wants_sse(recognized, &exchange.request);
     let (deadline, keep_alive) = (call.started + plan.model.timeout, models.keep_alive);
     let attempts = Attempts::new(call.clone(), proxy, exchange, (route, routes), plan, body, reads);
@@ -92,13 +121,27 @@ pub(crate) async fn send(
         Some(silence) => in_flight::or_revoked(exchange, pin!(timeout(silence, &mut attempts))).await?.ok(),
         None => Some(in_flight::or_revoked(exchange, attempts.as_mut()).await?),
     };
-    match outcome {
-        None => Ok(Relay::open(call.clone(), attempts, deadline, keep_alive)),
+    let response = match outcome {
+        None => Relay::open(call.clone(), attempts, deadline, keep_alive),
         Some(Ok(mut answer)) => {
             exchange.request.upstream_session = answer.upstream_session.take();
-            Ok(Relay::pass(call.clone(), answer, deadline, keep_alive))
+            Relay::pass(call.clone(), answer, deadline, keep_alive)
         }
-        Some(Err(failed)) => failed.response.map(|response| *response).ok_or(failed.rejection),
+        Some(Err(failed)) => return failed.response.map(|response| *response).ok_or(failed.rejection),
+    };
+    Ok(match keeper {
+        Some(keeper) => keeper.watch(response),
+        None => response,
+    })
+}
+
+/// Says who has answered, and to what.
+fn add_origin(meter: &Meter, headers: &mut Headers) {
+    if let Some(last) = meter.attempts.last() {
+        headers.append_with(&MODEL, |value| value.extend(last.candidate.label().bytes().filter(u8::is_ascii_graphic)));
+    }
+    if !meter.dropped.is_empty() {
+        headers.try_append(&DROPPED, meter.dropped.join(", ").as_bytes());
     }
 }
 
@@ -112,9 +155,12 @@ pub(crate) fn respond(
     let (id, headers) = (guard.exchange().request.id, &mut response.headers);
     let is_stream = {
         let meter = call.meter.borrow();
-        if let Some(last) = meter.attempts.last() {
-            headers.append_with(&MODEL, |value| value.extend(last.label().bytes().filter(u8::is_ascii_graphic)));
+        add_origin(&meter, headers);
+        if !meter.attempts.is_empty() {
             headers.append(&ATTEMPTS, &HeaderValue::from(meter.attempts.len()));
+        }
+        if let Some((plugin, outcome)) = &meter.cache {
+            cache::add_header(plugin, *outcome, headers);
         }
         if let Some(cost) = meter.cost.filter(|_| !meter.is_relayed) {
             headers.try_append(&COST, price::dollars(cost).as_bytes());

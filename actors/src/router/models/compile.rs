@@ -21,10 +21,10 @@ use octelium_api::{
     validate::Violation,
 };
 use octelium_consensus::State;
-use octelium_llm::{Cause, Protocol};
+use octelium_llm::{Cause, Endpoint, Protocol};
 use octelium_policy::{Condition, Expression, Reads};
 
-use super::{LlmService, ModelName, ModelRoute, Models, PriceConfig, Target, TokenLimit, prices};
+use super::{Cache, LlmService, ModelName, ModelRoute, Models, PriceConfig, Target, TokenLimit, prices};
 use crate::router::{
     EffectiveConfig,
     compile::{Upstreams, effective},
@@ -63,7 +63,14 @@ pub fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Option<LlmS
             *limit = if *limit == 0 { default } else { *limit };
         }
         let prices = block.and_then(|block| state.by_name(Kind::Config, &block.prices.as_ref()?.from_config));
+        let passed = block.into_iter().flat_map(|block| block.pass_through()).filter_map(|routes| match routes {
+            block::PassThrough::Audio => Some(Endpoint::Audio),
+            block::PassThrough::Images => Some(Endpoint::Images),
+            block::PassThrough::Rerank => Some(Endpoint::Rerank),
+            block::PassThrough::Unset | block::PassThrough::Realtime | block::PassThrough::Batches => None,
+        });
         LlmService {
+            passed: passed.collect(),
             protocol: block.and_then(|block| protocol(block.protocol())).or((!has_models).then_some(Protocol::OpenAi)),
             is_exclusive: spec.mode() == Mode::Llm,
             limits,
@@ -112,7 +119,12 @@ impl<'a> Compiler<'a> {
             return Err(vec![Violation { path: path.to_owned(), message }]);
         }
         let (mut limits, mut routes, mut found) = (Vec::new(), Vec::new(), Vec::new());
+        let mut caches = Vec::new();
         for (index, plugin) in block.plugins.iter().enumerate().filter(|(_, plugin)| !plugin.is_disabled) {
+            if let Some(plugin::Type::SemanticCache(cache)) = &plugin.r#type {
+                let cache = Cache::compile(plugin, cache, &format!("{path}.plugins[{index}]"));
+                caches.extend(cache.map(Arc::new).map_err(|errors| found.extend(errors)));
+            }
             if let Some(plugin::Type::TokenRateLimit(limit)) = &plugin.r#type {
                 if block.plugins[..index].iter().any(|earlier| earlier.name == plugin.name) {
                     let message = format!("`{}` is given twice; a parent's plugins count, too", plugin.name);
@@ -148,6 +160,7 @@ impl<'a> Compiler<'a> {
         let mut wildcards: Vec<_> = (0..routes.len()).filter(|index| routes[*index].prefix().is_some()).collect();
         wildcards.sort_by_key(|index| std::cmp::Reverse((routes[*index].name.len(), *index)));
         let reads = routes.iter().map(|route| reads(route)).chain(limits.iter().map(|limit| limit.reads()));
+        let reads = reads.chain(caches.iter().map(|cache| cache.reads()));
         let keep_alive = block.keep_alive.as_ref().and_then(duration::to_std).unwrap_or(Duration::from_secs(15));
         Ok(Models {
             has_own_upstream: block.models.is_empty(),
@@ -156,6 +169,8 @@ impl<'a> Compiler<'a> {
             reads: reads.fold(Reads::default(), |all, reads| all | reads),
             routes: routes.into(),
             limits: limits.into(),
+            caches: caches.into(),
+            unsupported: block.unsupported(),
             keep_alive: (!keep_alive.is_zero()).then_some(keep_alive),
             has_pseudonyms: block.caller_id() == CallerId::Pseudonym,
         })
@@ -245,6 +260,8 @@ impl<'a> Compiler<'a> {
         Target {
             config,
             protocol: protocol(translation.upstream_protocol()).or(default).unwrap_or(Protocol::OpenAi),
+            is_chat_only: translation.chat_only,
+            is_vertex: translation.platform() == block::translation::Platform::Vertex,
             base,
             model: ModelName::Asked,
             weight: 1,

@@ -7,6 +7,7 @@ use octelium_llm::Prompt;
 use super::{members::Members, record::Record};
 use crate::llm::{
     Call,
+    cache::Outcome,
     meter::{Meter, State},
     view,
 };
@@ -27,6 +28,8 @@ pub(super) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
         "source",
         if is_invoked && (meter.is_relayed || record.exchange.outcome.rejection.is_none()) {
             b"UPSTREAM"
+        } else if matches!(meter.cache, Some((_, Outcome::Hit))) && record.exchange.outcome.rejection.is_none() {
+            b"SEMANTIC_CACHE"
         } else {
             b"OCTELIUM"
         },
@@ -36,6 +39,18 @@ pub(super) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     request(out, prompt, &meter);
     if is_invoked {
         response(out, call, &meter);
+    }
+    if let Some((cache, outcome)) = &meter.cache {
+        out.object("semanticCache", |out| {
+            let result = match outcome {
+                Outcome::Hit => "EXACT_HIT",
+                Outcome::Miss | Outcome::Stored => "MISS",
+                Outcome::Bypass => "BYPASS",
+            };
+            out.plain("result", result.as_bytes());
+            out.boolean("isStored", *outcome == Outcome::Stored);
+            out.text("plugin", &cache.name);
+        });
     }
     if let Some(first) = meter.budgets.iter().find(|held| held.is_refused).or(meter.budgets.first()) {
         out.object("tokenRateLimit", |out| {
@@ -108,12 +123,21 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
         out.text("rawFinishReason", reason.raw);
     }
     if let (Some(stream), Some(last)) = (&meter.stream, meter.attempts.last()) {
-        out.size("eventCount", stream.events);
+        out.size("eventCount", stream.events());
         duration(
             out,
             "timeToFirstToken",
             last.took.filter(|_| last.cause.is_none()).map(|took| last.began - call.started + took),
         );
+    }
+    if let (Some(endpoint), Some(last)) = (meter.translated, meter.attempts.last()) {
+        out.object("translation", |out| {
+            out.plain("upstreamProtocol", last.candidate.target.protocol.name().as_bytes());
+            out.plain("upstreamRoute", endpoint.names().0.as_bytes());
+        });
+    }
+    if !meter.dropped.is_empty() {
+        out.json("dropped", &meter.dropped.as_slice().into());
     }
     out.objects("attempts", &meter.attempts, |out, attempt| {
         out.text("config", &attempt.candidate.target.config.name);

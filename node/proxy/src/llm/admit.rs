@@ -8,7 +8,7 @@ use octelium_actors::router::{
     Route, Routes,
     models::{LlmService, Models},
 };
-use octelium_llm::{Invalid, Prompt, Protocol, Recognized};
+use octelium_llm::{Invalid, Prompt, Protocol, Recognized, form};
 use percent_encoding::percent_decode_str;
 use tokio::time::Instant;
 
@@ -33,8 +33,8 @@ pub(crate) fn recognize(request: &mut Request, service: &LlmService) {
         () => Protocol::OpenAi,
     });
     let path = request.escaped_path();
-    let route = Recognized::of(request.method.as_str(), path, hint);
-    if route.is_none() && !service.is_exclusive && !resembles_route(&request.method, &request.target) {
+    let route = Recognized::of(request.method.as_str(), path, hint).filter(|route| service.serves(route.endpoint));
+    if route.is_none() && !service.is_exclusive && !resembles_route(service, &request.method, &request.target) {
         return;
     }
     let protocol = route.as_ref().map_or_else(|| Protocol::of_path(path, hint), |route| route.protocol);
@@ -53,13 +53,13 @@ pub(crate) fn recognize(request: &mut Request, service: &LlmService) {
 }
 
 /// Whether an upstream might take the path for a route. As plain HTTP, the request would get around budgets.
-fn resembles_route(method: &Method, target: &Target) -> bool {
+fn resembles_route(service: &LlmService, method: &Method, target: &Target) -> bool {
     let path = percent_decode_str(target.path()).decode_utf8_lossy();
     let is_route = |path: &str| {
         let path = path.trim_end_matches('/');
-        [path, &path.to_ascii_lowercase()]
-            .into_iter()
-            .any(|path| Recognized::of("POST", path, Protocol::OpenAi).is_some())
+        [path, &path.to_ascii_lowercase()].into_iter().any(|path| {
+            Recognized::of("POST", path, Protocol::OpenAi).is_some_and(|route| service.serves(route.endpoint))
+        })
     };
     method == Method::POST
         && (is_route(&path) || readings::others(&path, target).iter().any(|other| is_route(&other.path)))
@@ -68,7 +68,10 @@ fn resembles_route(method: &Method, target: &Target) -> bool {
 /// Refuses a plain request whose path has been edited into a route, if its upstream is the provider.
 pub(crate) fn check_plain(exchange: &Exchange, models: &Models) -> Result<(), Rejection> {
     let method = exchange.outcome.effects.edits.method().unwrap_or(&exchange.request.method);
-    match models.has_own_upstream && resembles_route(method, &forward::upstream_path(exchange).into_owned().into()) {
+    let service =
+        exchange.request.route.as_ref().and_then(|route| route.llm.as_ref()).filter(|_| models.has_own_upstream);
+    let path = || forward::upstream_path(exchange).into_owned().into();
+    match service.is_some_and(|service| resembles_route(service, method, &path())) {
         true => Err(Rejection::new(Code::NotFound, "the edited path is a route of models; call it by that path")),
         false => Ok(()),
     }
@@ -110,24 +113,33 @@ pub(crate) async fn read(
 ) -> Result<(), Rejection> {
     let Some(route) = &call.route else {
         let only = service.protocol.map(|only| format!(", which serves the protocol {}", only.name()));
-        let cause = format!(
-            "{} {} is no route of this Service{}",
-            exchange.request.method,
-            exchange.request.escaped_path(),
-            only.unwrap_or_default()
-        );
+        let (method, path) = (&exchange.request.method, exchange.request.escaped_path());
+        let why = why_closed(service, path).or(only);
+        let cause = format!("{method} {path} is no route of this Service{}", why.unwrap_or_default());
         return Err(Rejection::new(Code::NotFound, cause));
     };
     if route.endpoint.is_list() {
         call.prompt.get_or_init(|| Rc::new(Prompt { model: route.model().into(), ..Prompt::default() }));
         return Ok(());
     }
-    let media_type =
-        exchange.request.headers.get_one("content-type").and_then(|value| value.split(|byte| *byte == b';').next());
-    if !media_type.is_some_and(|media_type| media_type.trim_ascii().eq_ignore_ascii_case(b"application/json")) {
+    let has_type = |request: &Request, wanted: &[u8]| {
+        let media_type =
+            request.headers.get_one("content-type").and_then(|value| value.split(|byte| *byte == b';').next());
+        media_type.is_some_and(|media_type| media_type.trim_ascii().eq_ignore_ascii_case(wanted))
+    };
+    let is_form = route.endpoint.is_passed() && has_type(&exchange.request, b"multipart/form-data");
+    if !is_form && !has_type(&exchange.request, b"application/json") {
         return Err(Rejection::new(Code::MediaTypeUnsupported, "the Content-Type isn't application/json"));
     }
     let (bytes, prompt) = prompt(route, exchange, service).await?;
+    if (is_form || form::is_form(&bytes))
+        && !form::is_announced(exchange.request.headers.get("content-type").unwrap_or_default(), &bytes)
+    {
+        return Err(Rejection::new(
+            Code::BodyInvalid,
+            "a form must begin with the boundary that its Content-Type names",
+        ));
+    }
     call.prompt.get_or_init(|| prompt.clone());
     exchange.request.buffered = Some(bytes);
     if let Some(prices) = &service.prices {
@@ -135,6 +147,20 @@ pub(crate) async fn read(
         prices.load(|stored| proxy.forwarder.secrets.open(stored.object.name(), stored).ok()).ok();
     }
     check_limits(&prompt, service)
+}
+
+/// What to say of a path that providers have and this Service hasn't.
+fn why_closed(service: &LlmService, path: &str) -> Option<String> {
+    if let Some(route) = Recognized::of("POST", path, Protocol::OpenAi).filter(|route| !service.serves(route.endpoint))
+    {
+        return Some(format!("; the administrator can open it with `passThrough: [{}]`", route.endpoint.names().0));
+    }
+    let name = match path.strip_prefix("/v1/")?.split('/').next()? {
+        "realtime" => "REALTIME",
+        "batches" | "files" => "BATCHES",
+        _ => return None,
+    };
+    Some(format!("; the gateway doesn't support {name}"))
 }
 
 async fn prompt(
@@ -188,7 +214,8 @@ pub(super) async fn after_plugins(
 /// Whether a stream of this route consists of server-sent events.
 pub(super) fn wants_sse(route: &Recognized, request: &Request) -> bool {
     match route.protocol {
-        Protocol::OpenAi | Protocol::Anthropic => true,
+        // A stream of sound may be just its bytes.
+        Protocol::OpenAi | Protocol::Anthropic => !route.endpoint.is_passed(),
         Protocol::Gemini => request.query().is_some_and(|query| query.split('&').any(|pair| pair == "alt=sse")),
         Protocol::Bedrock => false,
     }

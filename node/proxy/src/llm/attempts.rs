@@ -3,26 +3,28 @@
 //! The attempts own a copy of the request, because they go on within the response's body if a stream is opened early to keep
 //! it alive. Whoever polls them watches for revocation.
 
-use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
+use std::{rc::Rc, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::{HeaderName, HeaderValue, StatusCode, header};
 use octelium_actors::{
     router::{Route, Routes},
     sessions::SessionEntry,
 };
 use octelium_http::{Body, Headers, Response};
-use octelium_llm::{Cause, Endpoint, Framing, Protocol, Reading, Recognized, Rewrite, Stream, json::Json};
-use octelium_plugins::{BufferError, RequestEdits, buffer};
+use octelium_llm::{Cause, Recognized};
 use octelium_policy::Reads;
+use octelium_translate::{Back, Refused, Way};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Call, admit, budgets,
+    Call, budgets,
     events::Events,
     failed::Failed,
     meter::{Account, Ending},
-    plan::{Candidate, Plan},
+    outgoing::{Incoming, Outgoing},
+    plan::Plan,
+    receive::{Receiver, set_type},
 };
 use crate::{
     Now, Proxy, body,
@@ -32,10 +34,8 @@ use crate::{
     telemetry::timeline,
 };
 
-/// A stream that has sent so much without content goes to the caller anyway.
-const HELD_BYTES_MAX: usize = 64 << 10;
-/// The largest response that is read whole. Of a larger one, only the end is read.
-const WHOLE_BYTES_MAX: usize = 8 << 20;
+/// Marks a count of tokens that is the gateway's own.
+const ESTIMATED: HeaderName = HeaderName::from_static("x-octelium-estimated");
 
 /// The beginnings of the caller's headers that choose whose account pays, or that could hide the usage.
 const REMOVED_FROM_REQUEST: [&str; 10] = [
@@ -76,10 +76,7 @@ pub(super) struct Attempts {
     routes: Arc<Routes>,
     /// The request with its headers as plugins have left them.
     exchange: Exchange,
-    /// Its path and query as they have left them, if they have changed these.
-    target: Option<exchange::Target>,
-    body: Bytes,
-    reserver: body::Reserver,
+    incoming: Incoming,
     plan: Plan,
     reads: Reads,
 }
@@ -112,9 +109,7 @@ impl Attempts {
             route: route.clone(),
             routes: routes.clone(),
             exchange,
-            target,
-            body,
-            reserver: body::Reserver::of(&outer.request),
+            incoming: Incoming { target, body, reserver: body::Reserver::of(&outer.request) },
             plan,
             reads,
         }
@@ -134,26 +129,44 @@ impl Attempts {
             route: self.route.clone(),
             session: self.exchange.session().cloned(),
             unix: Now::at(self.exchange.request.started).unix,
+            protocol: recognized.protocol,
             endpoint: recognized.endpoint,
             prompt: self.plan.prompt.clone(),
             model: self.plan.model.clone(),
         });
-        let (mut attempts_left, mut shortest_pause) = (self.plan.model.attempts_max, None);
+        let (mut attempts_left, mut shortest_pause, mut ready) = (self.plan.model.attempts_max, None, None);
         loop {
-            if call.meter.borrow().needs_reservations() {
+            if !self.plan.limits.is_empty() && call.meter.borrow().needs_reservations() {
+                // This may change the candidates and their maxima.
+                ready = None;
                 budgets::reserve(&self.proxy, &self.exchange, &self.route, &mut self.plan, recognized.endpoint, &call)
                     .await?;
             }
+            let outgoing = match ready.take() {
+                Some(outgoing) => outgoing,
+                None => self.next(recognized).await?.map_err(|Refused { param, message }| {
+                    call.meter.borrow_mut().param = Some(param);
+                    Rejection::new(Code::PromptInvalid, message)
+                })?,
+            };
+            let Outgoing { edits, body, route: translated, back, dropped } = outgoing;
             let candidate = self.plan.candidates.remove(0);
+            if candidate.way == Way::Estimated {
+                return Ok(self.estimate());
+            }
             let target = candidate.target.clone();
             attempts_left = (attempts_left - 1).min(self.plan.candidates.len());
-            self.set_request(recognized, &candidate)?;
-            call.meter.borrow_mut().open(candidate, self.exchange.request.timeline.len());
+            header_rules::switch_config(&mut self.exchange, &self.route, &target.config)?;
+            let Exchange { request, outcome, .. } = &mut self.exchange;
+            (request.body, outcome.effects.edits, outcome.endpoint) = (Body::full(body), edits, None);
+            let endpoint = translated.as_ref().map(|route| route.endpoint);
+            call.meter.borrow_mut().open(candidate, request.timeline.len(), endpoint, dropped);
             let began = Instant::now();
             // Without a stream, the first token comes with the last.
             let first_token_timeout = self.plan.model.first_token_timeout.filter(|_| self.plan.prompt.is_stream);
             let limit = first_token_timeout.map_or(deadline, |timeout| deadline.min(began + timeout));
-            let mut failed = match timeout_at(limit, self.attempt(recognized, attempts_left > 0)).await {
+            let attempt = self.attempt(translated.as_ref().unwrap_or(recognized), back, attempts_left > 0);
+            let mut failed = match timeout_at(limit, attempt).await {
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(mut failed)) => {
                     let is_connect_timeout = std::mem::take(&mut self.exchange.outcome.is_connect_timeout);
@@ -172,10 +185,15 @@ impl Attempts {
                 }
             };
             let falls_back = failed.cause == Cause::Credential || self.plan.model.fallback_on.contains(&failed.cause);
-            let is_last = !falls_back || attempts_left == 0 || Instant::now() >= deadline;
+            // If no other target can carry the request, this failure says more than their refusals.
+            if falls_back && attempts_left > 0 && Instant::now() < deadline {
+                ready = self.next(recognized).await.ok().and_then(Result::ok);
+            }
+            let is_last = ready.is_none();
             let status = call.meter.borrow().attempts.last().and_then(|attempt| attempt.status);
             let is_lost =
-                matches!((failed.cause, status), (Cause::Timeout, None | Some(200)) | (Cause::Connect, Some(200)));
+                matches!((failed.cause, status), (Cause::Timeout, None | Some(200)) | (Cause::Connect, Some(200)))
+                    || (failed.rejection.code, status) == (Code::Overloaded, Some(200));
             call.meter.borrow_mut().close(if is_last && is_lost {
                 Ending::Lost(failed.cause)
             } else {
@@ -198,35 +216,45 @@ impl Attempts {
         }
     }
 
-    /// Makes the request for a candidate, of the caller's alone.
-    fn set_request(&mut self, recognized: &Recognized, candidate: &Candidate) -> Result<(), Rejection> {
-        let Self { exchange, plan, .. } = self;
-        header_rules::switch_config(exchange, &self.route, &candidate.target.config)?;
-        let asked = self.target.as_ref().unwrap_or(&exchange.request.target);
-        let lost = || Rejection::new(Code::EditRefused, "a plugin has taken the model out of the path");
-        let mut target =
-            octelium_llm::upstream_path(recognized, asked.path(), &candidate.target.base, &candidate.model)
-                .ok_or_else(lost)?;
-        // Google's other parameters can change the response's format, or leave its usage out.
-        let query = match recognized.protocol {
-            Protocol::Gemini => admit::wants_sse(recognized, &exchange.request).then_some("alt=sse"),
-            _ => asked.query(),
-        };
-        target.extend(query.into_iter().flat_map(|query| ["?", query]));
-        exchange.outcome.effects.edits = RequestEdits::default();
-        exchange.outcome.effects.edits.set_target(target).map_err(|_| lost())?;
-        exchange.outcome.endpoint = None;
-
-        let rewrite =
-            Rewrite { model: &candidate.model, output_max: candidate.output_max, caller_id: plan.caller_id.as_deref() };
-        exchange.request.body = Body::full(match rewrite.apply(recognized, &plan.prompt, &self.body) {
-            Some(copy) => buffer::counted(copy.into(), self.reserver.reserve())?,
-            None => self.body.clone(),
-        });
-        Ok(())
+    /// The request for the first candidate that can carry it. Those before it leave the plan.
+    async fn next(&mut self, recognized: &Recognized) -> Result<Result<Outgoing, Refused>, Rejection> {
+        let Self { incoming, exchange: Exchange { request, .. }, plan, .. } = self;
+        let mut first = None;
+        loop {
+            let candidate = &plan.candidates[0];
+            let refused = match candidate.way {
+                Way::Same => return incoming.rewritten(request, recognized, plan, candidate).map(Ok),
+                Way::Estimated => return Ok(Ok(Outgoing::default())),
+                Way::Translated => match Box::pin(incoming.translated(request, recognized, plan, candidate)).await? {
+                    Ok(outgoing) => return Ok(Ok(outgoing)),
+                    Err(refused) => first.take().unwrap_or(refused),
+                },
+            };
+            plan.candidates.remove(0);
+            if plan.candidates.is_empty() {
+                return Ok(Err(refused));
+            }
+            first = Some(refused);
+        }
     }
 
-    async fn attempt(&mut self, recognized: &Recognized, may_fall_back: bool) -> Result<Answer, Failed> {
+    /// Counts tokens for a provider that can't.
+    fn estimate(&self) -> Answer {
+        let mut response = Response::new(StatusCode::OK);
+        set_type(&mut response.headers, "application/json");
+        response.headers.append(&ESTIMATED, &HeaderValue::from_static("true"));
+        let tokens = self.plan.model.averages.input(self.plan.prompt.estimate);
+        response.body = Body::full(format!("{{\"input_tokens\":{tokens}}}"));
+        Answer { response, rest: None, upstream_session: None }
+    }
+
+    /// `recognized` is the provider's route.
+    async fn attempt(
+        &mut self,
+        recognized: &Recognized,
+        back: Option<Back>,
+        may_fall_back: bool,
+    ) -> Result<Answer, Failed> {
         let Self { call, proxy, route, routes, exchange, .. } = self;
         let config = exchange.outcome.config.clone().expect("the request was made for one");
         let prepared =
@@ -238,43 +266,19 @@ impl Attempts {
         remove(&mut response.headers, &REMOVED_FROM_RESPONSE);
         header_rules::response(exchange, &mut response.headers);
         if !response.status.is_success() {
-            return Err(Box::pin(Failed::of_response(response, call)).await);
+            return Err(Box::pin(Failed::of_response(response, call, back)).await);
         }
-        if response
-            .headers
-            .get(header::CONTENT_ENCODING)
-            .is_some_and(|coding| !coding.eq_ignore_ascii_case(b"identity"))
-        {
-            return Err(Rejection::new(
-                Code::UpstreamMalformed,
-                "the response is compressed, although that wasn't accepted",
-            )
-            .into());
-        }
-        let mut events = Events {
+        let reserver = &self.incoming.reserver;
+        let events = Events {
             body: std::mem::take(&mut response.body),
             event_bytes_max: route.llm.as_ref().map_or(0, |service| service.limits.max_stream_event_bytes as usize),
-            reservation: self.reserver.reserve(),
+            reservation: reserver.reserve(),
             tail: Vec::new(),
             _endpoint: exchange.outcome.endpoint.take(),
         };
-        let rest = match framing(recognized, &response.headers) {
-            Some(framing) => {
-                call.meter.borrow_mut().stream = Some(Stream::new(recognized, &self.plan.prompt, framing));
-                Some((first_content(call, &mut events).await?, events))
-            }
-            None => match buffer::whole(&mut events.body, WHOLE_BYTES_MAX, || self.reserver.reserve()).await {
-                Ok(bytes) => {
-                    read_whole(call, recognized.endpoint, &response.headers, &bytes)?;
-                    response.body = Body::full(bytes);
-                    None
-                }
-                Err(BufferError::Broken(error)) => {
-                    return Err(Rejection::new(error.code_in_response(), error.to_string()).into());
-                }
-                Err(BufferError::TooLarge(_) | BufferError::Full) => Some((Bytes::new(), events)),
-            },
-        };
+        let (prompt, owner) = (&*self.plan.prompt, exchange.request.owner());
+        let receiver = Receiver { call, route: recognized, prompt, back, reserver, owner };
+        let rest = receiver.read(&mut response, events).await?;
         let mut meter = call.meter.borrow_mut();
         meter.commit();
         if rest.is_none() {
@@ -290,60 +294,6 @@ fn remove(headers: &mut Headers, beginnings: &[&str]) {
     headers.retain(|name, _| {
         !beginnings.iter().any(|start| name.len() >= start.len() && name.iter().zip(start.bytes()).all(is_same))
     });
-}
-
-fn framing(route: &Recognized, headers: &Headers) -> Option<Framing> {
-    let is = |media_type: &[u8]| {
-        let start = headers.get(header::CONTENT_TYPE).and_then(|value| value.get(..media_type.len()));
-        start.is_some_and(|start| start.eq_ignore_ascii_case(media_type))
-    };
-    match () {
-        () if is(b"text/event-stream") => Some(Framing::Sse),
-        () if is(b"application/vnd.amazon.eventstream") => Some(Framing::EventStream),
-        () => (route.protocol == Protocol::Gemini && route.is_stream).then_some(Framing::Array),
-    }
-}
-
-/// Reads a stream until it has content or is complete, and returns the bytes so far.
-async fn first_content(call: &Call, events: &mut Events) -> Result<Bytes, Failed> {
-    let mut held = Vec::new();
-    loop {
-        let read = poll_fn(|cx| events.poll(call, cx)).await;
-        let (bytes, has_ended) = read.map_err(|error| Rejection::new(error.code_in_response(), error.to_string()))?;
-        let mut meter = call.meter.borrow_mut();
-        let reading = meter.reading();
-        if let Some(failure) = reading.failure.clone().filter(|_| !reading.has_content) {
-            meter.message = failure.message;
-            return Err(Failed::of_cause(failure.cause, "an error within status 200"));
-        }
-        if reading.has_content || reading.is_complete || held.len() + bytes.len() > HELD_BYTES_MAX {
-            return Ok(if held.is_empty() { bytes } else { [&held[..], &bytes].concat().into() });
-        }
-        if has_ended {
-            return Err(Rejection::new(Code::UpstreamClosed, "the stream ended before any content").into());
-        }
-        held.extend_from_slice(&bytes);
-    }
-}
-
-fn read_whole(call: &Call, endpoint: Endpoint, headers: &Headers, body: &[u8]) -> Result<(), Failed> {
-    let mut meter = call.meter.borrow_mut();
-    meter.whole = Reading::of_whole(endpoint, body);
-    meter.whole.output_bytes = body.len() as u64;
-    if endpoint == Endpoint::InvokeModel {
-        let [input, output] =
-            ["x-amzn-bedrock-input-token-count", "x-amzn-bedrock-output-token-count"].map(|name| headers.get(name));
-        meter.whole.set_counts(input.unwrap_or_default(), output.unwrap_or_default());
-    } else if !Json::new(body).is_object() {
-        return Err(Rejection::new(
-            Code::UpstreamMalformed,
-            "the response is no JSON object; check the provider's URL",
-        )
-        .into());
-    }
-    let Some(failure) = meter.whole.failure.clone() else { return Ok(()) };
-    meter.message = failure.message;
-    Err(Failed::of_cause(failure.cause, "an error within status 200"))
 }
 
 /// Tells the operator, who alone can help, but not with every request.

@@ -3,10 +3,10 @@
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use octelium_http::{Body, BodyError};
+use octelium_http::{Body, BodyError, Code};
 use octelium_plugins::Reservation;
 
-use super::Call;
+use super::{Call, stream::Stream};
 use crate::forward::endpoints::EndpointGuard;
 
 /// So much of an unfinished event is held without counting it against the node's memory for bodies.
@@ -35,6 +35,9 @@ impl Events {
             (Some(piece), Some(stream)) => {
                 let counted = stream.held_bytes().saturating_sub(UNCOUNTED_BYTES_MAX);
                 let has_room = self.reservation.resize(counted);
+                if !has_room && matches!(stream, Stream::Translated(_)) {
+                    return Poll::Ready(Err(BodyError::Plugin(Code::Overloaded, "no memory is left for translation")));
+                }
                 (stream.push(&piece, if has_room { self.event_bytes_max } else { UNCOUNTED_BYTES_MAX }), false)
             }
             (None, Some(stream)) => (stream.end(), true),

@@ -5,8 +5,9 @@ use std::time::Duration;
 use http::header;
 use octelium_http::{Body, Response};
 use octelium_llm::{Cause, json::Json};
+use octelium_translate::Back;
 
-use super::Call;
+use super::{Call, receive::set_type};
 use crate::{
     forward::retry::retry_after,
     respond::{Code, Rejection},
@@ -47,7 +48,7 @@ impl Failed {
     }
 
     /// Reads a provider's error.
-    pub async fn of_response(mut response: Response, call: &Call) -> Self {
+    pub async fn of_response(mut response: Response, call: &Call, back: Option<Back>) -> Self {
         let body = std::mem::take(&mut response.body).collect(ERROR_BYTES_MAX).await;
         let cause = Cause::of(response.status.as_u16(), body.as_deref().unwrap_or_default());
         let milliseconds = response.headers.get("retry-after-ms").and_then(|value| Json::new(value).number());
@@ -63,6 +64,13 @@ impl Failed {
             let [error, message] = Json::new(&body).pick(["error", "message"]);
             call.meter.borrow_mut().message =
                 error.get("message").text().or_else(|| message.text()).unwrap_or_default().into_owned();
+            let body = match back {
+                Some(back) => {
+                    set_type(&mut response.headers, "application/json");
+                    back.error(response.status.as_u16(), &body).into()
+                }
+                None => body,
+            };
             failed.response = Some(Box::new(Response { body: Body::full(body), ..response }));
         }
         failed

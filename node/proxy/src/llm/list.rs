@@ -102,7 +102,7 @@ async fn provider_list(
         return known;
     }
     let fetch = async {
-        let (version, rest) = list::target(target.protocol)?;
+        let (version, rest) = list::target(target.protocol).filter(|_| !target.is_vertex)?;
         let mut request =
             Request::new(Method::GET, [if target.base.is_empty() { version } else { &target.base }, rest].concat());
         if target.protocol == Protocol::Anthropic {

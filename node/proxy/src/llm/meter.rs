@@ -5,16 +5,16 @@ use std::{rc::Rc, sync::Arc, time::Duration};
 use octelium_actors::{
     router::{
         Route,
-        models::{ModelRoute, OUTPUT_DEFAULT},
+        models::{Cache, ModelRoute, OUTPUT_DEFAULT},
     },
     sessions::SessionEntry,
     usage::Entry,
 };
 use octelium_api::{Object, core::service::spec::config::llm::plugin::token_rate_limit::Scope};
-use octelium_llm::{Cause, Endpoint, Prompt, Reading, Stream, Usage};
+use octelium_llm::{Cause, Endpoint, Prompt, Protocol, Reading, Usage, price::Options};
 use tokio::time::Instant;
 
-use super::{budgets::Held, plan::Candidate};
+use super::{budgets::Held, cache, plan::Candidate, stream::Stream};
 use crate::{Proxy, respond::Rejection};
 
 /// What a provider may still generate after the gateway has closed the connection.
@@ -57,18 +57,13 @@ pub(crate) struct Attempt {
     pub took: Option<Duration>,
 }
 
-impl Attempt {
-    pub fn label(&self) -> String {
-        [&self.candidate.target.config.name, "/", &self.candidate.model].concat()
-    }
-}
-
 /// Whom a request is accounted to.
 pub(crate) struct Account {
     pub proxy: Rc<Proxy>,
     pub route: Arc<Route>,
     pub session: Option<Arc<SessionEntry>>,
     pub unix: i64,
+    pub protocol: Protocol,
     pub endpoint: Endpoint,
     pub prompt: Rc<Prompt>,
     pub model: Arc<ModelRoute>,
@@ -85,6 +80,14 @@ pub(crate) struct Meter {
     pub stream: Option<Stream>,
     /// Its response otherwise.
     pub whole: Reading,
+    /// Whether it has come to its end.
+    pub is_complete: bool,
+    /// The provider's route, if that attempt was translated, and what was left out.
+    pub translated: Option<Endpoint>,
+    pub dropped: Vec<String>,
+    /// The parameter that no target could carry.
+    pub param: Option<String>,
+    pub cache: Option<(Arc<Cache>, cache::Outcome)>,
     pub budgets: Vec<Held>,
     /// The sum over the attempts.
     pub usage: Usage,
@@ -107,12 +110,19 @@ pub(crate) struct Meter {
 impl Meter {
     /// What was read of the last attempt's response.
     pub fn reading(&self) -> &Reading {
-        self.stream.as_ref().map_or(&self.whole, |stream| &stream.reading)
+        self.stream.as_ref().map_or(&self.whole, Stream::reading)
     }
 
-    pub(super) fn open(&mut self, candidate: Candidate, first_step: usize) {
+    pub(super) fn open(
+        &mut self,
+        candidate: Candidate,
+        first_step: usize,
+        translated: Option<Endpoint>,
+        dropped: Vec<String>,
+    ) {
         candidate.target.health.attempted();
         (self.is_open, self.stream, self.whole) = (true, None, Reading::default());
+        (self.translated, self.dropped) = (translated, dropped);
         self.message.clear();
         self.attempts.push(Attempt {
             candidate,
@@ -138,6 +148,7 @@ impl Meter {
 
     /// Ends the attempt that is under way, if there is one. Unless it has failed, that ends the request too.
     pub(super) fn close(&mut self, ending: Ending) {
+        self.is_complete |= self.is_open && ending == Ending::Complete;
         let used = std::mem::take(&mut self.is_open).then(|| self.used(ending)).flatten();
         if let (Ending::Failed(cause) | Ending::Lost(cause), Some(attempt)) = (ending, self.attempts.last_mut()) {
             (attempt.cause, attempt.took) = (Some(cause), Some(attempt.began.elapsed()));
@@ -162,17 +173,23 @@ impl Meter {
         let (reading, candidate) = (self.reading(), &self.attempts.last()?.candidate);
         let estimated = Usage { input: model.averages.input(prompt.estimate), ..Usage::default() };
         let choices = if endpoint.has_output() { prompt.choices } else { 0 };
-        let has_unread = self.stream.as_ref().is_some_and(|stream| stream.has_unread);
-        match (ending, reading.usage) {
+        let has_unread = self.stream.as_ref().is_some_and(Stream::has_unread);
+        // The bytes of sound and images say nothing of their tokens.
+        let output_seen = if endpoint.is_passed() { 0 } else { reading.output_bytes / 3 };
+        let reported = reading
+            .usage
+            .map(|usage| if reading.lacks_input { Usage { input: estimated.input, ..usage } } else { usage });
+        match (ending, reported) {
+            (_, Some(usage)) if reading.is_usage_final && reading.lacks_input => Some((usage, State::Partial)),
             (_, Some(usage)) if reading.is_usage_final => Some((usage, State::Complete)),
             (Ending::Failed(_), reported) => reported.map(|usage| (usage, State::Partial)),
+            (_, None) if self.is_flat() => Some((Usage::default(), State::Estimated)),
             (Ending::Complete, _) if !has_unread => {
                 // A maximum that no budget has paid for is only the caller's word.
                 let paid =
                     self.budgets.iter().filter(|held| held.amount().is_some() && held.limit.scope != Scope::Input);
                 let reserved = paid.map(|held| candidate.output_max.unwrap_or(held.limit.output_default)).max();
-                let seen =
-                    (reading.output_bytes / 3).min(candidate.output_max.unwrap_or(u64::MAX).saturating_mul(choices));
+                let seen = output_seen.min(candidate.output_max.unwrap_or(u64::MAX).saturating_mul(choices));
                 let output = reserved.filter(|each| *each > 0).map_or(seen, |each| each.saturating_mul(choices));
                 Some((Usage { output: output.min(TOKENS_MAX), ..estimated }, State::Estimated))
             }
@@ -181,24 +198,35 @@ impl Meter {
                 let each = candidate.output_max.unwrap_or(if has_unread { OUTPUT_DEFAULT } else { u64::MAX });
                 let waited = self.attempts.last()?.began.elapsed().as_secs();
                 let unseen = if prompt.is_stream { 0 } else { waited * TOKENS_PER_SECOND };
-                let output = known.output.max(reading.output_bytes / 3).max(unseen) + TOKENS_IN_FLIGHT;
+                let output = known.output.max(output_seen).max(unseen) + TOKENS_IN_FLIGHT;
                 Some((Usage { output: output.min(each.saturating_mul(choices)), ..known }, State::Partial))
             }
         }
     }
 
+    /// Whether the last attempt costs `price.request` if it reports no usage.
+    fn is_flat(&self) -> bool {
+        let price = self.attempts.last().and_then(|attempt| attempt.candidate.price.as_ref());
+        self.account.as_ref().is_some_and(|account| account.endpoint.is_passed())
+            && price.is_some_and(|price| price.request > 0)
+    }
+
     fn charge(&mut self, usage: Usage, state: State, ending: Ending) {
         let (Some(account), Some(Attempt { candidate, .. })) = (&self.account, self.attempts.last()) else { return };
-        let mut options = account.prompt.options;
+        // A tier of service isn't translated.
+        let is_native = candidate.target.protocol == account.protocol;
+        let (mut options, is_flat) =
+            (if is_native { account.prompt.options } else { Options::default() }, self.is_flat());
         options.set_tier(&self.reading().tier);
         let cost_of = |usage: &Usage| candidate.price.as_ref().map(|price| price.cost(usage, options));
         let (mut cost, reported) = (cost_of(&usage), self.reading().usage.unwrap_or_default());
         // Without a maximum, output that was seen is charged even beyond the reservation. Otherwise a caller could have any
         // amount for the price of `defaultOutputTokens`, by leaving just before the end.
-        let is_within = candidate.output_max.is_some() || self.stream.as_ref().is_some_and(|stream| stream.has_unread);
+        let is_within = candidate.output_max.is_some() || self.stream.as_ref().is_some_and(Stream::has_unread);
         for held in &mut self.budgets {
             let Some(amount) = held.amount() else { continue };
             let charged = match (state, held.share(&usage, cost.unwrap_or_default())) {
+                (State::Estimated, share) if is_flat && held.limit.is_money() => share,
                 (State::Estimated, _) => amount,
                 (State::Partial, share) if is_within => {
                     share.min(amount).max(held.share(&reported, cost_of(&reported).unwrap_or_default()))

@@ -8,13 +8,15 @@ use std::{
 
 use octelium_actors::router::{
     Route,
-    models::{ModelName, ModelRoute, Models, Target, TokenLimit},
+    models::{Cache, ModelName, ModelRoute, Models, Target, TokenLimit},
 };
-use octelium_api::core::service::spec::config::llm::model_route::Choose;
+use octelium_api::core::service::spec::config::llm::{Unsupported, model_route::Choose};
 use octelium_llm::{Prompt, Recognized, price::Price};
 use octelium_plugins::RequestView;
 use octelium_policy::{Budget, Expression, Value};
+use octelium_translate::Way;
 
+use super::outgoing::way;
 use crate::{
     Now, Proxy, body,
     context::RequestContext,
@@ -36,6 +38,9 @@ pub(super) struct Plan {
     /// The budgets whose conditions hold, each with the request's key.
     pub limits: Vec<(Arc<TokenLimit>, Rc<str>)>,
     pub caller_id: Option<String>,
+    pub unsupported: Unsupported,
+    /// The cache whose condition holds, and whose responses the request shares unless that can't be said.
+    pub cache: Option<(Arc<Cache>, Option<String>)>,
 }
 
 /// A target that a request may go to.
@@ -46,6 +51,20 @@ pub(crate) struct Candidate {
     pub price: Option<Arc<Price>>,
     /// The maximum for each choice that it is sent, if there is one.
     pub output_max: Option<u64>,
+    pub way: Way,
+}
+
+impl Candidate {
+    pub fn label(&self) -> String {
+        [&self.target.config.name, "/", &self.model].concat()
+    }
+
+    /// Whether both are one model at one server, which speaks several protocols.
+    fn is_twin_of(&self, other: &Self) -> bool {
+        let [own, others] = [self, other]
+            .map(|candidate| candidate.target.config.upstream.as_ref().map(|upstream| &upstream.authority));
+        self.model == other.model && self.target.protocol != other.target.protocol && own.is_some() && own == others
+    }
 }
 
 impl Plan {
@@ -64,9 +83,11 @@ impl Plan {
             )
         };
         let model = models.find(&prompt.model).ok_or_else(unknown)?;
-        if prompt.continues && model.targets.iter().filter(|target| target.protocol == recognized.protocol).count() > 1
+        if prompt.continues
+            && model.targets.iter().filter(|target| way(recognized, target) == Ok(Way::Same)).count() != 1
         {
-            let cause = "`previous_response_id` needs a model with one target, as only one provider has that response";
+            let cause = "`previous_response_id` needs a model with one target of this API, as only that one has the \
+                         response; send the whole conversation";
             return Err(Rejection::new(Code::PromptInvalid, cause));
         }
         let (request, session) = (&exchange.request, exchange.session().map(AsRef::as_ref));
@@ -90,7 +111,12 @@ impl Plan {
         }
         let user = session.filter(|_| models.has_pseudonyms).map(|session| &session.user.reference.uid);
         let caller_id = user.map(|user| super::pseudonym(&route.uid, user));
-        Ok(Self { prompt, model: model.clone(), candidates, limits, caller_id })
+        let applies =
+            |cache: &&Arc<Cache>| cache.condition.holds_for_every_reading(&context, &mut view.budget).unwrap_or(false);
+        let cache = models.caches.iter().find(applies).map(|cache| {
+            (cache.clone(), cache.scope.as_ref().map_or(Some(String::new()), |key| key.of(&cache.name, &mut view).ok()))
+        });
+        Ok(Self { prompt, model: model.clone(), candidates, limits, caller_id, unsupported: models.unsupported, cache })
     }
 }
 
@@ -124,7 +150,7 @@ fn candidates(
     view: &mut RequestView<'_>,
 ) -> Result<Vec<Candidate>, Rejection> {
     let prices = route.llm.as_ref().and_then(|service| service.prices.as_deref());
-    let (mut candidates, mut other_protocol) = (Vec::new(), None);
+    let (mut candidates, mut refusal) = (Vec::new(), None);
     for target in &model.targets {
         if !target
             .condition
@@ -133,10 +159,14 @@ fn candidates(
         {
             continue;
         }
-        if target.protocol != recognized.protocol {
-            other_protocol = Some(target.protocol);
-            continue;
-        }
+        let way = match way(recognized, target) {
+            Ok(way) if way == Way::Same || !prompt.continues => way,
+            Ok(_) => continue,
+            Err(refused) => {
+                refusal.get_or_insert(refused);
+                continue;
+            }
+        };
         let name = match &target.model {
             ModelName::Asked => prompt.model.clone(),
             ModelName::Fixed(name) => name.clone(),
@@ -148,17 +178,18 @@ fn candidates(
         };
         let price = target.price(&name, prices).map(|(price, _)| price.clone());
         let output_max = prompt.output_max.or(target.output_default);
-        candidates.push(Candidate { target: target.clone(), model: name, price, output_max });
+        candidates.push(Candidate { target: target.clone(), model: name, price, output_max, way });
     }
-    match other_protocol {
-        _ if !candidates.is_empty() => Ok(candidates),
-        Some(spoken) => {
-            let (name, spoken, asked) = (&prompt.model, spoken.name(), recognized.protocol.name());
-            let cause = format!(
-                "`{name}` speaks the protocol {spoken}, and translation from {asked} isn't supported yet; use that provider's SDK"
-            );
-            Err(Rejection::new(Code::TranslationUnsupported, cause))
+    // Nothing is translated for a server that takes the request as it is.
+    for index in (0..candidates.len()).rev() {
+        let is_better = |other: &Candidate| other.way == Way::Same && other.is_twin_of(&candidates[index]);
+        if candidates[index].way != Way::Same && candidates.iter().any(is_better) {
+            candidates.remove(index);
         }
+    }
+    match refusal {
+        _ if !candidates.is_empty() => Ok(candidates),
+        Some(refused) => Err(Rejection::new(Code::TranslationUnsupported, refused.message)),
         None => Err(Rejection::new(Code::ModelUnknown, format!("no target of `{}` serves this request", prompt.model))),
     }
 }

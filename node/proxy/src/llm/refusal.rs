@@ -74,7 +74,10 @@ pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut
         if call.protocol == Protocol::Bedrock {
             response.headers.append("x-amzn-errortype", &HeaderValue::from_static(refusal.kind()));
         }
-        response.body = Body::full(refusal.body());
+        response.body = Body::full(match &call.meter.borrow().param {
+            Some(param) => refusal.body_about(param),
+            None => refusal.body(),
+        });
     });
     let is_lasting = matches!(
         rejection.code,
@@ -130,7 +133,7 @@ impl Transform for InBand {
         else {
             return Err(error);
         };
-        let (framing, events) = stream.map_or((Framing::Sse, 0), |stream| (stream.framing(), stream.events));
+        let (framing, events) = stream.map_or((Framing::Sse, 0), |stream| (stream.framing(), stream.events()));
         let rejection =
             meter.failure.clone().unwrap_or_else(|| Rejection::new(error.code_in_response(), error.to_string()));
         let status = rejection.code.status().as_u16();

@@ -98,7 +98,7 @@ impl Relay {
                 .as_ref()
                 .is_some_and(|route| matches!(route.endpoint, Endpoint::Responses | Endpoint::GenerateContent));
             let is_complete = meter.stream.as_ref().is_none_or(|stream| {
-                stream.reading.is_complete || may_be_large && stream.has_unread && !stream.is_within_event()
+                stream.reading().is_complete || may_be_large && stream.has_unread() && !stream.is_within_event()
             });
             drop(meter);
             if !is_complete {
@@ -135,6 +135,11 @@ impl Relay {
                 self.fail(failed.rejection);
             }
         }
+    }
+
+    /// A provider that never pauses doesn't let the timer be polled.
+    fn is_late(&self, now: Instant) -> bool {
+        now > self.deadline && matches!(self.state, State::Passing(_))
     }
 
     /// Ready when the deadline has passed or a comment is due, with the latter.
@@ -190,11 +195,12 @@ impl Source for Relay {
             };
             if polled.is_pending() {
                 self.first = std::task::ready!(self.poll_timer(cx, self.keep_alive));
+            } else if self.first.is_empty() && self.is_late(Instant::now()) {
+                self.fail(late());
             }
         }
         self.last_sent = Instant::now();
-        // A provider that never pauses doesn't let the timer be polled.
-        if self.last_sent > self.deadline && matches!(self.state, State::Passing(_)) {
+        if self.is_late(self.last_sent) {
             self.fail(late());
         }
         Poll::Ready(Some(Ok(std::mem::take(&mut self.first))))

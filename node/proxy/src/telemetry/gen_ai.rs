@@ -88,6 +88,9 @@ fn operation(endpoint: Endpoint) -> &'static str {
         Endpoint::GenerateContent => "generate_content",
         Endpoint::CountTokens => "count_tokens",
         Endpoint::Moderations => "moderation",
+        Endpoint::Audio => "audio",
+        Endpoint::Images => "images",
+        Endpoint::Rerank => "rerank",
         _ => "chat",
     }
 }
@@ -95,6 +98,7 @@ fn operation(endpoint: Endpoint) -> &'static str {
 /// The conventions take the provider's name for the flavor of its API.
 fn provider(target: &Target) -> &'static str {
     match target.protocol {
+        _ if target.is_vertex => "gcp.vertex_ai",
         Protocol::OpenAi if target.host().ends_with(".azure.com") => "azure.ai.openai",
         Protocol::OpenAi => "openai",
         Protocol::Anthropic => "anthropic",

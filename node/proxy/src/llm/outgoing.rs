@@ -1,0 +1,159 @@
+//! Makes the request for one target out of the caller's: with a few members changed, or translated.
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue};
+use octelium_actors::router::models::Target;
+use octelium_api::core::service::spec::config::llm;
+use octelium_http::Headers;
+use octelium_llm::{Protocol, Recognized, Rewrite};
+use octelium_plugins::{BufferError, RequestEdits, buffer};
+use octelium_translate::{self as translate, Back, Provider, Refused, Unsupported, Way};
+
+use super::{
+    admit,
+    plan::{Candidate, Plan},
+};
+use crate::{
+    Now, body, exchange,
+    respond::{Code, Rejection},
+};
+
+const ANTHROPIC_VERSION: HeaderName = HeaderName::from_static("anthropic-version");
+/// The caller's headers that say how its body is meant. They don't hold for a translation.
+pub(super) const OF_FORMAT: [&str; 3] = ["anthropic-version", "anthropic-beta", "openai-beta"];
+
+/// The caller's request, as plugins and guards have left it.
+pub(super) struct Incoming {
+    /// Its path and query, if plugins have changed these.
+    pub target: Option<exchange::Target>,
+    pub body: Bytes,
+    pub reserver: body::Reserver,
+}
+
+/// What one target is sent.
+#[derive(Default)]
+pub(super) struct Outgoing {
+    pub edits: RequestEdits,
+    pub body: Bytes,
+    /// The provider's route, where the request was translated.
+    pub route: Option<Recognized>,
+    /// Translates the response, unless the caller can read it as it is.
+    pub back: Option<Back>,
+    pub dropped: Vec<String>,
+}
+
+/// How a route reaches a target.
+pub(super) fn way(route: &Recognized, target: &Target) -> Result<Way, Refused> {
+    translate::way(route, provider(target))
+}
+
+fn provider(target: &Target) -> Provider {
+    Provider { protocol: target.protocol, is_chat_only: target.is_chat_only, is_vertex: target.is_vertex }
+}
+
+/// The `anthropic-version` that a target's header rules set.
+fn anthropic_version(target: &Target) -> Option<&str> {
+    let rules = &target.config.headers.as_ref()?.request.add;
+    let rule = rules.iter().rev().find(|rule| rule.name() == ANTHROPIC_VERSION.as_str())?;
+    Some(rule.line().split_once(':')?.1.trim())
+}
+
+fn lost() -> Rejection {
+    Rejection::new(Code::EditRefused, "a plugin has taken the model out of the path")
+}
+
+impl Incoming {
+    /// The request for a target of the caller's protocol.
+    pub fn rewritten(
+        &self,
+        request: &exchange::Request,
+        recognized: &Recognized,
+        plan: &Plan,
+        candidate: &Candidate,
+    ) -> Result<Outgoing, Rejection> {
+        let asked = self.target.as_ref().unwrap_or(&request.target);
+        let mut target =
+            octelium_llm::upstream_path(recognized, asked.path(), &candidate.target.base, &candidate.model)
+                .ok_or_else(lost)?;
+        // Google's other parameters can change the response's format, or leave its usage out.
+        let query = match recognized.protocol {
+            Protocol::Gemini => admit::wants_sse(recognized, request).then_some("alt=sse"),
+            _ => asked.query(),
+        };
+        target.extend(query.into_iter().flat_map(|query| ["?", query]));
+        let mut edits = RequestEdits::default();
+        edits.set_target(target).map_err(|_| lost())?;
+
+        let rewrite =
+            Rewrite { model: &candidate.model, output_max: candidate.output_max, caller_id: plan.caller_id.as_deref() };
+        let body = match rewrite.apply(recognized, &plan.prompt, &self.body) {
+            Some(copy) => buffer::counted(copy.into(), self.reserver.reserve())?,
+            None => self.body.clone(),
+        };
+        Ok(Outgoing { edits, body, ..Outgoing::default() })
+    }
+
+    /// The request for a target of another protocol, or why that target can't carry it.
+    pub async fn translated(
+        &self,
+        request: &exchange::Request,
+        recognized: &Recognized,
+        plan: &Plan,
+        candidate: &Candidate,
+    ) -> Result<Result<Outgoing, Refused>, Rejection> {
+        let (target, model, output_max) = (candidate.target.clone(), candidate.model.clone(), candidate.output_max);
+        let (route, caller_id, id) = (recognized.clone(), plan.caller_id.clone(), request.id.to_string());
+        let now = Now::at(request.started).unix.unsigned_abs();
+        let unsupported = match plan.unsupported {
+            llm::Unsupported::Unset | llm::Unsupported::Auto => Unsupported::Auto,
+            llm::Unsupported::Refuse => Unsupported::Refuse,
+            llm::Unsupported::Drop => Unsupported::Drop,
+        };
+        // For the inner form and the new body.
+        let mut reservation = self.reserver.reserve();
+        if !reservation.resize(2 * self.body.len()) {
+            return Err(BufferError::Full.into());
+        }
+        let work = move |body: &[u8]| {
+            let target = translate::Target {
+                provider: provider(&target),
+                model: &model,
+                base: &target.base,
+                anthropic_version: anthropic_version(&target),
+                output_max,
+                default_output_max: output_max,
+                caller_id: caller_id.as_deref(),
+                unsupported,
+                now,
+                id: &id,
+            };
+            (translate::request(&route, body, &target), reservation)
+        };
+        let (translated, reservation) = match body::offload(request.owner(), &self.body, work).await? {
+            (Ok(translated), reservation) => (translated, reservation),
+            (Err(refused), _) => return Ok(Err(refused)),
+        };
+        let mut edits = RequestEdits::default();
+        edits.set_target(translated.path).map_err(|_| lost())?;
+        if translated.back.is_some() {
+            set_format(&mut edits, &request.headers, &candidate.target)?;
+        }
+        Ok(Ok(Outgoing {
+            edits,
+            body: buffer::counted(translated.body.into(), reservation)?,
+            route: Some(translated.route),
+            back: translated.back,
+            dropped: translated.dropped,
+        }))
+    }
+}
+
+/// Replaces the headers of the caller's format by those of the target's.
+fn set_format(edits: &mut RequestEdits, headers: &Headers, target: &Target) -> Result<(), Rejection> {
+    let mut sent = OF_FORMAT.into_iter().filter(|name| headers.contains_key(name));
+    let mut edited = sent.try_for_each(|name| edits.remove(HeaderName::from_static(name)));
+    if target.protocol == Protocol::Anthropic && anthropic_version(target).is_none() {
+        edited = edited.and(edits.set(ANTHROPIC_VERSION, HeaderValue::from_static(translate::ANTHROPIC_VERSION)));
+    }
+    edited.map_err(|error| Rejection::new(Code::EditRefused, error.to_string()))
+}

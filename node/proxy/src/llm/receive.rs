@@ -1,0 +1,151 @@
+//! Reads a provider's response until it is known to have content.
+
+use std::future::poll_fn;
+
+use bytes::Bytes;
+use http::{HeaderValue, header};
+use octelium_http::{Body, Headers, Response};
+use octelium_llm::{Endpoint, Failure, Framing, Prompt, Protocol, Reading, Recognized, json::Json};
+use octelium_plugins::{BufferError, buffer};
+use octelium_translate::Back;
+
+use super::{Call, events::Events, failed::Failed, stream::Stream};
+use crate::{
+    body,
+    respond::{Code, Rejection},
+    share::Owner,
+};
+
+/// A stream that has sent so much without content goes to the caller anyway.
+const HELD_BYTES_MAX: usize = 64 << 10;
+/// The largest response that is read whole. Of a larger one, only the end is read.
+const WHOLE_BYTES_MAX: usize = 8 << 20;
+/// The largest one that is translated.
+const TRANSLATED_BYTES_MAX: usize = 64 << 20;
+
+/// What a response of status 2xx is read with.
+pub(super) struct Receiver<'a> {
+    pub call: &'a Call,
+    /// The provider's.
+    pub route: &'a Recognized,
+    pub prompt: &'a Prompt,
+    pub back: Option<Back>,
+    pub reserver: &'a body::Reserver,
+    pub owner: Owner,
+}
+
+impl Receiver<'_> {
+    /// Gives the response its body, or returns what was held back of it and the rest.
+    pub async fn read(self, response: &mut Response, mut events: Events) -> Result<Option<(Bytes, Events)>, Failed> {
+        let Self { call, route, prompt, back, reserver, owner } = self;
+        if response
+            .headers
+            .get(header::CONTENT_ENCODING)
+            .is_some_and(|coding| !coding.eq_ignore_ascii_case(b"identity"))
+        {
+            let cause = "the response is compressed, although that wasn't accepted";
+            return Err(Rejection::new(Code::UpstreamMalformed, cause).into());
+        }
+        if let Some(framing) = framing(route, &response.headers) {
+            call.meter.borrow_mut().stream = Some(match back {
+                Some(back) => {
+                    set_type(&mut response.headers, "text/event-stream");
+                    Stream::Translated(Box::new(back.stream(framing)))
+                }
+                None => Stream::Passed(octelium_llm::Stream::new(route, prompt, framing)),
+            });
+            return Ok(Some((first_content(call, &mut events).await?, events)));
+        }
+        // Speech is played while it arrives, and a transcript may be plain text.
+        if route.endpoint == Endpoint::Audio && !has_type(&response.headers, b"application/json") {
+            return Ok(Some((Bytes::new(), events)));
+        }
+        let bytes_max = if back.is_some() { TRANSLATED_BYTES_MAX } else { WHOLE_BYTES_MAX };
+        let mut bytes = match buffer::whole(&mut events.body, bytes_max, || reserver.reserve()).await {
+            Ok(bytes) => bytes,
+            Err(BufferError::Broken(error)) => {
+                return Err(Rejection::new(error.code_in_response(), error.to_string()).into());
+            }
+            Err(_) if back.is_none() => return Ok(Some((Bytes::new(), events))),
+            Err(error) => return Err(no_room(error).into()),
+        };
+        read_whole(call, route.endpoint, &response.headers, &bytes)?;
+        if let Some(back) = back {
+            let reading = call.meter.borrow().whole.clone();
+            let translated = body::offload(owner, &bytes, move |bytes| back.whole(bytes, &reading)).await?;
+            let translated = translated.map_err(|failure| within_success(call, failure))?;
+            bytes = buffer::counted(translated.into(), reserver.reserve()).map_err(no_room)?;
+            set_type(&mut response.headers, "application/json");
+        }
+        response.body = Body::full(bytes);
+        Ok(None)
+    }
+}
+
+fn no_room(error: BufferError) -> Rejection {
+    Rejection::new(Code::Overloaded, format!("the response can't be translated: {error}"))
+}
+
+/// Describes a body that the gateway has written.
+pub(super) fn set_type(headers: &mut Headers, media_type: &'static str) {
+    headers.remove(header::CONTENT_LENGTH);
+    headers.insert(&header::CONTENT_TYPE, &HeaderValue::from_static(media_type));
+}
+
+fn has_type(headers: &Headers, media_type: &[u8]) -> bool {
+    let start = headers.get(header::CONTENT_TYPE).and_then(|value| value.get(..media_type.len()));
+    start.is_some_and(|start| start.eq_ignore_ascii_case(media_type))
+}
+
+fn framing(route: &Recognized, headers: &Headers) -> Option<Framing> {
+    match () {
+        () if has_type(headers, b"text/event-stream") => Some(Framing::Sse),
+        () if has_type(headers, b"application/vnd.amazon.eventstream") => Some(Framing::EventStream),
+        () => (route.protocol == Protocol::Gemini && route.is_stream).then_some(Framing::Array),
+    }
+}
+
+fn within_success(call: &Call, failure: Failure) -> Failed {
+    call.meter.borrow_mut().message = failure.message;
+    Failed::of_cause(failure.cause, "an error within status 200")
+}
+
+/// Reads a stream until it has content or is complete, and returns the bytes so far.
+async fn first_content(call: &Call, events: &mut Events) -> Result<Bytes, Failed> {
+    let mut held = Vec::new();
+    loop {
+        let read = poll_fn(|cx| events.poll(call, cx)).await;
+        let (bytes, has_ended) = read.map_err(|error| Rejection::new(error.code_in_response(), error.to_string()))?;
+        let (failure, has_content, is_complete) = {
+            let meter = call.meter.borrow();
+            (meter.reading().failure.clone(), meter.reading().has_content, meter.reading().is_complete)
+        };
+        if let Some(failure) = failure.filter(|_| !has_content) {
+            return Err(within_success(call, failure));
+        }
+        if has_content || is_complete || held.len() + bytes.len() > HELD_BYTES_MAX {
+            return Ok(if held.is_empty() { bytes } else { [&held[..], &bytes].concat().into() });
+        }
+        if has_ended {
+            return Err(Rejection::new(Code::UpstreamClosed, "the stream ended before any content").into());
+        }
+        held.extend_from_slice(&bytes);
+    }
+}
+
+fn read_whole(call: &Call, endpoint: Endpoint, headers: &Headers, body: &[u8]) -> Result<(), Failed> {
+    let mut reading = Reading::of_whole(endpoint, body);
+    reading.output_bytes = body.len() as u64;
+    if endpoint == Endpoint::InvokeModel {
+        let [input, output] =
+            ["x-amzn-bedrock-input-token-count", "x-amzn-bedrock-output-token-count"].map(|name| headers.get(name));
+        reading.set_counts(input.unwrap_or_default(), output.unwrap_or_default());
+    }
+    let failure = reading.failure.clone();
+    call.meter.borrow_mut().whole = reading;
+    if endpoint != Endpoint::InvokeModel && !endpoint.is_passed() && !Json::new(body).is_object() {
+        let cause = "the response is no JSON object; check the provider's URL";
+        return Err(Rejection::new(Code::UpstreamMalformed, cause).into());
+    }
+    failure.map_or(Ok(()), |failure| Err(within_success(call, failure)))
+}
