@@ -153,6 +153,9 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             if status.is_browser {
                 r#type.push_str(" (Browser)");
             }
+            if let Some(client) = &status.oauth_client {
+                r#type.push_str(&format!(" (OAuth: {})", client.name));
+            }
             vec![
                 name,
                 reference_name(status.user_ref.as_ref()),

@@ -8,7 +8,7 @@ mod factors;
 pub mod generate;
 pub mod key;
 pub mod last_use;
-mod refresh;
+pub mod refresh;
 pub mod scope;
 pub mod session;
 pub mod throttle;

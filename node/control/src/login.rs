@@ -42,7 +42,7 @@ pub use self::{
 pub(crate) use self::{
     device_code::Polled,
     factors::{Holder, enforce as enforce_factors, is_abandoned},
-    spent::sweep,
+    spent::{Once, sweep},
 };
 use crate::{
     ClientInfo, Control, Inner,
@@ -62,6 +62,8 @@ type HttpClients = Box<dyn Fn(&Control, Option<&Tls>) -> Result<Arc<dyn HttpClie
 #[derive(Default)]
 pub(crate) struct Memory {
     http_clients: std::sync::OnceLock<HttpClients>,
+    /// Fetches the metadata documents of OAuth clients, which must not hold up providers.
+    documents: std::sync::OnceLock<Arc<dyn HttpClient>>,
     providers: providers::Providers,
     rules: rules::Rules,
     polls: device_code::Polls,
@@ -142,6 +144,14 @@ impl Logins {
             Some(Choice { label: labels.into_iter().find(|label| !label.is_empty()).unwrap_or(&name).clone(), name })
         });
         choices.collect()
+    }
+
+    pub(crate) fn document_client(&self) -> Result<Arc<dyn HttpClient>, Refusal> {
+        let clients = self.0.login.http_clients.get();
+        let clients = clients.ok_or_else(|| Reason::Unavailable.because("the node is starting"))?;
+        // A client costs nothing before its first request.
+        let new = clients(&Control { inner: self.0.clone() }, None).map_err(|it| Reason::Unavailable.because(it))?;
+        Ok(self.0.login.documents.get_or_init(|| new).clone())
     }
 
     /// Makes a change. Many tabs at many nodes may all write one User, so it is tried more often than others.

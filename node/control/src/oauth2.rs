@@ -1,5 +1,8 @@
-//! OAuth2: the token endpoint, introspection and revocation, and the metadata document that names them (RFC 8414).
+//! OAuth2: registration, consent, tokens, introspection and revocation, and the metadata document that names them (RFC 8414).
 
+mod client;
+mod code;
+mod consent;
 mod device;
 mod introspect;
 mod revoke;
@@ -15,6 +18,10 @@ use serde_json::{Value, json};
 use subtle::ConstantTimeEq;
 use url::form_urlencoded;
 
+pub use self::{
+    client::{Client, Redirect},
+    consent::{Authorization, Consent, Declined},
+};
 use crate::{
     ClientInfo, Control, Inner,
     auth::{
@@ -56,6 +63,9 @@ impl Control {
     /// `POST /oauth2/token`.
     pub async fn oauth2_token(&self, request: Request<'_>) -> Response<Bytes> {
         let tokens = match Call::read(&request) {
+            Ok(call) if code::is_asked_for(&self.inner, &call) => {
+                return self.finish(&request, code::token(&self.logins(), &request).await);
+            }
             Ok(call) if device::is_asked_for(&self.inner, &call) => device::token(&self.logins(), call).await,
             Ok(call) => token::token(&self.inner, call).await,
             Err(error) => Err(error),
@@ -64,6 +74,24 @@ impl Control {
             |tokens| json!({"access_token": tokens.access, "token_type": "Bearer", "expires_in": tokens.access_life}),
         );
         self.finish(&request, document)
+    }
+
+    /// `POST /oauth2/register` (RFC 7591). Whatever it asks for, a client is public and gets these grants (§3.2.1).
+    pub fn oauth2_register(&self, request: &Request<'_>) -> Response<Bytes> {
+        let (client, redirect_uris) = match Client::register(request.body) {
+            Ok(registered) => registered,
+            Err((code, text)) => return self.refuse(request, ErrorResponse { code, ..invalid_request(text) }),
+        };
+        let document = json!({
+            "client_id": client.id,
+            "client_id_issued_at": self.inner.store.now().unix(),
+            "client_name": client.name,
+            "redirect_uris": redirect_uris,
+            "grant_types": code::GRANTS,
+            "response_types": ["code"],
+            "token_endpoint_auth_method": "none",
+        });
+        answer(StatusCode::CREATED, &document, false)
     }
 
     /// `POST /oauth2/device` (RFC 8628).
@@ -137,7 +165,21 @@ impl Control {
         });
         if self.inner.store.views.routes.load().offers_login {
             document["device_authorization_endpoint"] = json!(format!("{issuer}/oauth2/device"));
-            document["grant_types_supported"] = json!(["client_credentials", device::GRANT]);
+            document["authorization_endpoint"] = json!(format!("{issuer}/oauth2/authorize"));
+            document["registration_endpoint"] = json!(format!("{issuer}/oauth2/register"));
+            document["response_modes_supported"] = json!(["query"]);
+            document["code_challenge_methods_supported"] = json!(["S256"]);
+            document["authorization_response_iss_parameter_supported"] = json!(true);
+            document["client_id_metadata_document_supported"] = json!(true);
+            for (list, more) in [
+                ("grant_types_supported", &[device::GRANT, code::GRANTS[0], code::GRANTS[1]][..]),
+                ("token_endpoint_auth_methods_supported", &["none"][..]),
+                ("revocation_endpoint_auth_methods_supported", &["none"][..]),
+            ] {
+                if let Some(list) = document[list].as_array_mut() {
+                    list.extend(more.iter().copied().map(Value::from));
+                }
+            }
         }
         let mut response = Response::new(Bytes::from(document.to_string()));
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -217,14 +259,19 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn read(request: &Request<'a>) -> Result<Self, ErrorResponse> {
+        Self::read_only(request, &PARAMETERS)
+    }
+
+    /// Reads the `known` parameters; others are ignored (RFC 6749 §3.2).
+    fn read_only(request: &Request<'a>, known: &[&str]) -> Result<Self, ErrorResponse> {
         let in_query = form_urlencoded::parse(request.query.unwrap_or_default().as_bytes());
-        if in_query.into_iter().any(|(name, _)| PARAMETERS.contains(&&*name)) {
+        if in_query.into_iter().any(|(name, _)| known.contains(&&*name)) {
             return Err(invalid_request("parameters belong into the body, never into the address"));
         }
         if request.body.len() > BODY_BYTES_MAX {
             return Err(invalid_request("the body is too large"));
         }
-        let form = read_form(request.headers, request.body)?;
+        let form = read_form(request.headers, request.body, known)?;
         Ok(Self { form, headers: request.headers, from: request.client })
     }
 
@@ -268,8 +315,7 @@ fn known_client(inner: &Inner, (id, secret): &(String, String)) -> Result<Verifi
     }
 }
 
-/// The parameters of the body that are known here; others are ignored (RFC 6749 §3.2).
-fn read_form(headers: &HeaderMap, body: &[u8]) -> Result<HashMap<String, String>, ErrorResponse> {
+fn read_form(headers: &HeaderMap, body: &[u8], known: &[&str]) -> Result<HashMap<String, String>, ErrorResponse> {
     let media = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let media = media.split(';').next().unwrap_or_default().trim();
     if !media.eq_ignore_ascii_case("application/x-www-form-urlencoded") {
@@ -278,7 +324,7 @@ fn read_form(headers: &HeaderMap, body: &[u8]) -> Result<HashMap<String, String>
     let mut form = HashMap::new();
     for (name, value) in form_urlencoded::parse(body) {
         // A parameter without a value counts as left out.
-        if !PARAMETERS.contains(&&*name) || value.is_empty() {
+        if !known.contains(&&*name) || value.is_empty() {
             continue;
         }
         if form.insert(name.into_owned(), value.into_owned()).is_some() {

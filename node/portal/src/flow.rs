@@ -14,6 +14,8 @@ pub struct Flow {
     pub redirect: String,
     /// The request of a command line.
     pub client: String,
+    /// The host of the Service that an OAuth client asks for.
+    pub service: String,
     /// That of the page, without `#`. Redirects keep it by themselves, but a provider's form loses it.
     pub fragment: String,
     /// Whether the person is about to change factors or make a key.
@@ -34,6 +36,7 @@ impl Flow {
                 "request" => flow.request = value.into_owned(),
                 "redirect" => flow.redirect = value.into_owned(),
                 "octelium_req" => flow.client = value.into_owned(),
+                "service" => flow.service = value.into_owned(),
                 "fragment"
                     if value.len() <= FRAGMENT_BYTES_MAX && value.bytes().all(|byte| byte.is_ascii_graphic()) =>
                 {
@@ -60,6 +63,7 @@ impl Flow {
             ("request", self.request.as_str()),
             ("redirect", &self.redirect),
             ("octelium_req", &self.client),
+            ("service", &self.service),
             ("fragment", &self.fragment),
             ("recent", flag(self.needs_recent_proof)),
             ("switch", flag(self.is_switch)),

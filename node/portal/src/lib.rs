@@ -24,7 +24,7 @@ use octelium_control::{
 pub use pages::notice::{denied, refused};
 
 use self::{
-    pages::{account, approve, factors, invite, keys, login, logout, notice},
+    pages::{account, approve, consent, factors, invite, keys, login, logout, notice},
     visit::Visit,
 };
 
@@ -97,6 +97,8 @@ async fn route(visit: &mut Visit) -> Outcome {
         POST "/invite/accept" => "invitation" invite::accept,
         GET "/callback/success/approval" => "approval" approve::show_client,
         POST "/callback/success/approval" => "approval" approve::answer_client,
+        GET "/oauth2/authorize" => "consent" consent::ask,
+        POST "/oauth2/authorize" => "consent" consent::ask,
         GET "/device" => "device" approve::show_device,
         POST "/device" => "device" approve::answer_device,
         GET "/authenticators" => "portal" factors::list,

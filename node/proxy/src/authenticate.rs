@@ -203,6 +203,8 @@ pub fn identify(
         }),
     };
     let (session, token) = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
+    crate::oauth::check_audience(request.route.as_deref(), &session)
+        .map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
     if let Some(last) = &session.last_use {
         sessions.key_uses.report_session(session.uid, last, now_unix);
     }

@@ -70,7 +70,7 @@ fn is_navigation(request: &Request) -> bool {
 }
 
 /// Whether people can log in at the host of this request.
-fn takes_cookies(request: &Request, route: &Route) -> bool {
+pub(crate) fn takes_cookies(request: &Request, route: &Route) -> bool {
     route.access == Access::Session && route.is_public && request.peer.is_https && request.peer.fixed_host().is_none()
 }
 

@@ -322,6 +322,9 @@ impl RevocationGuard {
             Access::Session => Some(self.session(caller, now)?),
             Access::Anonymous | Access::AnonymousWithPolicy => None,
         };
+        if let Some(Err(cause)) = session.as_ref().map(|session| crate::oauth::check_audience(Some(route), session)) {
+            return Err(Rejection::new(Code::AccessWithdrawn, cause));
+        }
         // A proof that only grows old doesn't end a request.
         let level = route.authentication.as_ref().map(|block| Assurance { age_max: None, ..block.assurance });
         if level

@@ -27,7 +27,7 @@ use super::{
     exchange::Exchange,
     forward,
     header_rules::{self, EvaluatedHeaders},
-    in_flight, plugins, protocol,
+    in_flight, oauth, plugins, protocol,
     respond::{self, Code, Rejection},
     response_guard::ResponseGuard,
     strip_credentials,
@@ -105,6 +105,7 @@ fn refuse(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, mut rejection
     let mut response = respond::refuse(exchange, rejection);
     if routes.offers_login {
         browser::adapt_refusal(proxy, exchange, routes, &mut response);
+        oauth::adapt_refusal(proxy, &exchange.request, &mut response);
     }
     if needs_http2 {
         // A 426 must name the protocol (RFC 9110 §15.5.22).
@@ -173,6 +174,12 @@ async fn admit<'r>(
     // Before plugins, which must not see a ticket.
     if routes.offers_login && browser::is_reserved(&exchange.request, route) {
         return Box::pin(browser::serve(proxy, exchange, route, routes, now)).await.map(Break);
+    }
+    // An OAuth client reads this document before it has a token.
+    if routes.offers_login
+        && let Some(answer) = oauth::metadata(proxy, exchange, route)
+    {
+        return answer.map(Break);
     }
     // Before any rule: they may be about what the protocol reads in the path.
     protocol::check(proxy, &mut exchange.request, route, routes)?;

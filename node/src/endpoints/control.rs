@@ -124,7 +124,7 @@ impl ControlEndpoints {
                 Ok(may_introspect_all) => Box::pin(self.form(exchange, endpoint, may_introspect_all)).await,
                 Err(rejection) => Err(rejection),
             },
-            (&Method::POST, Endpoint::Token | Endpoint::Revoke | Endpoint::Device) => {
+            (&Method::POST, Endpoint::Token | Endpoint::Revoke | Endpoint::Device | Endpoint::Register) => {
                 Box::pin(self.form(exchange, endpoint, false)).await
             }
             _ => Err(Rejection::new(Code::NotFound, "another method is needed")),
@@ -148,6 +148,7 @@ impl ControlEndpoints {
             match endpoint {
                 Endpoint::Introspect => control.oauth2_introspect(&request, may_introspect_all),
                 Endpoint::Revoke => control.oauth2_revoke(request).await,
+                Endpoint::Register => control.oauth2_register(&request),
                 Endpoint::Device => control.oauth2_device(request).await,
                 Endpoint::Token | Endpoint::Metadata | Endpoint::Keys => control.oauth2_token(request).await,
             }
@@ -246,6 +247,7 @@ enum Endpoint {
     Introspect,
     Revoke,
     Device,
+    Register,
     Metadata,
     /// Those of identity tokens.
     Keys,
@@ -259,6 +261,7 @@ impl Endpoint {
             "/oauth2/revoke" => Some(Self::Revoke),
             "/.well-known/oauth-authorization-server" => Some(Self::Metadata),
             "/oauth2/device" if routes.offers_login => Some(Self::Device),
+            "/oauth2/register" if routes.offers_login => Some(Self::Register),
             // A Service at the domain may have its own.
             "/.well-known/jwks.json"
                 if routes.offers_login || routes.signs_identities && routes.route(&routes.domain).is_none() =>

@@ -5,7 +5,13 @@ use std::sync::Arc;
 use octelium_actors::sessions::{SessionEntry, gate};
 use octelium_api::{
     Kind, Object,
-    core::{Session, session::status::Authentication},
+    core::{
+        Session,
+        session::{
+            Status,
+            status::{Authentication, OAuthClient},
+        },
+    },
 };
 use octelium_consensus::Stored;
 use uuid::Uuid;
@@ -29,10 +35,16 @@ const EARLY_MAX: usize = 5;
 const HOUR_SECONDS: i64 = 60 * 60;
 
 const REPLACED: &str = "the refresh token was replaced long ago; the Session is ended";
+const JUST_REPLACED: &str = "the refresh token was just replaced";
+
+/// Decides whether an OAuth client may renew its Session.
+pub type ClientCheck<'a> = &'a (dyn Fn(&OAuthClient, &Status) -> Result<(), LoginError> + Sync);
 
 /// What became of a refresh token.
 enum RefreshOutcome {
     Renewed(Id),
+    /// An OAuth client has sent it again. Its processes share one store of tokens, so all must get the same ones.
+    Repeated(Box<Session>),
     /// It was replaced long ago. Somebody else may hold the Session's tokens, so the Session is ended.
     Revoked,
     LoggedOut,
@@ -45,15 +57,36 @@ pub async fn refresh(
     text: &str,
     client: &ClientInfo,
 ) -> Result<Option<session::Tokens>, LoginError> {
-    let keys = inner.token_keys();
+    let session = renew(inner, actor, text, client, None).await?;
+    Ok(session.and_then(|session| session::tokens(&session, &inner.token_keys())))
+}
+
+/// The Session with its new authentication. With a `check`, it must be an OAuth client's, and without one it must not.
+pub async fn renew(
+    inner: &Inner,
+    actor: &Actor,
+    text: &str,
+    client: &ClientInfo,
+    check: Option<ClientCheck<'_>>,
+) -> Result<Option<Session>, LoginError> {
     let token = verify(inner, text)?;
     if token.expires_unix <= inner.store.now().unix() {
         return Err(LoginError::ClockInDoubt);
     }
     let done = inner.store.change(actor, |plan| {
-        let Some((stored, mut session)) = owner(plan, &token)? else { return Ok(RefreshOutcome::Revoked) };
+        let Some((stored, mut session, is_present)) = owner(plan, &token)? else { return Ok(RefreshOutcome::Revoked) };
         let now = plan.now();
         let status = session.status.clone().unwrap_or_default();
+        match (&status.oauth_client, check) {
+            (Some(approved), Some(check)) => check(approved, &status)?,
+            (None, None) if is_present => {}
+            (None, None) => return Err(LoginError::invalid_credentials(JUST_REPLACED)),
+            _ => {
+                return Err(LoginError::invalid_credentials(
+                    "only OAuth clients refresh at /oauth2/token, and only there",
+                ));
+            }
+        }
         if !session::is_live(&session, now.confirmed()) {
             return Err(LoginError::invalid_credentials("the Session has expired"));
         }
@@ -81,6 +114,9 @@ pub async fn refresh(
             Some(Object::User(_)) => {}
             _ => return Err(LoginError::UserNotFound),
         }
+        if !is_present {
+            return Ok(RefreshOutcome::Repeated(Box::new(session)));
+        }
         if is_too_soon(&session, now) {
             return Err(LoginError::TooFrequent);
         }
@@ -92,14 +128,13 @@ pub async fn refresh(
     });
     let done = done.await?;
     match &done.value {
-        RefreshOutcome::Renewed(id) => {
-            Ok(session_of(done.object(id)).and_then(|session| session::tokens(session, &keys)))
-        }
+        RefreshOutcome::Renewed(id) => Ok(session_of(done.object(id)).cloned()),
+        RefreshOutcome::Repeated(session) => Ok(Some(Session::clone(session))),
         RefreshOutcome::Revoked | RefreshOutcome::LoggedOut => Err(LoginError::invalid_credentials(REPLACED)),
     }
 }
 
-/// The Session whose present refresh token this is.
+/// The Session whose present refresh token this is. An OAuth client's token must not register factors or Devices.
 pub async fn holder(inner: &Inner, text: &str) -> Result<Arc<SessionEntry>, LoginError> {
     let token = verify(inner, text)?;
     inner.store.catch_up_views().await?;
@@ -107,6 +142,7 @@ pub async fn holder(inner: &Inner, text: &str) -> Result<Arc<SessionEntry>, Logi
     let is_present = |entry: &Arc<SessionEntry>| entry.tokens.first().is_some_and(|newest| newest.id == token.id);
     let entry = inner.store.views.sessions.get(token.subject).filter(is_present);
     let entry = entry.filter(|entry| now < token.expires_unix && gate::ended(entry, now).is_none());
+    let entry = entry.filter(|entry| entry.status().is_some_and(|status| status.oauth_client.is_none()));
     entry.ok_or_else(|| LoginError::invalid_credentials("the Session is over, or its refresh token was replaced"))
 }
 
@@ -114,7 +150,10 @@ pub async fn holder(inner: &Inner, text: &str) -> Result<Arc<SessionEntry>, Logi
 pub async fn log_out(inner: &Inner, actor: &Actor, text: &str) -> Result<(), LoginError> {
     let token = verify(inner, text)?;
     let done = inner.store.change(actor, |plan| {
-        let Some((stored, session)) = owner(plan, &token)? else { return Ok(RefreshOutcome::Revoked) };
+        let Some((stored, session, is_present)) = owner(plan, &token)? else { return Ok(RefreshOutcome::Revoked) };
+        if !is_present {
+            return Err(LoginError::invalid_credentials(JUST_REPLACED));
+        }
         if !session::is_unexpired(&session, plan.now().confirmed()) {
             return Err(LoginError::invalid_credentials("the Session has expired"));
         }
@@ -123,7 +162,7 @@ pub async fn log_out(inner: &Inner, actor: &Actor, text: &str) -> Result<(), Log
     });
     match done.await?.value {
         RefreshOutcome::LoggedOut => Ok(()),
-        RefreshOutcome::Renewed(_) | RefreshOutcome::Revoked => Err(LoginError::invalid_credentials(REPLACED)),
+        _ => Err(LoginError::invalid_credentials(REPLACED)),
     }
 }
 
@@ -135,8 +174,9 @@ fn verify(inner: &Inner, text: &str) -> Result<Token, LoginError> {
     })
 }
 
-/// The Session that the token belongs to. `None` if the token was replaced long ago: then the plan ends the Session.
-fn owner(plan: &mut Plan, token: &Token) -> Result<Option<(Arc<Stored>, Session)>, LoginError> {
+/// The Session that the token belongs to, and whether it is the present one. `None` if the token was replaced long ago:
+/// then the plan ends the Session.
+fn owner(plan: &mut Plan, token: &Token) -> Result<Option<(Arc<Stored>, Session, bool)>, LoginError> {
     let uid = Uuid::from_u128(token.subject).to_string();
     let gone = || LoginError::invalid_credentials("the Session is gone");
     let stored = plan.state().get(Kind::Session, &uid).cloned().ok_or_else(gone)?;
@@ -144,14 +184,12 @@ fn owner(plan: &mut Plan, token: &Token) -> Result<Option<(Arc<Stored>, Session)
     let status = session.status.clone().unwrap_or_default();
     let id = Uuid::from_u128(token.id).to_string();
     let Some(current) = &status.authentication else { return Err(gone()) };
-    if current.token_id == id {
-        let session = session.clone();
-        return Ok(Some((stored, session)));
-    }
+    let is_present = current.token_id == id;
     // The signature is valid, so the token was this Session's once.
     let replaced = replaced_at(current, &status.last_authentications, &id);
-    if replaced.is_some_and(|at| plan.now().unix() < at.saturating_add(OVERLAP_SECONDS)) {
-        return Err(LoginError::invalid_credentials("the refresh token was just replaced"));
+    if is_present || replaced.is_some_and(|at| plan.now().unix() < at.saturating_add(OVERLAP_SECONDS)) {
+        let session = session.clone();
+        return Ok(Some((stored, session, is_present)));
     }
     tracing::warn!(session = stored.object.name(), "a replaced refresh token is used again: the Session is ended");
     plan.drop(&stored);

@@ -71,7 +71,7 @@ impl Logins {
         Ok(self.valid(cookie.session))
     }
 
-    pub(super) fn valid(&self, uid: u128) -> Option<Arc<SessionEntry>> {
+    pub(crate) fn valid(&self, uid: u128) -> Option<Arc<SessionEntry>> {
         let now = self.now_unix();
         let entry = self.0.store.views.sessions.get(uid).filter(|entry| gate::ended(entry, now).is_none())?;
         entry.tokens.first().filter(|token| now < token.until_unix)?;

@@ -91,6 +91,8 @@ reasons! {
     ProofNeeded = "PROOF_NEEDED", FORBIDDEN,
     /// This service needs a stronger log-in than yours. Ask your administrator.
     LevelUnreachable = "LEVEL_UNREACHABLE", FORBIDDEN,
+    /// The gateway can't accept the request of the program that sent you here. Check its settings, or ask your administrator.
+    ClientInvalid = "CLIENT_INVALID", BAD_REQUEST,
     /// There were too many attempts. Wait a while and try again.
     TooManyAttempts = "TOO_MANY_ATTEMPTS", TOO_MANY_REQUESTS,
     /// The gateway can't do this right now. Try again in a moment.

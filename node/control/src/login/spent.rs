@@ -20,7 +20,7 @@ const MARGIN_SECONDS: i64 = 15 * 60;
 const AT_ONCE_MAX: usize = 10_000;
 
 /// Something that counts once, until it expires.
-pub(super) struct Once<'a> {
+pub(crate) struct Once<'a> {
     pub secret: &'a str,
     pub expires_unix: i64,
 }

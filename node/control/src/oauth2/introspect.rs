@@ -85,6 +85,10 @@ fn active(inner: &Inner, text: &str, own: Option<&str>, now: Now) -> Option<Valu
     {
         document["client_id"] = json!(status.id);
     }
+    if let Some(client) = &status.oauth_client {
+        document["client_id"] = json!(client.id);
+        document["aud"] = json!(client.resource);
+    }
     Some(document)
 }
 

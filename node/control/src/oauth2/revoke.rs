@@ -1,16 +1,16 @@
 //! Ends a token (RFC 7009): a refresh token with its whole Session, an access token of a shared client alone.
 //!
 //! A Session that a person or program began with an authentication token has no client that could show a secret: whoever has
-//! one of its tokens may end it, as with a log-out. Tokens of an OAuth2 client are ended by that client only.
+//! one of its tokens may end it, as with a log-out. The same holds for a client that a person has approved. Tokens of a client
+//! with a secret are ended by that client only.
 
-use http::StatusCode;
 use octelium_api::{
     Kind, Object,
     core::{Session, credential::spec::Type, session::status::authentication::info::Details},
 };
 use uuid::Uuid;
 
-use super::{Call, ErrorResponse, error_response, invalid_client, invalid_request, known_client};
+use super::{Call, Client, ErrorResponse, invalid_client, invalid_request, known_client};
 use crate::{
     Inner,
     auth::LoginError,
@@ -20,6 +20,9 @@ use crate::{
 
 /// Ends the token in the form. One that isn't worth anything is ended already.
 pub async fn revoke(inner: &Inner, mut call: Call<'_>) -> Result<(), ErrorResponse> {
+    let is_public = |id: &String| Client::registered(id).is_some() || Client::document_url(id).is_some();
+    let is_named = inner.store.views.routes.load().offers_login && call.form.get("client_id").is_some_and(is_public);
+    let public = if is_named { call.form.remove("client_id") } else { None };
     let client = match call.client()? {
         Some(shown) => Some(known_client(inner, &shown)?.stored.object.uid().to_owned()),
         None => None,
@@ -39,6 +42,10 @@ pub async fn revoke(inner: &Inner, mut call: Call<'_>) -> Result<(), ErrorRespon
         let owner = session.status.as_ref().and_then(|status| status.credential_ref.as_ref());
         // Of a client that is used up and gone, nobody could show the secret.
         let has_client = owner.is_some_and(|by| plan.state().get(Kind::Credential, &by.uid).is_some());
+        let approved = session.status.as_ref().and_then(|status| status.oauth_client.as_ref());
+        if public.as_ref().is_some_and(|id| approved.is_none_or(|approved| approved.id != *id)) {
+            return Ok(Some(of_another_client()));
+        }
         if let Some(error) = ownership_error(session, client.as_deref(), has_client) {
             return Ok(Some(error));
         }
@@ -61,11 +68,12 @@ fn ownership_error(session: &Session, client: Option<&str>, has_client: bool) ->
         None if is_of_oauth2(session) && has_client => Some(invalid_client()),
         None => None,
         Some(client) if owner == Some(client) => None,
-        Some(_) => Some(ErrorResponse {
-            description: Some("the token was issued to another client".to_owned()),
-            ..error_response(StatusCode::BAD_REQUEST, "unauthorized_client")
-        }),
+        Some(_) => Some(of_another_client()),
     }
+}
+
+fn of_another_client() -> ErrorResponse {
+    ErrorResponse { code: "unauthorized_client", ..invalid_request("the token was issued to another client") }
 }
 
 fn is_of_oauth2(session: &Session) -> bool {

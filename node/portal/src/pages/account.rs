@@ -52,6 +52,8 @@ struct SessionRow {
     program: String,
     is_present: bool,
     is_browser: bool,
+    /// For an OAuth client: its Service, and where the approval went.
+    approved: Option<(String, String)>,
     /// How the person logged in.
     way: String,
     began: String,
@@ -146,11 +148,16 @@ fn session_row(session: Session, present: &str, label_of: impl Fn(&String) -> St
             _ if status.credential_ref.is_some() && proof.is_none() => "a token".to_owned(),
             _ => "a passkey or code".to_owned(),
         };
+    let client = status.oauth_client.as_ref();
+    let agent = first.info.and_then(|info| info.downstream).unwrap_or_default().user_agent;
     SessionRow {
+        approved: client.and_then(|client| {
+            Some((words::service(&client.service_ref.as_ref()?.name).to_owned(), client.redirect_host.clone()))
+        }),
         is_present: metadata.uid == present,
         is_browser: status.is_browser,
         name: metadata.name,
-        program: words::program(&first.info.and_then(|info| info.downstream).unwrap_or_default().user_agent),
+        program: client.map_or_else(|| words::program(&agent), |client| client.name.clone()),
         began: words::when(first.set_at.map(|at| at.seconds), now),
         used: words::used(Some(last_used_unix(&status)), now),
         expires: words::when(session.spec.and_then(|spec| spec.expires_at).map(|at| at.seconds), now),

@@ -51,14 +51,11 @@ fn handshake(visit: &Visit) -> Result<Option<Handshake>, Refusal> {
 
 /// What the flow's destination asks of the Session.
 fn needed(visit: &Visit, handshake: Option<&Handshake>) -> Assurance {
+    let of_host = |host: &str| visit.logins.routes().route(host).map_or(Assurance::ANY, |route| route.assurance());
     match (handshake, &visit.browser.session) {
-        (Some(handshake), _) => {
-            let routes = visit.logins.routes();
-            let block = routes.route(&handshake.host).and_then(|route| route.authentication.as_deref());
-            block.map_or(Assurance::ANY, |block| block.assurance)
-        }
+        (Some(handshake), _) => of_host(&handshake.host),
         (None, Some(session)) if visit.flow.needs_recent_proof => visit.logins.assurance_for_changes(session),
-        (None, _) => Assurance::ANY,
+        (None, _) => of_host(&visit.flow.service),
     }
 }
 
