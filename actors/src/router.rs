@@ -36,7 +36,7 @@ pub use retry::Retry;
 pub use route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, Route, Scheme, Tls, Upstream};
 pub use share::Share;
 use table::Table;
-pub use upstream_auth::{SecretName, SigningKey, TokenClient, UpstreamAuth};
+pub use upstream_auth::{KeySource, OAuth2Client, SecretName, SigningKey, TokenClient, UpstreamAuth};
 
 use crate::{StateFeed, policies::PolicyCache, view::View};
 

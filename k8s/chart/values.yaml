@@ -146,6 +146,7 @@ serviceMonitor:
 
 rbac:
   create: true
+# For `workloadIdentity`, annotate it as your cloud says, and list the upstreams in settings.workloadIdentityHosts.
 serviceAccount:
   annotations: {}
 

@@ -28,7 +28,9 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use octelium_api::text;
 use octelium_http1::{Limits, PoolLimits};
-use octelium_proxy::{admission::AdmissionLimits, client_address::Networks, forward::connect::Overrides};
+use octelium_proxy::{
+    admission::AdmissionLimits, client_address::Networks, forward::connect::Overrides, upstream_tokens::Workload,
+};
 
 use self::values::{is_domain, parse_networks, parse_resolve, set_duration, set_number};
 pub use self::{
@@ -124,6 +126,7 @@ pub struct Config {
     pub cache_bytes_max: Option<usize>,
     pub proxy_protocol_from: Networks,
     pub trusted_hops: Networks,
+    pub workload: Workload,
     pub handshake_timeout: Duration,
     pub limits: Limits,
     pub http2: octelium_http2::Limits,
@@ -214,6 +217,9 @@ impl Settings {
             bail!("proxyProtocolFrom: name the load balancers of the listeners with proxyProtocol=true");
         }
         let trusted_hops = parse_networks("trustedHops", self.trusted_hops)?;
+        let workload =
+            Workload::new(&self.workload_identity_hosts.unwrap_or_default(), |name| std::env::var(name).ok())
+                .map_err(|fault| anyhow!("workloadIdentityHosts: {fault}"))?;
         if self.container_socket.is_some() && (cluster.is_some() || kubernetes.is_some()) {
             bail!(
                 "containerSocket: only this machine reaches its containers; leave out clusterListen and kubernetesRelease"
@@ -259,6 +265,7 @@ impl Settings {
             cache_bytes_max: self.cache_bytes_max,
             proxy_protocol_from,
             trusted_hops,
+            workload,
             handshake_timeout,
             limits,
             http2,

@@ -422,6 +422,10 @@ pub(super) fn effective(
     let http = http_of(config);
     let mut endpoints = endpoints(config, mode, path, upstreams, violations);
     endpoints.retain(|(_, weight)| *weight > 0);
+    let auth = http.and_then(|http| UpstreamAuth::compile(http.auth.as_ref()?, config));
+    if let Some(UpstreamAuth::Invalid(message)) = &auth {
+        violations.push(Violation { path: format!("{path}.http.auth"), message: message.clone() });
+    }
     EffectiveConfig {
         name: if config.name.is_empty() { "default".into() } else { config.name.as_str().into() },
         upstream: endpoints.first().map(|(upstream, _)| upstream.clone()),
@@ -430,13 +434,7 @@ pub(super) fn effective(
         awaits_container: container::of_upstream(config).is_some(),
         delivery: delivery::compile(config, &endpoints, path, violations),
         total_timeout: delivery::total_timeout(config),
-        auth: match http.and_then(|http| http.auth.as_ref()).map(UpstreamAuth::compile).transpose() {
-            Ok(auth) => auth.flatten().map(Box::new),
-            Err(message) => {
-                violations.push(Violation { path: format!("{path}.http.auth"), message });
-                None
-            }
-        },
+        auth: auth.map(Box::new),
         path: http.and_then(|http| http.path.as_ref()).and_then(rewrite).map(Box::new),
         compression: http.and_then(|http| http.compression.as_ref()).map(Compression::compile).map(Box::new),
         visibility: http.and_then(|http| http.visibility.as_ref()).map(Visibility::compile).map(Arc::new),

@@ -62,6 +62,7 @@ fn newer_feature(object: &Object) -> Option<&'static str> {
                 (llm::is_served(spec), "models"),
                 (mcp::is_served(spec), "MCP"),
                 (config::all(spec).any(|(_, config)| has_secret_eval(config)), "`fromSecretEval`"),
+                (config::all(spec).any(|(_, config)| has_newer_credential(config)), "this kind of `auth`"),
                 (!spec.hostnames.is_empty(), "`spec.hostnames`"),
                 (spec.authentication.is_some() || login::has_identity_token(spec), LOGIN),
                 (config::steers_traffic(spec), "`timeouts`, `weight`, `stickyTo` or `kubernetesService`"),
@@ -69,6 +70,15 @@ fn newer_feature(object: &Object) -> Option<&'static str> {
             uses.into_iter().find_map(|(is_used, feature)| is_used.then_some(feature))
         }
         _ => None,
+    }
+}
+
+fn has_newer_credential(config: &Config) -> bool {
+    let Some(Type::Http(http)) = &config.r#type else { return false };
+    match http.auth.as_ref().and_then(|auth| auth.r#type.as_ref()) {
+        Some(auth::Type::Sigv4(key)) => key.session_token.is_some(),
+        Some(auth::Type::UserToken(_) | auth::Type::GoogleServiceAccount(_) | auth::Type::WorkloadIdentity(_)) => true,
+        _ => false,
     }
 }
 

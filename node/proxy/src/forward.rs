@@ -145,7 +145,7 @@ impl Forwarder {
             if let Some(expectation) = expectation.filter(|_| response.status.is_success()) {
                 interims::release_body(&expectation, &mut response).await?;
             }
-            if let Some(UpstreamAuth::ClientCredentials(client)) = config.auth.as_deref()
+            if let Some(client) = config.auth.as_deref().and_then(UpstreamAuth::client)
                 && (response.status == StatusCode::UNAUTHORIZED || grpc::status::is_unauthenticated(&response.headers))
             {
                 self.upstream_tokens.mark_rejected(client);

@@ -2,13 +2,13 @@
 //!
 //! Source: <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html>.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use aws_lc_rs::{
     digest::{self, SHA256},
     hmac::{self, HMAC_SHA256},
 };
-use http::{HeaderName, Method, header};
+use http::{HeaderName, HeaderValue, Method, header};
 use octelium_actors::router::SigningKey;
 use octelium_http::Headers;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
@@ -27,10 +27,19 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED.remove(b'/');
 
+/// An access key.
+#[derive(Clone)]
+pub struct AccessKey {
+    pub id: Arc<str>,
+    pub secret: HeaderValue,
+    /// The session token of a temporary key.
+    pub session: Option<HeaderValue>,
+}
+
 /// Signs a request whose head is complete, in place of whatever signature it had.
 pub fn sign(
-    key: &SigningKey,
-    secret: &[u8],
+    scope: &SigningKey,
+    key: &AccessKey,
     now: SystemTime,
     method: &Method,
     target: &str,
@@ -43,7 +52,10 @@ pub fn sign(
     }
     headers.append_with(&DATE, |line| line.extend_from_slice(time.as_bytes()));
     headers.append_with(&PAYLOAD, |line| line.extend_from_slice(payload.as_bytes()));
-    let value = authorization(key, secret, &time, method, target, payload, headers);
+    if let Some(token) = &key.session {
+        headers.append(&SESSION, token);
+    }
+    let value = authorization(scope, key, &time, method, target, payload, headers);
     headers.append_with(&header::AUTHORIZATION, |line| line.extend_from_slice(value.as_bytes()));
 }
 
@@ -58,21 +70,21 @@ fn digits(hash: &[u8]) -> String {
 }
 
 fn authorization(
-    key: &SigningKey,
-    secret: &[u8],
+    scope: &SigningKey,
+    key: &AccessKey,
     time: &str,
     method: &Method,
     target: &str,
     payload: &str,
     headers: &Headers,
 ) -> String {
-    let SigningKey { id, region, service, .. } = key;
+    let (SigningKey { region, service, .. }, AccessKey { id, secret, .. }) = (scope, key);
     let (canonical, names) = canonical(service, method, target, payload, headers);
     let day = &time[..8];
     let scope = format!("{day}/{region}/{service}/aws4_request");
     let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", sha256(&canonical));
     let mac = |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(HMAC_SHA256, key), text.as_bytes());
-    let mut derived = mac(&[b"AWS4", secret].concat(), day);
+    let mut derived = mac(&[b"AWS4", secret.as_bytes()].concat(), day);
     for part in [region, service, "aws4_request"] {
         derived = mac(derived.as_ref(), part);
     }

@@ -1,7 +1,10 @@
-//! Access tokens that OAuth2 servers issue for upstreams (RFC 6749 §4.4). Each is fetched once for the whole process,
+//! Short-lived credentials that OAuth2 servers and clouds issue for upstreams. Each is fetched once for the whole process,
 //! and kept while it is valid.
 
+mod aws;
 mod fetch;
+mod google;
+mod workload;
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc, time::Duration};
 
@@ -11,10 +14,12 @@ use octelium_consensus::Stored;
 use octelium_http1::Pool;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
+use zeroize::Zeroizing;
 
 use self::fetch::{FetchError, IssuedToken, TokenFetcher};
+pub use self::workload::Workload;
 use super::{forward::connect::Dialer, random::Random};
-use crate::outbound::Outbound;
+use crate::{outbound::Outbound, sigv4::AccessKey};
 
 /// The pause after a server gave no token, or one that the upstream refuses. Each further failure doubles it.
 const PAUSE_FIRST: Duration = Duration::from_secs(3);
@@ -31,7 +36,21 @@ const CLIENTS_MAX: usize = 4096;
 
 /// The tokens of one process, for all of its workers.
 #[derive(Default)]
-pub struct UpstreamTokenCache(Mutex<HashMap<CacheKey, Arc<CacheEntry>>>);
+pub struct UpstreamTokenCache {
+    entries: Mutex<HashMap<CacheKey, Arc<CacheEntry>>>,
+    workload: Workload,
+}
+
+/// What a client gets.
+#[derive(Clone)]
+pub(crate) enum Issued {
+    /// `Bearer …`.
+    Bearer(HeaderValue),
+    Key(AccessKey),
+}
+
+/// A client's Secret, or why it can't be opened. Empty for the pod.
+type Secret = Result<Zeroizing<Vec<u8>>, String>;
 
 /// A client, and the version of its Secret.
 type CacheKey = (Arc<TokenClient>, String);
@@ -54,7 +73,7 @@ struct TokenState {
 
 #[derive(Clone)]
 struct Token {
-    header: HeaderValue,
+    value: Issued,
     issued: Instant,
     /// When the next token is fetched.
     refresh: Instant,
@@ -72,7 +91,7 @@ enum Next {
 
 /// A worker's own copies, which it reads without a lock: the version of the Secret, and the token that was issued for
 /// it.
-type LocalTokens = HashMap<Arc<TokenClient>, (Arc<Stored>, Token)>;
+type LocalTokens = HashMap<Arc<TokenClient>, (Option<Arc<Stored>>, Token)>;
 
 /// One worker's access to the tokens.
 pub struct UpstreamTokens {
@@ -93,21 +112,25 @@ impl UpstreamTokens {
         }
     }
 
-    /// The `Authorization` of a client whose Secret is `version`, opened as `secret`.
+    pub(crate) fn workload(&self) -> &Workload {
+        &self.cache.workload
+    }
+
+    /// The credential of a client whose Secret is `version`, which `secret` opens.
     ///
     /// # Errors
     /// Why there is no token, in a sentence without any secret.
-    pub async fn get(
+    pub(crate) async fn get(
         &self,
         client: &Arc<TokenClient>,
-        version: &Arc<Stored>,
-        secret: &HeaderValue,
-    ) -> Result<HeaderValue, String> {
+        version: Option<&Arc<Stored>>,
+        secret: impl Fn() -> Secret,
+    ) -> Result<Issued, String> {
         if let Some((of, token)) = self.known.borrow().get(client)
-            && Arc::ptr_eq(of, version)
+            && of.as_ref().map(Arc::as_ptr) == version.map(Arc::as_ptr)
             && Instant::now() < token.refresh
         {
-            return Ok(token.header.clone());
+            return Ok(token.value.clone());
         }
         let entry = self.cache.entry(client, version);
         let mut state = entry.0.subscribe();
@@ -115,7 +138,7 @@ impl UpstreamTokens {
         for _ in 0..3 {
             let (next, must_fetch) = entry.next(Instant::now());
             if must_fetch {
-                self.fetch(&entry, client, secret);
+                self.fetch(&entry, client, secret());
             }
             match next {
                 Next::Use(token) => {
@@ -123,9 +146,9 @@ impl UpstreamTokens {
                     if known.len() >= CLIENTS_MAX {
                         known.clear();
                     }
-                    let header = token.header.clone();
-                    known.insert(client.clone(), (version.clone(), token));
-                    return Ok(header);
+                    let value = token.value.clone();
+                    known.insert(client.clone(), (version.cloned(), token));
+                    return Ok(value);
                 }
                 Next::Refuse(cause) => return Err(cause),
                 // The entry is held here, so that the channel can't be closed.
@@ -142,7 +165,7 @@ impl UpstreamTokens {
             return;
         }
         self.known.borrow_mut().remove(client);
-        self.cache.entry(client, &version).0.send_if_modified(|state| {
+        self.cache.entry(client, version.as_ref()).0.send_if_modified(|state| {
             if let Some(current) = state.token.as_mut().filter(|current| current.issued == token.issued) {
                 // The token isn't dropped: the upstream may refuse this request to everybody.
                 (current.is_refused, current.refresh) = (true, current.issued);
@@ -152,15 +175,18 @@ impl UpstreamTokens {
     }
 
     /// Fetches a token in a task of its own: other requests may wait for it when this one is gone.
-    fn fetch(&self, entry: &Arc<CacheEntry>, client: &Arc<TokenClient>, secret: &HeaderValue) {
+    fn fetch(&self, entry: &Arc<CacheEntry>, client: &Arc<TokenClient>, secret: Secret) {
         let fetching = Fetch { entry: entry.clone(), chance: self.random.next(), result: None };
-        let (fetcher, client, secret) = (self.fetcher.clone(), client.clone(), secret.clone());
+        let (fetcher, client, cache) = (self.fetcher.clone(), client.clone(), self.cache.clone());
         tokio::task::spawn_local(async move {
             let in_body = fetching.entry.0.borrow().in_body;
             let began = Instant::now();
-            let result = fetcher.fetch(&client, secret.as_bytes(), in_body).await;
+            let result = match secret {
+                Ok(secret) => Box::pin(fetcher.fetch(&client, &secret, &cache.workload, in_body)).await,
+                Err(cause) => Err(FetchError::failed(cause)),
+            };
             if let Err(refused) = &result {
-                tracing::warn!(client = &*client.id, reason = refused.cause, "there is no token for an upstream");
+                tracing::warn!(client = client.name(), reason = refused.cause, "there is no token for an upstream");
             }
             fetching.end(result.map(|issued| (issued, began)));
         });
@@ -168,9 +194,14 @@ impl UpstreamTokens {
 }
 
 impl UpstreamTokenCache {
-    fn entry(&self, client: &Arc<TokenClient>, version: &Stored) -> Arc<CacheEntry> {
-        let mut entries = self.0.lock();
-        let key = (client.clone(), version.object.resource_version().to_owned());
+    /// An empty cache, for a node that is `workload` at clouds.
+    pub fn new(workload: Workload) -> Self {
+        Self { entries: Mutex::default(), workload }
+    }
+
+    fn entry(&self, client: &Arc<TokenClient>, version: Option<&Arc<Stored>>) -> Arc<CacheEntry> {
+        let mut entries = self.entries.lock();
+        let key = (client.clone(), version.map_or("", |secret| secret.object.resource_version()).to_owned());
         if let Some(entry) = entries.get(&key) {
             return entry.clone();
         }
@@ -234,7 +265,7 @@ impl Drop for Fetch {
                     state.in_body = issued.in_body;
                     (state.failure, state.failures) = (None, 0);
                     state.token = Some(Token {
-                        header: issued.header,
+                        value: issued.value,
                         issued: began,
                         refresh: began + issued.lifetime - REFRESH_BEFORE.min(issued.lifetime / 5),
                         ends: began + issued.lifetime - EXPIRY_MARGIN.min(issued.lifetime / 10),

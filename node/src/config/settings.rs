@@ -148,6 +148,9 @@ pub struct Settings {
     /// Proxies whose X-Forwarded-For is trusted: addresses or prefixes, comma-separated
     #[arg(long, env = "OCTELIUM_NODE_TRUSTED_HOPS", value_delimiter = ',', value_name = "CIDR")]
     pub trusted_hops: Option<Vec<String>>,
+    /// Upstreams that may get the node's own identity at a cloud (`workloadIdentity`), comma-separated
+    #[arg(long, env = "OCTELIUM_NODE_WORKLOAD_IDENTITY_HOSTS", value_delimiter = ',', value_name = "HOST")]
+    pub workload_identity_hosts: Option<Vec<String>>,
     /// Timeout for the TLS handshake, and for a PROXY header [default: 10s]
     #[arg(long, env = "OCTELIUM_NODE_HANDSHAKE_TIMEOUT", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]

@@ -7,7 +7,7 @@ use octelium_api::{Kind, name::DEFAULT_REGION};
 use octelium_consensus::Freshness;
 use octelium_control::access_log::Ring;
 use octelium_http1::PoolLimits;
-use octelium_proxy::{admission::Connections, view_age::ViewAge};
+use octelium_proxy::{admission::Connections, upstream_tokens::UpstreamTokenCache, view_age::ViewAge};
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},
@@ -127,7 +127,7 @@ fn worker_parts(
         views: sources.views.clone(),
         local_limits: Arc::default(),
         rate_limit_wait: config.rate_limit_wait,
-        upstream_tokens: Arc::default(),
+        upstream_tokens: Arc::new(UpstreamTokenCache::new(config.workload.clone())),
         mcp: Arc::default(),
         kubernetes: Arc::default(),
         view_age: sources.view_age.clone(),

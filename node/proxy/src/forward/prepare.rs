@@ -49,7 +49,7 @@ impl Forwarder {
 
         // The credential comes first, as getting it may take time.
         let credential = match &config.auth {
-            Some(auth) => Some(Box::new(self.credential(auth, exchange, route, routes).await?)),
+            Some(auth) => Some(Box::new(self.credential((auth, config), exchange, route, routes).await?)),
             None => None,
         };
         empty_body::detect(exchange).await?;

@@ -51,13 +51,15 @@ impl Forwarder {
             exchange.outcome.endpoint = None;
             in_flight::or_revoked(exchange, pin!(sleep(wait))).await?;
             if let Some(auth) = attempt.config.auth.as_deref()
-                && let UpstreamAuth::ClientCredentials(client) = auth
+                && let UpstreamAuth::Token(client) = auth
             {
                 // The token may have been revoked, or have expired in the pause.
                 if is_refused {
                     self.upstream_tokens.mark_rejected(client);
                 }
-                self.credential(auth, exchange, attempt.route, attempt.routes).await?.set(&mut replayable.head.headers);
+                let credential =
+                    self.credential((auth, attempt.config), exchange, attempt.route, attempt.routes).await?;
+                credential.set(&mut replayable.head.headers);
             }
         }
     }

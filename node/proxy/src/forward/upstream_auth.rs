@@ -4,8 +4,11 @@ use std::{pin::pin, sync::Arc};
 
 use futures_util::FutureExt;
 use http::{HeaderName, HeaderValue, Method, header};
-use octelium_actors::router::{Route, Routes, SecretName, SigningKey, TokenClient, UpstreamAuth};
+use octelium_actors::router::{
+    EffectiveConfig, KeySource, Route, Routes, SecretName, SigningKey, TokenClient, UpstreamAuth,
+};
 use octelium_http::Headers;
+use zeroize::Zeroizing;
 
 use super::Forwarder;
 use crate::{
@@ -14,8 +17,9 @@ use crate::{
     in_flight,
     respond::{Code, Rejection},
     secrets::HeaderFormat,
-    sigv4,
+    sigv4::{self, AccessKey},
     telemetry::timeline::Operation,
+    upstream_tokens::Issued,
 };
 
 /// A credential that is ready to be sent.
@@ -28,8 +32,8 @@ pub enum Credential<'a> {
 
 /// What a signature needs beside the request's head.
 pub struct Signature<'a> {
-    key: &'a SigningKey,
-    secret: HeaderValue,
+    scope: &'a SigningKey,
+    key: AccessKey,
     /// The body's hash, or the constant that takes its place.
     payload: String,
 }
@@ -41,7 +45,7 @@ impl Forwarder {
     /// If there is no credential: the request must not be sent without it.
     pub(super) async fn credential<'a>(
         &self,
-        auth: &'a UpstreamAuth,
+        (auth, config): (&'a UpstreamAuth, &EffectiveConfig),
         exchange: &mut Exchange,
         route: &Route,
         routes: &Routes,
@@ -65,28 +69,76 @@ impl Forwarder {
             }
             UpstreamAuth::Custom { header: name, secret } => header(name, &named(secret)?, HeaderFormat::Plain),
             // Boxed: few Services have this, and other requests shouldn't hold memory for it.
-            UpstreamAuth::ClientCredentials(client) => {
-                let token = Box::pin(self.token(client, exchange, routes)).await?;
-                Ok(Credential::Header(header::AUTHORIZATION, token))
+            UpstreamAuth::Token(client) => match Box::pin(self.issued(client, config, exchange, routes)).await? {
+                Issued::Bearer(token) => Ok(Credential::Header(header::AUTHORIZATION, token)),
+                Issued::Key(_) => Err(Rejection::new(Code::TokenUnavailable, "a key was issued for a token")),
+            },
+            UpstreamAuth::SigV4(scope) => {
+                // The body first: it may take longer than an issued key lasts.
+                let signing = async {
+                    let payload = payload(exchange, route).await?;
+                    let key = self.access_key(&scope.source, config, exchange, routes).await?;
+                    Ok(Credential::Signature(Signature { scope, key, payload }))
+                };
+                Box::pin(signing).await
             }
-            UpstreamAuth::SigV4(key) => {
-                let secret = self.secrets.header(routes, &key.secret, HeaderFormat::Plain)?;
-                let payload = Box::pin(payload(exchange, route)).await?;
-                Ok(Credential::Signature(Signature { key, secret, payload }))
-            }
+            UpstreamAuth::Invalid(cause) => Err(Rejection::new(Code::ServiceInvalid, cause)),
         }
     }
 
-    async fn token(
+    async fn access_key(
         &self,
-        client: &Arc<TokenClient>,
+        source: &KeySource,
+        config: &EffectiveConfig,
         exchange: &mut Exchange,
         routes: &Routes,
-    ) -> Result<HeaderValue, Rejection> {
-        let secret = self.secrets.header(routes, &client.secret, HeaderFormat::Plain)?;
-        let missing = || Rejection::new(Code::SecretUnavailable, format!("Secret `{}` does not exist", client.secret));
-        let version = routes.secrets.get(&client.secret).ok_or_else(missing)?;
-        let mut getting = pin!(self.upstream_tokens.get(client, version, &secret));
+    ) -> Result<AccessKey, Rejection> {
+        match source {
+            KeySource::Stored { id, secret, session } => {
+                let open = |name| self.secrets.header(routes, name, HeaderFormat::Plain);
+                Ok(AccessKey {
+                    id: id.clone(),
+                    secret: open(secret)?,
+                    session: session.as_ref().map(open).transpose()?,
+                })
+            }
+            KeySource::Issued(client) => match self.issued(client, config, exchange, routes).await? {
+                Issued::Key(key) => Ok(key),
+                Issued::Bearer(_) => Err(Rejection::new(Code::TokenUnavailable, "a token was issued for a key")),
+            },
+        }
+    }
+
+    async fn issued(
+        &self,
+        client: &Arc<TokenClient>,
+        config: &EffectiveConfig,
+        exchange: &mut Exchange,
+        routes: &Routes,
+    ) -> Result<Issued, Rejection> {
+        let version = match client.secret() {
+            Some(name) => {
+                let missing = || Rejection::new(Code::SecretUnavailable, format!("Secret `{name}` does not exist"));
+                Some(routes.secrets.get(name).ok_or_else(missing)?)
+            }
+            None => {
+                self.upstream_tokens
+                    .workload()
+                    .check(config)
+                    .map_err(|cause| Rejection::new(Code::TokenUnavailable, cause))?;
+                None
+            }
+        };
+        let line = match &**client {
+            TokenClient::OAuth2(client) => Some(self.secrets.header(routes, &client.secret, HeaderFormat::Plain)?),
+            _ => None,
+        };
+        let secret = || match (&line, version) {
+            (Some(line), _) => Ok(Zeroizing::new(line.as_bytes().to_vec())),
+            (None, Some(file)) => self.secrets.open(file.object.name(), file),
+            (None, None) => Ok(Zeroizing::default()),
+        };
+        let mut getting = pin!(self.upstream_tokens.get(client, version, secret));
         let token = match getting.as_mut().now_or_never() {
             Some(known) => known,
             None => {
@@ -129,8 +181,8 @@ impl Credential<'_> {
 
     /// Signs the final request, if this credential is a signature.
     pub fn sign(&self, method: &Method, target: &str, headers: &mut Headers) {
-        if let Self::Signature(Signature { key, secret, payload }) = self {
-            sigv4::sign(key, secret.as_bytes(), Now::read().time, method, target, payload, headers);
+        if let Self::Signature(Signature { scope, key, payload }) = self {
+            sigv4::sign(scope, key, Now::read().time, method, target, payload, headers);
         }
     }
 }

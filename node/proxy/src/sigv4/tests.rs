@@ -1,11 +1,13 @@
 //! Signatures that AWS published: its test suite for Signature Version 4, and the examples of S3's reference.
 
-use http::HeaderValue;
+use octelium_actors::router::KeySource;
 
 use super::*;
 
-fn key(id: &str, service: &str) -> SigningKey {
-    SigningKey { id: id.into(), secret: "key".into(), region: "us-east-1".into(), service: service.into() }
+fn key(id: &str, secret: &[u8], service: &str) -> (SigningKey, AccessKey) {
+    let source = KeySource::Stored { id: id.into(), secret: "key".into(), session: None };
+    let key = AccessKey { id: id.into(), secret: HeaderValue::from_bytes(secret).unwrap(), session: None };
+    (SigningKey { source, region: "us-east-1".into(), service: service.into() }, key)
 }
 
 fn headers(lines: &[(&'static str, &str)]) -> Headers {
@@ -45,8 +47,8 @@ fn the_test_suite_of_aws_holds() {
         if let Some(session) = session {
             headers.append(SESSION, &HeaderValue::from_static(session));
         }
-        let key = key("AKIDEXAMPLE", "service");
-        let value = authorization(&key, secret, "20150830T123600Z", &Method::GET, target, &sha256(b""), &headers);
+        let (scope, key) = key("AKIDEXAMPLE", secret, "service");
+        let value = authorization(&scope, &key, "20150830T123600Z", &Method::GET, target, &sha256(b""), &headers);
         let start = "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, SignedHeaders=host;x-amz-date";
         assert!(value.starts_with(start), "{name}: {value}");
         assert!(value.ends_with(&format!("Signature={signature}")), "{name}: {value}");
@@ -70,8 +72,8 @@ fn the_examples_of_s3_hold() {
             ("user-agent", "octelium"),
         ]);
         let secret = b"wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
-        let key = key("AKIAIOSFODNN7EXAMPLE", "s3");
-        sign(&key, secret, now, &Method::GET, target, &sha256(b""), &mut headers);
+        let (scope, key) = key("AKIAIOSFODNN7EXAMPLE", secret, "s3");
+        sign(&scope, &key, now, &Method::GET, target, &sha256(b""), &mut headers);
         let expected = format!(
             "AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request, \
              SignedHeaders=host;x-amz-content-sha256;x-amz-date, Signature={signature}"

@@ -117,7 +117,11 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, is_excess: bo
                 out.text("octelium.plugin.direction", direction);
             }),
             Operation::TokenFetch(client) => {
-                Span { name: &["token fetch"], ..child }.write(buffer, |out| address(out, &client.server));
+                Span { name: &["token fetch"], ..child }.write(buffer, |out| {
+                    if let octelium_actors::router::TokenClient::OAuth2(client) = &**client {
+                        address(out, &client.server);
+                    }
+                });
             }
             Operation::BudgetWait => Span { name: &["budget wait"], ..child }.write(buffer, |_| {}),
             Operation::LimitWait => {

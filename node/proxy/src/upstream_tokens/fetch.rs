@@ -1,21 +1,25 @@
-//! Asks an OAuth2 server for a token (RFC 6749 §4.4).
+//! Asks token servers: what all clients share, and the grant of RFC 6749 §4.4.
 
 use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderValue, Method, StatusCode, header};
-use octelium_actors::router::TokenClient;
+use octelium_actors::router::{OAuth2Client, TokenClient};
 use octelium_http::{
     Headers,
     client::{self, Fetch, Fetched, Limits},
 };
 use serde::Deserialize;
 use serde_json::Value;
-use url::form_urlencoded::{Serializer, byte_serialize};
+use url::{
+    Url,
+    form_urlencoded::{Serializer, byte_serialize},
+};
 
+use super::{Issued, Workload};
 use crate::{forward::retry, outbound::Outbound};
 
-/// The time limit for getting a token, with both attempts.
+/// The time limit for getting a token, with all its requests.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest response that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
@@ -25,6 +29,11 @@ const TOKEN_BYTES_MAX: usize = 16 << 10;
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(300);
 /// The longest lifetime: the next token is fetched after a day at the latest.
 const LIFETIME_MAX: Duration = Duration::from_secs(86_400);
+
+/// The lifetime that is asked for where a cloud lets the client choose. All allow this one.
+pub(super) const LIFETIME_ASKED: Duration = Duration::from_secs(3600);
+
+const FORM: &str = "application/x-www-form-urlencoded";
 
 /// The error codes of OAuth2 servers. Only these are repeated in logs: any other text in a response could be a secret.
 const ERRORS: [&str; 12] = [
@@ -47,9 +56,8 @@ const ERRORS: [&str; 12] = [
 pub struct TokenFetcher(pub Outbound);
 
 /// A token as a server issued it.
-pub struct IssuedToken {
-    /// `Bearer …`.
-    pub header: HeaderValue,
+pub(super) struct IssuedToken {
+    pub value: Issued,
     /// How long it is valid, counted from the request for it.
     pub lifetime: Duration,
     /// Whether the server took id and secret in the body.
@@ -82,99 +90,160 @@ impl FetchError {
     }
 }
 
-impl TokenFetcher {
-    /// `in_body`: id and secret are sent in the body first, and by HTTP Basic only if that is refused.
-    ///
-    /// # Errors
-    /// What went wrong.
-    pub async fn fetch(&self, client: &TokenClient, secret: &[u8], in_body: bool) -> Result<IssuedToken, FetchError> {
-        let both = async {
-            match self.ask(client, secret, in_body).await {
-                // By RFC 6749 §2.3.1 servers accept HTTP Basic, but not all do.
-                Err(first) if first.is_about_client => match self.ask(client, secret, !in_body).await {
-                    Err(second) if second.is_about_client => Err(first),
-                    other => other,
-                },
-                other => other,
-            }
-        };
-        let result = tokio::time::timeout(TIMEOUT, both).await;
-        result.unwrap_or_else(|_| Err(slow())).map_err(|refused| {
-            let server = client.server.authority.to_str().unwrap_or_default();
-            FetchError { cause: format!("the OAuth2 server at `{server}` {}", refused.cause), ..refused }
-        })
-    }
-
-    async fn ask(&self, client: &TokenClient, secret: &[u8], in_body: bool) -> Result<IssuedToken, FetchError> {
-        let limits =
-            Limits { timeout: TIMEOUT, body_bytes_max: ANSWER_BYTES_MAX, redirects_max: 0, destinations: None };
-        let fetched = self.0.fetch(request(client, secret, in_body), &limits, &client.id, None).await;
-        let Fetched { status, headers, body } = fetched.map_err(|error| match error {
-            client::FetchError::Timeout(_) => slow(),
-            client::FetchError::Body(status, cause) => {
-                FetchError::failed(format!("answered {}, and then: {cause}", status.as_u16()))
-            }
-            other => FetchError::failed(format!("can't be asked: {other}")),
-        })?;
-        let retry_after = headers.get(header::RETRY_AFTER).and_then(retry::retry_after);
-        let answer = serde_json::from_slice::<TokenResponse>(&body).ok();
-        let error = answer.as_ref().and_then(|answer| answer.error.as_ref()).and_then(Value::as_str);
-        // Some servers send an empty `error` with a token.
-        let error = error.filter(|error| !error.is_empty());
-        if !status.is_success() || error.is_some() {
-            let known = ERRORS.into_iter().find(|known| Some(*known) == error);
-            let code = known.map(|error| format!(" (`{error}`)")).unwrap_or_default();
-            let is_about_client = matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED)
-                && matches!(error, None | Some("invalid_client" | "invalid_request" | "unauthorized_client"));
-            let is_permanent = status.is_client_error()
-                && !matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
-            let cause = format!("answered {}{code}", status.as_u16());
-            return Err(FetchError { cause, is_permanent, retry_after, is_about_client });
-        }
-        let useless = |cause: &str| FetchError::failed(format!("answered {} {cause}", status.as_u16()));
-        let answer = answer.ok_or_else(|| useless("with something else than a token"))?;
-        issued(answer, in_body).map_err(useless)
+impl From<String> for FetchError {
+    fn from(cause: String) -> Self {
+        Self::failed(cause)
     }
 }
 
-fn request(client: &TokenClient, secret: &[u8], in_body: bool) -> Fetch {
+impl TokenFetcher {
+    /// `in_body`: an OAuth2 client's id and secret are sent in the body first, and by HTTP Basic only if that is refused.
+    ///
+    /// # Errors
+    /// What went wrong.
+    pub(super) async fn fetch(
+        &self,
+        client: &TokenClient,
+        secret: &[u8],
+        workload: &Workload,
+        in_body: bool,
+    ) -> Result<IssuedToken, FetchError> {
+        let name = client.name();
+        let fetching = async {
+            match client {
+                TokenClient::OAuth2(client) => self.as_client(client, secret, in_body).await,
+                TokenClient::GoogleKey { scope, .. } => self.by_google_key(name, secret, scope).await,
+                TokenClient::Azure(scope) => self.ask(name, workload.azure_request(scope).await?).await,
+                TokenClient::Google(scope) => self.by_google_federation(name, workload, scope).await,
+                TokenClient::Aws => self.assume_role(name, workload).await,
+            }
+        };
+        let late = |_| format!("the token server gave no answer within {} seconds", TIMEOUT.as_secs());
+        // A single request ends first, with the name of its server.
+        tokio::time::timeout(TIMEOUT + Duration::from_millis(100), fetching).await.map_err(late)?
+    }
+
+    async fn as_client(&self, client: &OAuth2Client, secret: &[u8], in_body: bool) -> Result<IssuedToken, FetchError> {
+        let ask = async |in_body| {
+            let issued = self.ask(&client.id, request(client, secret, in_body)).await?;
+            Ok::<_, FetchError>(IssuedToken { in_body, ..issued })
+        };
+        match ask(in_body).await {
+            // By RFC 6749 §2.3.1 servers accept HTTP Basic, but not all do.
+            Err(first) if first.is_about_client => match ask(!in_body).await {
+                Err(second) if second.is_about_client => Err(first),
+                other => other,
+            },
+            other => other,
+        }
+    }
+
+    /// Sends a request to an OAuth2 token endpoint.
+    pub(super) async fn ask(&self, owner: &str, request: Fetch) -> Result<IssuedToken, FetchError> {
+        self.exchange(owner, request, read).await
+    }
+
+    /// Sends a request, and has `read` make a credential of the response. Its errors complete "the server".
+    pub(super) async fn exchange(
+        &self,
+        owner: &str,
+        request: Fetch,
+        read: fn(&Fetched) -> Result<IssuedToken, FetchError>,
+    ) -> Result<IssuedToken, FetchError> {
+        let server = request.url.authority().to_owned();
+        let limits =
+            Limits { timeout: TIMEOUT, body_bytes_max: ANSWER_BYTES_MAX, redirects_max: 0, destinations: None };
+        let fetched = Box::pin(self.0.fetch(request, &limits, owner, None)).await.map_err(|error| {
+            FetchError::failed(match error {
+                client::FetchError::Timeout(_) => format!("gave no answer within {} seconds", TIMEOUT.as_secs()),
+                client::FetchError::Body(status, cause) => format!("answered {}, and then: {cause}", status.as_u16()),
+                other => format!("can't be asked: {other}"),
+            })
+        });
+        fetched.and_then(|fetched| read(&fetched)).map_err(|refused| FetchError {
+            cause: format!("the OAuth2 server at `{server}` {}", refused.cause),
+            ..refused
+        })
+    }
+}
+
+/// The error for a response that refuses. `code` must be fit for the log.
+pub(super) fn refusal(Fetched { status, headers, .. }: &Fetched, code: Option<&str>) -> FetchError {
+    let code = code.map(|code| format!(" (`{code}`)")).unwrap_or_default();
+    FetchError {
+        cause: format!("answered {}{code}", status.as_u16()),
+        is_permanent: status.is_client_error()
+            && !matches!(*status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT),
+        retry_after: headers.get(header::RETRY_AFTER).and_then(retry::retry_after),
+        is_about_client: false,
+    }
+}
+
+fn read(fetched: &Fetched) -> Result<IssuedToken, FetchError> {
+    let status = fetched.status;
+    let answer = serde_json::from_slice::<TokenResponse>(&fetched.body).ok();
+    let error = answer.as_ref().and_then(|answer| answer.error.as_ref()).and_then(Value::as_str);
+    // Some servers send an empty `error` with a token.
+    let error = error.filter(|error| !error.is_empty());
+    if !status.is_success() || error.is_some() {
+        let is_about_client = matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED)
+            && matches!(error, None | Some("invalid_client" | "invalid_request" | "unauthorized_client"));
+        return Err(FetchError {
+            is_about_client,
+            ..refusal(fetched, ERRORS.into_iter().find(|known| Some(*known) == error))
+        });
+    }
+    let useless = |cause: &str| FetchError::failed(format!("answered {} {cause}", status.as_u16()));
+    issued(answer.ok_or_else(|| useless("with something else than a token"))?).map_err(useless)
+}
+
+/// A POST of a body of this media type.
+pub(super) fn post(url: Url, media_type: &'static str, body: String) -> Fetch {
+    let mut headers = Headers::new();
+    headers.append(header::ACCEPT, &HeaderValue::from_static("application/json"));
+    headers.append(header::USER_AGENT, &HeaderValue::from_static("octelium"));
+    headers.append(header::CONTENT_TYPE, &HeaderValue::from_static(media_type));
+    Fetch { method: Method::POST, url, headers, body: body.into() }
+}
+
+pub(super) fn form(url: Url, fields: &[(&str, &str)]) -> Fetch {
+    post(url, FORM, Serializer::new(String::new()).extend_pairs(fields).finish())
+}
+
+fn request(client: &OAuth2Client, secret: &[u8], in_body: bool) -> Fetch {
     let mut form = Serializer::new(String::new());
     form.append_pair("grant_type", "client_credentials");
     if !client.scope.is_empty() {
         form.append_pair("scope", &client.scope);
     }
-    let mut form = form.finish();
-    let mut headers = Headers::new();
-    headers.append(header::ACCEPT, &HeaderValue::from_static("application/json"));
-    headers.append(header::USER_AGENT, &HeaderValue::from_static("octelium"));
-    headers.append(header::CONTENT_TYPE, &HeaderValue::from_static("application/x-www-form-urlencoded"));
+    let (form, url) = (form.finish(), client.endpoint.clone());
     let [id, secret] = [client.id.as_bytes(), secret].map(|part| byte_serialize(part).collect::<String>());
     if in_body {
-        form.push_str(&format!("&client_id={id}&client_secret={secret}"));
-    } else {
-        let basic = format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")));
-        headers.append(header::AUTHORIZATION, &HeaderValue::try_from(basic).expect("base64 is a header value"));
+        return post(url, FORM, format!("{form}&client_id={id}&client_secret={secret}"));
     }
-    Fetch { method: Method::POST, url: client.endpoint.clone(), headers, body: form.into() }
+    let mut request = post(url, FORM, form);
+    let basic = format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")));
+    request.headers.append(header::AUTHORIZATION, &HeaderValue::try_from(basic).expect("base64 is a header value"));
+    request
 }
 
-fn slow() -> FetchError {
-    FetchError::failed(format!("gave no answer within {} seconds", TIMEOUT.as_secs()))
+/// A secret of a response after `prefix`, if it can stand in a header.
+pub(super) fn sensitive(prefix: &str, text: &str) -> Option<HeaderValue> {
+    let fits = (1..=TOKEN_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    let mut value = HeaderValue::try_from([prefix, text].concat()).ok().filter(|_| fits)?;
+    value.set_sensitive(true);
+    Some(value)
 }
 
 /// Reads the token in a successful response (RFC 6749 §5.1).
-fn issued(answer: TokenResponse, in_body: bool) -> Result<IssuedToken, &'static str> {
+fn issued(answer: TokenResponse) -> Result<IssuedToken, &'static str> {
     let token = answer.access_token.filter(|token| !token.is_empty()).ok_or("without a token")?;
     // Some servers leave the type out, and Apigee has a name of its own for it.
     let is_bearer = |kind: &str| ["bearer", "bearertoken"].iter().any(|known| kind.eq_ignore_ascii_case(known));
     if answer.token_type.is_some_and(|kind| !is_bearer(&kind)) {
         return Err("with a token of another type than Bearer");
     }
-    if token.len() > TOKEN_BYTES_MAX || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err("with a token that can't stand in a header");
-    }
-    let mut header = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| "with no token")?;
-    header.set_sensitive(true);
+    let value = Issued::Bearer(sensitive("Bearer ", &token).ok_or("with a token that can't stand in a header")?);
     let seconds = match &answer.expires_in {
         Some(Value::String(text)) => text.parse().ok(),
         Some(value) => value.as_f64(),
@@ -184,5 +253,5 @@ fn issued(answer: TokenResponse, in_body: bool) -> Result<IssuedToken, &'static 
     // Even a token that ends at once is good for the requests that wait for it.
     let lifetime = seconds
         .map_or(LIFETIME_DEFAULT, |seconds| Duration::from_secs_f64(seconds.clamp(1.0, LIFETIME_MAX.as_secs_f64())));
-    Ok(IssuedToken { header, lifetime, in_body })
+    Ok(IssuedToken { value, lifetime, in_body: false })
 }
