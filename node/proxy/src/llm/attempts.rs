@@ -222,14 +222,13 @@ impl Attempts {
         let mut first = None;
         loop {
             let candidate = &plan.candidates[0];
-            let refused = match candidate.way {
-                Way::Same => return incoming.rewritten(request, recognized, plan, candidate).map(Ok),
-                Way::Estimated => return Ok(Ok(Outgoing::default())),
-                Way::Translated => match Box::pin(incoming.translated(request, recognized, plan, candidate)).await? {
-                    Ok(outgoing) => return Ok(Ok(outgoing)),
-                    Err(refused) => first.take().unwrap_or(refused),
-                },
+            let made = match candidate.way {
+                Way::Same => incoming.rewritten(request, recognized, plan, candidate)?,
+                Way::Translated => Box::pin(incoming.translated(request, recognized, plan, candidate)).await?,
+                Way::Estimated => Ok(Outgoing::default()),
             };
+            let Err(refused) = made else { return Ok(made) };
+            let refused = first.take().unwrap_or(refused);
             plan.candidates.remove(0);
             if plan.candidates.is_empty() {
                 return Ok(Err(refused));

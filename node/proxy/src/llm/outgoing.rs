@@ -63,14 +63,21 @@ fn lost() -> Rejection {
 }
 
 impl Incoming {
-    /// The request for a target of the caller's protocol.
+    /// The request for a target of the caller's protocol. It would refuse the signatures of other providers.
     pub fn rewritten(
         &self,
         request: &exchange::Request,
         recognized: &Recognized,
         plan: &Plan,
         candidate: &Candidate,
-    ) -> Result<Outgoing, Rejection> {
+    ) -> Result<Result<Outgoing, Refused>, Rejection> {
+        let cleaned = translate::without_signatures(recognized, &self.body);
+        if cleaned.is_some() && plan.unsupported == llm::Unsupported::Refuse {
+            let message =
+                "`thinking` in this history is another provider's; leave it out, or use that model".to_owned();
+            return Ok(Err(Refused { param: "thinking".to_owned(), message }));
+        }
+        let dropped = cleaned.iter().map(|_| "thinking".to_owned()).collect();
         let asked = self.target.as_ref().unwrap_or(&request.target);
         let mut target =
             octelium_llm::upstream_path(recognized, asked.path(), &candidate.target.base, &candidate.model)
@@ -86,11 +93,11 @@ impl Incoming {
 
         let rewrite =
             Rewrite { model: &candidate.model, output_max: candidate.output_max, caller_id: plan.caller_id.as_deref() };
-        let body = match rewrite.apply(recognized, &plan.prompt, &self.body) {
+        let body = match rewrite.apply(recognized, &plan.prompt, cleaned.as_deref().unwrap_or(&self.body)).or(cleaned) {
             Some(copy) => buffer::counted(copy.into(), self.reserver.reserve())?,
             None => self.body.clone(),
         };
-        Ok(Outgoing { edits, body, ..Outgoing::default() })
+        Ok(Ok(Outgoing { edits, body, route: None, back: None, dropped }))
     }
 
     /// The request for a target of another protocol, or why that target can't carry it.

@@ -177,7 +177,9 @@ fn candidates(
             }
         };
         let price = target.price(&name, prices).map(|(price, _)| price.clone());
-        let output_max = prompt.output_max.or(target.output_default);
+        // To Anthropic, 0 asks for no output. Other servers would take it for no limit.
+        let least = u64::from(target.protocol != recognized.protocol);
+        let output_max = prompt.output_max.map(|max| max.max(least)).or(target.output_default);
         candidates.push(Candidate { target: target.clone(), model: name, price, output_max, way });
     }
     // Nothing is translated for a server that takes the request as it is.
