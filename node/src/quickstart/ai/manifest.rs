@@ -72,7 +72,7 @@ spec:
         condition: {{matchAny: true}}
         tokenRateLimit: {{budget: "5", calendar: {{every: DAY}}, key: {{eval: '"everybody"'}}}}
   dynamicConfig:
-    # The providers. A request goes to the first target that speaks the caller's protocol.
+    # The providers. A request is translated for one that doesn't speak the caller's protocol.
     configs:
 {configs}"#
     )
