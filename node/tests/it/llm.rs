@@ -1,16 +1,20 @@
 //! The AI gateway, as real processes between callers and mock providers (`support/provider.rs`).
 
 mod access;
+mod across;
 mod bad_providers;
 mod bad_requests;
 mod budgets;
+mod cache;
 mod choosing;
 mod fallback;
+mod further;
 mod jobs;
 mod manifests;
 mod nodes;
 mod passing;
 mod streams;
+mod translated;
 mod usage;
 
 use std::{fs, path::PathBuf, process::Stdio};

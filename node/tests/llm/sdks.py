@@ -77,7 +77,6 @@ class OpenAiGateway(OpenAi):
             (self.client, "nonsense", self.sdk.NotFoundError, "model_not_found"),
             (self.client, "gpt-spent", self.sdk.RateLimitError, "octelium_budget_exceeded"),
             (self.client, "gpt-s401", self.sdk.InternalServerError, "octelium_upstream_auth"),
-            (self.client, "claude-ok", self.sdk.BadRequestError, "octelium_translation_unsupported"),
         ]:
             self.requests.clear()
             with self.subTest(model):

@@ -7,9 +7,10 @@ use octelium_llm::{
 };
 use serde_json::Value;
 
-const ROUTES: [(&str, Framing); 8] = [
+const ROUTES: [(&str, Framing); 9] = [
     ("/v1/chat/completions", Framing::Sse),
     ("/v1/completions", Framing::Sse),
+    ("/v1/images/edits", Framing::Sse),
     ("/v1/responses", Framing::Sse),
     ("/v1/messages", Framing::Sse),
     ("/v1beta/models/m:streamGenerateContent", Framing::Sse),

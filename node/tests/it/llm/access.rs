@@ -175,7 +175,7 @@ async fn rules_see_what_the_request_asks_for() {
         "messages": [
             { "role": "system", "content": "be brief" },
             { "role": "user", "content": [{ "type": "text", "text": "café" }, image] },
-            { "role": "tool", "tool_call_id": "call_1", "content": "three" },
+            { "role": "assistant", "content": "three" },
         ],
         "tools": [{ "type": "web_search" }, { "type": "function", "function": { "name": "add" } }],
     }));

@@ -63,6 +63,9 @@ async fn jobs_1_and_3_one_address_for_all_models_and_rules_for_who_uses_which() 
     let claude = Format::Messages.ask("claude-sonnet-5");
     assert_eq!(gateway.ask(&claude).await.status, 403);
     assert_eq!(gateway.ask(&claude.by(&eve)).await.json()["content"][0]["text"], TEXT);
+    let hello = r#"{"model":"claude-sonnet-5","messages":[{"role":"user","content":"hello"}]}"#;
+    let answer = gateway.call(post_json("ai", "/v1/chat/completions", hello).token(&eve)).await;
+    assert_eq!(answer.json()["choices"][0]["message"]["content"], TEXT);
 
     let searching = Format::Responses.ask("fast").with(json!({ "tools": [{ "type": "web_search" }] }));
     for (ask, status) in [(searching.clone(), 200), (searching.by(&bot), 403), (chat("fast").by(&bot), 200)] {
@@ -145,21 +148,27 @@ async fn job_5_a_provider_fails_and_callers_do_not_notice() {
     let own = Provider::start(Vendor::Own).await;
     ctl.apply(&[POLICY, FALLBACK], Some(&own)).await;
     let eu = person(&gateway.api, "eva", &["eu"]).await;
-    // Without translation, each format has one target.
-    for (ask, target) in [
-        (Format::Messages.ask("fast").stream(), "anthropic/claude-sonnet-5"),
-        (Format::Converse.ask("fast").stream().by(&eu), "bedrock/anthropic.claude-sonnet-5"),
-        (chat("fast").stream(), "own/qwen3-32b"),
-    ] {
-        let answer = gateway.ask(&ask).await;
-        assert_eq!((answer.status, answer.header("x-octelium-model")), (200, Some(target)), "{}", answer.text());
+    // Each Session has its own first target, so every provider gets its turn to be the only one that is well.
+    let mocks = [&gateway.anthropic, &gateway.bedrock, &own];
+    for (well, target) in
+        ["anthropic/claude-sonnet-5", "bedrock/anthropic.claude-sonnet-5", "own/qwen3-32b"].into_iter().enumerate()
+    {
+        mocks.iter().enumerate().for_each(|(index, mock)| mock.behave(if index == well { "ok" } else { "s529" }));
+        for format in [Format::Chat, Format::Responses, Format::Messages] {
+            let answer = gateway.ask(&format.ask("fast").stream().by(&eu)).await;
+            assert_eq!(
+                (answer.header("x-octelium-model"), answer.text().contains("café")),
+                (Some(target), true),
+                "{}",
+                answer.text()
+            );
+        }
     }
     assert!(gateway.bedrock.last().header("authorization").unwrap().starts_with("AWS4-HMAC-SHA256"));
-    assert_ne!(gateway.ask(&Format::Converse.ask("fast")).await.status, 200);
-    assert_eq!(gateway.bedrock.calls(), 1);
 
-    gateway.anthropic.behave("s529-30");
-    assert_eq!(gateway.ask(&Format::Messages.ask("fast")).await.status, 529);
+    own.behave("s529");
+    gateway.bedrock.behave("ok");
+    assert_eq!(gateway.ask(&Format::Messages.ask("fast")).await.status, 529, "ann isn't in the Group eu");
     let table = ctl.run("upstream get ai").await;
     assert!(["anthropic", "bedrock", "qwen3-32b", "OVERLOADED"].iter().all(|word| table.contains(word)), "{table}");
 }

@@ -31,13 +31,15 @@ async fn what_is_not_built_or_cannot_work_is_refused_by_name() {
     let calendar = json!({ "every": "DAY", "zone": "Mars/Olympus" });
     for (llm, field) in [
         (plugin(json!({ "guardrail": { "leg": "REQUEST" } })), "plugins[0].guardrail"),
-        (plugin(json!({ "semanticCache": { "minSimilarity": 0.9 } })), "semanticCache.minSimilarity"),
+        (plugin(json!({ "semanticCache": { "minSimilarity": 0.9 } })), "plugins[0].semanticCache.minSimilarity"),
         (plugin(json!({ "semanticRouter": { "minSimilarity": 0.5 } })), "plugins[0].semanticRouter"),
         (plugin(json!({ "prompt": { "system": { "mode": "STRIP" } } })), "plugins[0].prompt"),
         (plugin(json!({ "tools": { "filters": [{ "name": "a", "decision": "DENY" }] } })), "plugins[0].tools"),
         (plugin(json!({ "reasoning": { "level": "LOW" } })), "plugins[0].reasoning"),
         (json!({ "reasoning": { "level": "LOW" } }), "reasoning"),
         (json!({ "embedding": { "model": "m" } }), "embedding"),
+        (json!({ "passThrough": ["REALTIME"] }), "passThrough"),
+        (json!({ "passThrough": ["BATCHES"] }), "passThrough"),
         (json!({ "model": { "value": "m" } }), "model"),
         (json!({ "limits": { "maxRequestBytes": 65 << 20 } }), "limits.maxRequestBytes"),
         (json!({ "prices": { "fromConfig": "absent" } }), "prices.fromConfig"),

@@ -201,14 +201,13 @@ async fn l7_l8_the_longest_pattern_wins_and_other_names_are_not_found() {
 }
 
 #[tokio::test]
-async fn a_request_that_needs_translation_is_refused_by_name() {
-    let models = [model("claude-*", &["ant"]), model("mixed", &["ant/ok", "oai/ok"])];
-    let gateway = Gateway::serving(json!({ "models": models })).await;
-    assert_refused(&*gateway.ask(&chat("claude-ok")).await, 400, "octelium_translation_unsupported");
-    assert_error(Format::Gemini, &*gateway.ask(&Format::Gemini.ask("mixed")).await, 400);
-    assert_eq!(gateway.calls(), 0);
-    assert_eq!(gateway.ask(&chat("mixed")).await.header("x-octelium-model"), Some("oai/ok"));
-    assert_eq!(gateway.ask(&Format::Messages.ask("mixed")).await.header("x-octelium-model"), Some("ant/ok"));
+async fn nothing_is_translated_for_a_server_that_speaks_both_protocols() {
+    let gateway = Gateway::start().await;
+    let mut ai = gateway.service("ai", json!({ "models": [model("both", &["ant/ok", "oai/ok"])] }));
+    ai["spec"]["dynamicConfig"]["configs"][1]["upstream"]["url"] = gateway.openai.url().into();
+    gateway.apply(&[ai]).await;
+    let answer = gateway.ask(&chat("both")).await;
+    assert_eq!((answer.header("x-octelium-model"), gateway.calls()), (Some("oai/ok"), 1));
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Mock providers of language models. They refuse what the real ones refuse, and do what the model's name says (`script.rs`).
 
 mod answers;
+mod history;
 mod request;
 mod script;
 
@@ -21,6 +22,9 @@ use super::{
 
 /// What a model says unless its name asks for something else.
 pub const TEXT: &str = "Hello from the café.";
+
+/// What a model speaks.
+pub const SOUND: &[u8] = b"RIFF\xff\x00\r\n--";
 
 /// Whose API a provider has.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -61,6 +65,7 @@ struct State {
     micro_dollars: u64,
     cancelled: usize,
     behavior: Option<String>,
+    next: Option<serde_json::Value>,
 }
 
 /// See the module. Ends with the test's runtime.
@@ -134,6 +139,11 @@ impl Provider {
         self.state.lock().behavior = Some(name.to_owned());
     }
 
+    /// The next valid request gets this response, or this array of events.
+    pub fn say(&self, response: serde_json::Value) {
+        self.state.lock().next = Some(response);
+    }
+
     async fn serve(self, mut io: Box<dyn Io>) {
         let mut buffer = Vec::new();
         while let Some(seen) = upstream::read(&mut io, &mut buffer).await {
@@ -153,7 +163,10 @@ impl Provider {
     fn plan(&self, seen: Seen) -> Vec<Step> {
         let mut state = self.state.lock();
         let (steps, micro_dollars) = match request::check(self.vendor, &seen) {
-            Ok(request) => script::plan(&request, state.behavior.as_deref().unwrap_or(&request.model)),
+            Ok(request) => match state.next.take() {
+                Some(response) => (script::given(&request, &response), 0),
+                None => script::plan(&request, state.behavior.as_deref().unwrap_or(&request.model)),
+            },
             Err(failure) => (script::refusal(self.vendor, &failure, ""), 0),
         };
         state.calls += 1;

@@ -122,6 +122,9 @@ impl Answer<'_> {
                 let message = json!({ "role": "assistant", "content": self.parts(json!({ "text": text }), call) });
                 json!({ "output": { "message": message }, "stopReason": self.reason(), "metrics": { "latencyMs": 1 } })
             }
+            Route::Speech | Route::Transcription => json!({ "text": text }),
+            Route::Images => json!({ "created": 1, "data": [{ "b64_json": "iVBORw0K" }] }),
+            Route::Rerank => json!({ "results": [{ "index": 0, "relevance_score": 0.5 }] }),
             Route::CountTokens => return json!({ "input_tokens": input }),
             Route::GeminiCount => return json!({ "totalTokens": input }),
             Route::Embed => return json!({ "embedding": { "values": VECTOR } }),
@@ -167,7 +170,8 @@ impl Answer<'_> {
         let cached = json!({ "cached_tokens": read, "cache_write_tokens": written });
         match self.request.route {
             Route::Embeddings => json!({ "prompt_tokens": input, "total_tokens": input }),
-            Route::Responses => json!({
+            Route::Rerank => json!({ "total_tokens": input }),
+            Route::Responses | Route::Transcription | Route::Images => json!({
                 "input_tokens": input, "output_tokens": output, "total_tokens": total,
                 "input_tokens_details": cached, "output_tokens_details": { "reasoning_tokens": reasoning },
             }),

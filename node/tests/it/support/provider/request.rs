@@ -4,7 +4,7 @@ use aws_lc_rs::digest;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use super::{Seen, Vendor};
+use super::{Seen, Vendor, history};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Route {
@@ -14,6 +14,10 @@ pub enum Route {
     Responses,
     Embeddings,
     Moderations,
+    Speech,
+    Transcription,
+    Images,
+    Rerank,
     Messages,
     CountTokens,
     Generate,
@@ -37,7 +41,7 @@ pub struct Request {
 /// A status, OpenAI's code for it, and a message.
 pub struct Failure(pub u16, pub &'static str, pub &'static str);
 
-fn require(holds: bool, message: &'static str) -> Result<(), Failure> {
+pub fn require(holds: bool, message: &'static str) -> Result<(), Failure> {
     if holds { Ok(()) } else { Err(Failure(400, "invalid_value", message)) }
 }
 
@@ -48,19 +52,38 @@ pub fn check(vendor: Vendor, seen: &Seen) -> Result<Request, Failure> {
     let (path, query) = seen.target.split_once('?').unwrap_or((&seen.target, ""));
     let (route, model, is_stream) =
         route(vendor, &seen.method, path).ok_or(Failure(404, "unknown_url", "No route."))?;
-    let has_version = seen.header("anthropic-version").is_some();
-    require(vendor != Vendor::Anthropic || has_version, "anthropic-version: header is required")?;
-    let body: Value = serde_json::from_slice(&seen.body).unwrap_or_default();
+    let content_type = seen.header("content-type").unwrap_or_default();
+    let boundary = content_type.strip_prefix("multipart/form-data; boundary=");
+    let boundary = boundary.filter(|_| matches!(route, Route::Transcription | Route::Images));
+    let body = boundary
+        .map_or_else(|| serde_json::from_slice(&seen.body).unwrap_or_default(), |boundary| form(seen, boundary));
+    if vendor == Vendor::Anthropic && model.is_some() {
+        require(body["anthropic_version"] == "vertex-2023-10-16" && body["model"].is_null(), "Not for Vertex AI.")?;
+    } else if vendor == Vendor::Anthropic {
+        let version = seen.header("anthropic-version");
+        require(version.is_some(), "anthropic-version: header is required")?;
+        let samples = ["temperature", "top_p", "top_k"].iter().any(|name| !body[name].is_null());
+        require(!samples || version < Some("2026-10-21"), "Sampling parameters are not supported.")?;
+    }
     let model = model.map(|model| percent_decode_str(model).decode_utf8_lossy().into_owned());
     let model = model.or_else(|| body["model"].as_str().map(str::to_owned)).unwrap_or_default();
     let is_stream = is_stream || body["stream"] == true;
     let is_array = is_stream && route == Route::Generate && !query.contains("alt=sse");
     let request = Request { vendor, route, model, is_stream, is_array, body };
     if route != Route::Models {
-        require(seen.header("content-type").is_some_and(|text| text.starts_with("application/json")), "Not JSON.")?;
+        require(boundary.is_some() || content_type.starts_with("application/json"), "Not JSON.")?;
         request.check_body()?;
     }
     Ok(request)
+}
+
+/// The fields of a form, as texts.
+fn form(seen: &Seen, boundary: &str) -> Value {
+    let field = |part: &str| {
+        let (head, value) = part.strip_suffix("\r\n")?.split_once("\r\n\r\n")?;
+        Some((head.split('"').nth(1)?.to_owned(), Value::from(value)))
+    };
+    Value::Object(String::from_utf8_lossy(&seen.body).split(&format!("--{boundary}")).filter_map(field).collect())
 }
 
 fn is_authenticated(vendor: Vendor, seen: &Seen) -> bool {
@@ -95,7 +118,10 @@ fn route<'a>(vendor: Vendor, method: &str, path: &'a str) -> Option<(Route, Opti
         return Some((route, Some(model), action.ends_with("-stream")));
     }
     let beta = path.strip_prefix("/v1beta/").filter(|_| vendor == Vendor::Gemini);
-    let rest = beta.or(path.strip_prefix("/v1/")).or(path.strip_prefix("/api/v1/"))?;
+    let publisher = if vendor == Vendor::Gemini { "google" } else { "anthropic" };
+    let vertex = format!("/v1/projects/p/locations/global/publishers/{publisher}/");
+    let rest =
+        beta.or([&*vertex, "/v1/", "/api/v1/", "/openai/v1/"].into_iter().find_map(|base| path.strip_prefix(base)))?;
     let route = match (vendor, method, rest) {
         (_, "GET", "models") => Route::Models,
         (Vendor::OpenAi | Vendor::Own, "POST", "chat/completions") => Route::Chat,
@@ -103,11 +129,17 @@ fn route<'a>(vendor: Vendor, method: &str, path: &'a str) -> Option<(Route, Opti
         (Vendor::OpenAi | Vendor::Own, "POST", "responses") => Route::Responses,
         (Vendor::OpenAi | Vendor::Own, "POST", "embeddings") => Route::Embeddings,
         (Vendor::OpenAi | Vendor::Own, "POST", "moderations") => Route::Moderations,
+        (Vendor::OpenAi, "POST", "audio/speech") => Route::Speech,
+        (Vendor::OpenAi, "POST", "audio/transcriptions" | "audio/translations") => Route::Transcription,
+        (Vendor::OpenAi, "POST", "images/generations" | "images/edits" | "images/variations") => Route::Images,
+        (Vendor::OpenAi, "POST", "rerank") => Route::Rerank,
         (Vendor::Anthropic, "POST", "messages") => Route::Messages,
         (Vendor::Anthropic, "POST", "messages/count_tokens") => Route::CountTokens,
-        (Vendor::Gemini, "POST", _) => {
+        (Vendor::Gemini | Vendor::Anthropic, "POST", _) => {
             let (model, action) = rest.strip_prefix("models/")?.rsplit_once(':')?;
             let route = match action {
+                "rawPredict" | "streamRawPredict" if vendor == Vendor::Anthropic => Route::Messages,
+                _ if vendor == Vendor::Anthropic => return None,
                 "generateContent" | "streamGenerateContent" => Route::Generate,
                 "countTokens" => Route::GeminiCount,
                 "embedContent" => Route::Embed,
@@ -135,6 +167,13 @@ impl Request {
         };
         let is_this_model = |name: &Value| *name == format!("models/{}", self.model);
         match self.route {
+            Route::Chat => history::chat(body),
+            Route::Messages => history::messages(body),
+            Route::Generate => history::gemini(body),
+            Route::Converse => history::converse(body),
+            _ => Ok(()),
+        }?;
+        match self.route {
             Route::Chat => require(
                 body["max_tokens"].is_null() || body["max_completion_tokens"].is_null(),
                 "max_tokens and max_completion_tokens can't both be set.",
@@ -148,7 +187,8 @@ impl Request {
             Route::Moderations => has_only("model input"),
             Route::Messages | Route::Invoke => {
                 has_only(
-                    "model messages system max_tokens stream tools thinking metadata temperature anthropic_version",
+                    "model messages system max_tokens stream tools thinking metadata temperature anthropic_version \
+                     tool_choice stop_sequences top_p top_k output_config cache_control",
                 )?;
                 require(body["max_tokens"].is_u64(), "max_tokens: Field required")?;
                 let allowed = 1024..body["max_tokens"].as_u64().unwrap();
@@ -162,15 +202,26 @@ impl Request {
                 body["requests"].as_array().unwrap().iter().all(|request| is_this_model(&request["model"])),
                 "Each request must name the model of the batch.",
             ),
-            Route::Converse => has_only("messages system inferenceConfig toolConfig requestMetadata"),
-            Route::Models | Route::GeminiCount => Ok(()),
+            Route::Converse => has_only(
+                "messages system inferenceConfig toolConfig requestMetadata outputConfig additionalModelRequestFields",
+            ),
+            Route::Models
+            | Route::GeminiCount
+            | Route::Speech
+            | Route::Transcription
+            | Route::Images
+            | Route::Rerank => Ok(()),
         }
     }
 
     pub fn prompt(&self) -> &Value {
         &self.body[match self.route {
             Route::Completions => "prompt",
-            Route::Responses | Route::Embeddings | Route::Moderations => "input",
+            Route::Responses | Route::Embeddings | Route::Moderations | Route::Speech => "input",
+            Route::Images if self.body["file"].is_null() => "prompt",
+            Route::Transcription | Route::Images => "file",
+            Route::Rerank => "query",
+            Route::GeminiCount if self.body["contents"].is_null() => "generateContentRequest",
             Route::Generate | Route::GeminiCount => "contents",
             Route::Embed => "content",
             Route::BatchEmbed => "requests",

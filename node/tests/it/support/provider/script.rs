@@ -93,6 +93,15 @@ pub fn plan(request: &Request, name: &str) -> (Vec<Step>, u64) {
     (steps.into_iter().flat_map(|step| distort(step, &words)).collect(), cost)
 }
 
+/// The steps of a response that a test has written: whole, or an array of server-sent events.
+pub fn given(request: &Request, response: &Value) -> Vec<Step> {
+    let (content_type, body) = match response.as_array() {
+        Some(events) => ("text/event-stream", events.iter().flat_map(|event| frame(request, event, false)).collect()),
+        None => ("application/json", response.to_string().into_bytes()),
+    };
+    vec![head(200, content_type, ""), Step::Chunk(body), end()]
+}
+
 pub fn refusal(vendor: Vendor, failure: &Failure, headers: &str) -> Vec<Step> {
     let mut headers = headers.to_owned();
     if vendor == Vendor::Bedrock {
@@ -122,6 +131,9 @@ fn whole(answer: &Answer, words: &[&str]) -> Vec<Step> {
     let endless =
         |head| vec![head, Step::Chunk(br#"{"text":""#.to_vec()), Step::Repeat(vec![b'x'; 1 << 16], usize::MAX)];
     match words {
+        _ if answer.request.route == Route::Speech => {
+            vec![head(200, "audio/wav", ""), Step::Chunk(super::SOUND.to_vec()), end()]
+        }
         ["cut"] => vec![ok, Step::Chunk(body[..body.len() / 2].to_vec()), Step::Close],
         ["torn"] => vec![ok, Step::Chunk(body[..9].to_vec()), Step::Gate, Step::Chunk(body[9..].to_vec()), end()],
         ["flood", "error"] => endless(head(500, "application/json", "")),
