@@ -136,6 +136,8 @@ pub struct Context<'a> {
     pub groups: Option<&'a dyn Subject>,
     /// `ctx.device`
     pub device: Option<&'a dyn Subject>,
+    /// `ctx.claims`, a map.
+    pub claims: Option<&'a dyn Subject>,
     /// `ctx.service`
     pub service: Option<&'a dyn Subject>,
     /// `ctx.namespace`

@@ -49,7 +49,7 @@ pub use evaluate::{Decision, Effect, Reason, RuleError, decide};
 pub use expression::Expression;
 pub use index::PathIndex;
 pub use lint::{Language, warnings};
-pub use login::LoginCondition;
+pub use login::{LoginCondition, LoginText};
 pub use owned_request::OwnedRequest;
 pub use plan::Plan;
 pub use policy::{Origin, Policy, RuleId};

@@ -48,6 +48,8 @@ reads! {
     groups,
     /// `ctx.device`.
     device,
+    /// `ctx.claims`.
+    claims,
     /// `ctx.service`.
     service,
     /// `ctx.namespace`.

@@ -156,6 +156,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
             "user" => Child::Subject(SubjectKind::User, message::<core::User>()),
             "groups" => Child::Subject(SubjectKind::Groups, Ty::list(message::<core::Group>())),
             "device" => Child::Subject(SubjectKind::Device, message::<core::Device>()),
+            "claims" => Child::Subject(SubjectKind::Claims, Ty::map(Ty::Dyn)),
             "service" => Child::Subject(SubjectKind::Service, message::<core::Service>()),
             "namespace" => Child::Subject(SubjectKind::Namespace, message::<core::Namespace>()),
             "upstream" => Child::Subject(SubjectKind::Upstream, message::<core::request_context::Upstream>()),
@@ -188,7 +189,9 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
 /// The names of all children of `node`.
 pub(crate) fn children(node: CtxNode) -> Vec<String> {
     let names: &[&str] = match node {
-        CtxNode::Ctx => &["request", "session", "user", "groups", "device", "service", "namespace", "upstream"],
+        CtxNode::Ctx => {
+            &["request", "session", "user", "groups", "device", "claims", "service", "namespace", "upstream"]
+        }
         CtxNode::Request => return request_message().fields().map(|field| field.name().to_owned()).collect(),
         CtxNode::Http(_) => return HttpField::ALL.iter().map(|(name, _)| (*name).to_owned()).collect(),
         CtxNode::Llm => return llm_message().fields().map(|field| field.name().to_owned()).collect(),

@@ -16,12 +16,13 @@ thread_local! {
 
 /// The field `metadata_context`.
 pub fn encode(context: &Context<'_>) -> Vec<u8> {
-    let Context { request, session, user, groups, device, service, namespace, .. } = *context;
+    let Context { request, session, user, groups, device, claims, service, namespace, .. } = *context;
     let subjects = [
         ("session", session),
         ("user", user),
         ("groups", groups),
         ("device", device),
+        ("claims", claims.filter(|claims| matches!(claims.value(), Value::Map(map) if !map.is_empty()))),
         ("service", service),
         ("namespace", namespace),
     ];

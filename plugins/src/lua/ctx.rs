@@ -168,7 +168,7 @@ impl Ctx {
 fn keys<'a>(node: &'a Node, context: &Context<'a>) -> Vec<&'a str> {
     let of_map = |map: &'a policy::Map| map.iter().map(|(key, _)| &**key).collect();
     match node {
-        Node::Root => vec!["request", "session", "user", "groups", "device", "service", "namespace"],
+        Node::Root => vec!["request", "session", "user", "groups", "device", "claims", "service", "namespace"],
         Node::Request => vec!["ip", "http", "grpc", "llm", "mcp"],
         Node::Mcp => ["http"].into_iter().chain(policy::McpField::ALL.iter().map(|(name, _)| *name)).collect(),
         Node::Llm => ["http"].into_iter().chain(policy::LlmField::ALL.iter().map(|(name, _)| *name)).collect(),
@@ -255,6 +255,7 @@ impl Builder<'_> {
             "user" => context.user,
             "groups" => context.groups,
             "device" => context.device,
+            "claims" => context.claims,
             "service" => context.service,
             "namespace" => context.namespace,
             _ => None,

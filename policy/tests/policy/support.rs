@@ -136,6 +136,7 @@ impl World {
             device: of(&self.device),
             service: of(&self.service),
             namespace: of(&self.namespace),
+            claims: None,
             upstream: None,
             model: None,
             prospect: None,
