@@ -33,6 +33,10 @@ pub enum JwtError {
     Missing(&'static str),
     #[error("the token's `{claim}` is {found}, not `{expected}`")]
     Mismatch { claim: &'static str, found: String, expected: String },
+    #[error("the token's `{claim}` is {found}, not `{expected}`")]
+    Audience { claim: String, found: String, expected: String },
+    #[error("the token is {0}")]
+    OtherKind(&'static str),
     #[error("the token expired {0} s ago; compare the clocks of the issuer and the gateway")]
     Expired(i64),
     #[error("the token is dated {0} s ahead; compare the clocks of the issuer and the gateway")]
@@ -54,6 +58,38 @@ pub struct Expected<'a> {
     pub issuer: &'a str,
     pub audience: &'a str,
     pub now_unix: i64,
+}
+
+/// A token that nobody vouches for yet.
+pub struct Unverified<'a> {
+    pub(crate) header: Claims,
+    pub(crate) claims: Claims,
+    signed: &'a str,
+    signature: &'a str,
+}
+
+impl<'a> Unverified<'a> {
+    pub fn parse(token: &'a str) -> Result<Self, JwtError> {
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(JwtError::TooLarge);
+        }
+        let (signed, signature) = token.rsplit_once('.').ok_or(JwtError::Malformed)?;
+        let (header, claims) = signed.split_once('.').ok_or(JwtError::Malformed)?;
+        let read = |part: &str| URL_SAFE_NO_PAD.decode(part).ok().and_then(|bytes| object(&bytes));
+        // No extension that `crit` could name is understood here.
+        let header = read(header).filter(|header| !header.contains_key("crit")).ok_or(JwtError::Malformed)?;
+        Ok(Self { header, claims: read(claims).ok_or(JwtError::Malformed)?, signed, signature })
+    }
+
+    /// Who it says has issued it. This may only choose the keys.
+    pub fn issuer(&self) -> Result<&str, JwtError> {
+        self.claims.get("iss").and_then(Value::as_str).ok_or(JwtError::Missing("iss"))
+    }
+
+    /// Whom it says it is about, for the log.
+    pub fn subject(&self) -> &str {
+        subject(&self.claims).unwrap_or_default()
+    }
 }
 
 /// An issuer's keys for signatures.
@@ -83,14 +119,21 @@ impl Keys {
 
     /// The claims of a token that one of these keys has signed, and that is valid now.
     pub fn verify(&self, token: &str, expected: &Expected<'_>) -> Result<Claims, JwtError> {
-        if token.len() > TOKEN_BYTES_MAX {
-            return Err(JwtError::TooLarge);
-        }
-        let (signed, signature) = token.rsplit_once('.').ok_or(JwtError::Malformed)?;
-        let (header, claims) = signed.split_once('.').ok_or(JwtError::Malformed)?;
-        let read = |part: &str| URL_SAFE_NO_PAD.decode(part).ok().and_then(|bytes| object(&bytes));
-        // No extension that `crit` could name is understood here.
-        let header = read(header).filter(|header| !header.contains_key("crit")).ok_or(JwtError::Malformed)?;
+        let claims = self.verify_without_subject(token, expected)?;
+        subject(&claims)?;
+        Ok(claims)
+    }
+
+    /// The same for a token that needs no `sub`, as that of a log-out.
+    pub fn verify_without_subject(&self, token: &str, expected: &Expected<'_>) -> Result<Claims, JwtError> {
+        let token = Unverified::parse(token)?;
+        self.check_signature(&token)?;
+        check(&token.claims, expected, "aud")?;
+        Ok(token.claims)
+    }
+
+    pub(crate) fn check_signature(&self, token: &Unverified<'_>) -> Result<(), JwtError> {
+        let Unverified { header, signed, signature, .. } = token;
         let name = header.get("alg").and_then(Value::as_str).unwrap_or_default();
         let algorithm = Algorithm::from_str(name).ok().filter(|algorithm| algorithm.family() != AlgorithmFamily::Hmac);
         let algorithm = algorithm.ok_or_else(|| JwtError::Algorithm(short(name)))?;
@@ -106,9 +149,7 @@ impl Keys {
         {
             return Err(JwtError::Signature);
         }
-        let claims = read(claims).ok_or(JwtError::Malformed)?;
-        check(&claims, expected)?;
-        Ok(claims)
+        Ok(())
     }
 }
 
@@ -140,17 +181,18 @@ fn unsigned(number: &str) -> Option<Vec<u8>> {
 }
 
 /// The library would read the system's clock, and wouldn't tell what differs.
-fn check(claims: &Claims, expected: &Expected<'_>) -> Result<(), JwtError> {
+pub(crate) fn check(claims: &Claims, expected: &Expected<'_>, audience_claim: &str) -> Result<(), JwtError> {
     require(claims, "iss", expected.issuer)?;
-    match claims.get("aud") {
+    match claims.get(audience_claim) {
         Some(Value::Array(all)) if all.iter().any(|one| one == expected.audience) => {}
-        _ => require(claims, "aud", expected.audience)?,
+        Some(one) if one == expected.audience => {}
+        _ if audience_claim == "aud" => require(claims, "aud", expected.audience)?,
+        found => {
+            let (claim, expected) = (audience_claim.to_owned(), expected.audience.to_owned());
+            let found = found.map_or_else(|| "missing".to_owned(), |found| short(&found.to_string()));
+            return Err(JwtError::Audience { claim, found, expected });
+        }
     }
-    claims
-        .get("sub")
-        .and_then(Value::as_str)
-        .filter(|sub| (1..=255).contains(&sub.len()))
-        .ok_or(JwtError::Missing("sub"))?;
     let late = expected.now_unix.saturating_sub(time(claims, "exp")?.ok_or(JwtError::Missing("exp"))?);
     if late > SKEW_SECONDS {
         return Err(JwtError::Expired(late));
@@ -159,6 +201,11 @@ fn check(claims: &Claims, expected: &Expected<'_>) -> Result<(), JwtError> {
         Some(early) if early > SKEW_SECONDS => Err(JwtError::Early(early)),
         _ => Ok(()),
     }
+}
+
+pub(crate) fn subject(claims: &Claims) -> Result<&str, JwtError> {
+    let subject = claims.get("sub").and_then(Value::as_str);
+    subject.filter(|subject| (1..=255).contains(&subject.len())).ok_or(JwtError::Missing("sub"))
 }
 
 /// Checks that a claim is exactly this text.
@@ -176,7 +223,7 @@ pub fn time(claims: &Claims, claim: &'static str) -> Result<Option<i64>, JwtErro
 }
 
 /// As much of a foreign text as an error repeats.
-pub(crate) fn short(text: &str) -> String {
+pub fn short(text: &str) -> String {
     text.chars().filter(|character| !character.is_control()).take(200).collect()
 }
 

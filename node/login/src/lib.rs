@@ -7,6 +7,7 @@
 pub mod claims;
 pub mod codes;
 pub mod github;
+pub mod issuer;
 pub mod jwt;
 pub mod oauth;
 pub mod oidc;

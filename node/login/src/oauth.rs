@@ -39,6 +39,8 @@ pub enum ProviderError {
     Grant(String),
     #[error("the provider refuses the request ({0})")]
     Refused(String),
+    #[error("{0}")]
+    Unread(String),
     #[error(transparent)]
     Token(#[from] JwtError),
 }
