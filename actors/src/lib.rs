@@ -5,6 +5,7 @@ mod accounting;
 pub mod budgets;
 pub mod cache;
 mod follow;
+pub mod issuers;
 pub mod login;
 pub mod membership;
 pub mod plans;

@@ -43,7 +43,8 @@ pub fn offered(stored: &Stored) -> Option<&IdentityProvider> {
 /// Whether the provider that vouched for a Session is disabled, locked or deleted.
 pub fn is_provider_off(state: &State, status: &session::Status) -> bool {
     let reference = status.proof.as_ref().and_then(|proof| proof.identity_provider_ref.as_ref());
-    reference.is_some_and(|by| state.get(Kind::IdentityProvider, &by.uid).and_then(|stored| offered(stored)).is_none())
+    let is_on = |stored: &Arc<Stored>| offered(stored).is_some() || crate::issuers::takes_assertions(stored);
+    reference.is_some_and(|by| !state.get(Kind::IdentityProvider, &by.uid).is_some_and(is_on))
 }
 
 /// `session.human.idleTimeout`.

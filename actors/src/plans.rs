@@ -11,7 +11,7 @@ use octelium_policy::{Context, Decision, Plan, Policy};
 use crate::{router::Route, sessions::SessionEntry};
 
 /// The most plans in each half of the cache.
-const HALF: usize = 1024;
+const HALF: usize = 4096;
 
 /// The plans of one worker: nothing is shared, so nothing is locked.
 ///

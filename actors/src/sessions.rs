@@ -24,7 +24,7 @@ pub use gate::Gate;
 use key_uses::KeyUses;
 use table::Table;
 
-use crate::{StateFeed, policies::PolicyCache, view::Published};
+use crate::{StateFeed, issuers::Issuers, policies::PolicyCache, view::Published};
 
 /// Sessions are spread over this many maps, so that publishing costs as much as the change.
 const SHARDS: usize = 1024;
@@ -37,6 +37,7 @@ type Changed = (u128, Option<Arc<SessionEntry>>);
 pub struct Sessions {
     shards: Box<[OnceLock<ArcSwap<Shard>>]>,
     connections: ArcSwap<Connections>,
+    issuers: ArcSwap<Issuers>,
     index: Published,
     /// Where requests report the API keys that they show.
     pub key_uses: KeyUses,
@@ -47,6 +48,7 @@ impl Default for Sessions {
         Self {
             shards: (0..SHARDS).map(|_| OnceLock::new()).collect(),
             connections: ArcSwap::default(),
+            issuers: ArcSwap::default(),
             index: Published::default(),
             key_uses: KeyUses::default(),
         }
@@ -62,6 +64,11 @@ impl Sessions {
     /// The Sessions that are connected, at any node.
     pub fn connections(&self) -> Guard<Arc<Connections>> {
         self.connections.load()
+    }
+
+    /// The issuers of tokens for programs, and the Users that these can lead to.
+    pub fn issuers(&self) -> Guard<Arc<Issuers>> {
+        self.issuers.load()
     }
 
     /// Waits until the view reflects the log up to `index`.
@@ -172,6 +179,7 @@ impl Actor for SessionsActor {
         let mut changed = table.rebuild(&seen);
         let gone = args.view.uids().into_iter().filter(|uid| table.get(*uid).is_none());
         changed.extend(gone.map(|uid| (uid, None)).collect::<Vec<_>>());
+        args.view.issuers.store(Arc::new(table.issuers().clone()));
         args.view.publish(changed, seen.index());
         Ok(OwnState { args, seen, table })
     }
@@ -186,6 +194,9 @@ impl Actor for SessionsActor {
             Msg::Follow(reply) => {
                 let newer = state.args.feed.borrow_and_update().clone();
                 let changed = state.table.follow(&state.seen, &newer);
+                if state.args.view.issuers().index != state.table.issuers().index {
+                    state.args.view.issuers.store(Arc::new(state.table.issuers().clone()));
+                }
                 state.args.view.publish(changed, newer.index());
                 state.seen = newer;
                 reply.send(state.seen.index()).ok(); // the follower may have stopped waiting; that is no failure

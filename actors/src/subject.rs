@@ -1,11 +1,13 @@
 //! Resources as policies see them: converted when the first rule asks, then kept.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use octelium_consensus::Stored;
 use octelium_policy::{Context, Request, Subject, Value};
 
 use crate::{router::Route, sessions::SessionEntry};
+
+static NO_CLAIMS: LazyLock<Value> = LazyLock::new(|| Value::Map(Arc::default()));
 
 /// What policies and rules see as `ctx`; without a request where only the caller and the Service are known.
 pub fn context_of<'a>(
@@ -23,6 +25,7 @@ pub fn context_of<'a>(
         user: session.map(|session| subject(&session.user.user)),
         groups: session.map(|session| subject(&session.user.groups)),
         device: session.and_then(|session| session.device.as_ref()).map(|device| subject(&device.device)),
+        claims: Some(session.and_then(|session| session.bearer.as_ref()).map_or(&*NO_CLAIMS, |bearer| &bearer.claims)),
         service: Some(&route.service),
         namespace: route.namespace_subject.as_ref().map(|namespace| subject(namespace)),
         upstream: None,

@@ -1,5 +1,7 @@
 //! A Service's `authentication` block, compiled.
 
+use std::sync::Arc;
+
 use octelium_api::{
     core::{service::spec, session::status::authentication::info::Aal},
     duration,
@@ -11,6 +13,8 @@ use super::{Access, Route};
 /// How callers prove who they are.
 #[derive(Debug)]
 pub struct Authentication {
+    /// Names of the IdentityProviders whose JWTs count.
+    pub bearer_providers: Arc<[String]>,
     /// Whether a token may come as the password of HTTP Basic.
     pub allows_basic: bool,
     /// Whether people can approve OAuth clients for it.
@@ -25,6 +29,7 @@ impl Authentication {
     pub(super) fn compile(block: &spec::Authentication) -> Self {
         let age_max = block.max_age.as_ref().and_then(duration::to_std);
         Self {
+            bearer_providers: block.bearer_providers.as_slice().into(),
             allows_basic: block.allow_basic,
             allows_oauth_clients: block.allow_o_auth_clients,
             assurance: Assurance {

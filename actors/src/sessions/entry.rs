@@ -13,7 +13,10 @@ use super::{
     key_uses::{Key, LastUse},
     table::EARLIER_MAX,
 };
-use crate::subject::{Resource, ResourceList};
+use crate::{
+    issuers::Bearer,
+    subject::{Resource, ResourceList},
+};
 
 /// A User with its Groups and their policies.
 pub struct UserEntry {
@@ -107,6 +110,8 @@ pub struct SessionEntry {
     pub device: Option<Box<DeviceEntry>>,
     /// Its tunnel, if it is connected.
     pub connection: Option<Arc<Connection>>,
+    /// Set if it is the Session of a bearer JWT, which is in no view.
+    pub bearer: Option<Box<Bearer>>,
     /// `ctx.session`.
     pub session: Resource,
     /// The policies of the Session and its Device.

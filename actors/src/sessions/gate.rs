@@ -212,6 +212,7 @@ mod tests {
             is_provider_off: false,
             device: None,
             connection: None,
+            bearer: None,
             session: resource(core::Session::default()),
             policies: Vec::new(),
             reads: Reads::default(),

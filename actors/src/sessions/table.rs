@@ -19,6 +19,7 @@ use super::{
     key_uses::{Key, LastUse, PERIOD_SECONDS},
 };
 use crate::{
+    issuers::Issuers,
     login,
     policies::PolicyCache,
     subject::{Resource, ResourceList},
@@ -37,6 +38,7 @@ pub struct Table {
     sessions: HashMap<u128, Arc<SessionEntry>>,
     /// User uid → its Sessions.
     of_user: HashMap<String, BTreeSet<u128>>,
+    issuers: Issuers,
 }
 
 /// One Session alone, as it would be at `state`.
@@ -58,7 +60,13 @@ type Changed = Vec<(u128, Option<Arc<SessionEntry>>)>;
 impl Table {
     /// An empty table.
     pub fn new(policy_cache: Arc<PolicyCache>) -> Self {
-        Self { policy_cache, users: HashMap::new(), sessions: HashMap::new(), of_user: HashMap::new() }
+        let (users, sessions, of_user, issuers) = Default::default();
+        Self { policy_cache, users, sessions, of_user, issuers }
+    }
+
+    /// The issuers of tokens, with the Users.
+    pub fn issuers(&self) -> &Issuers {
+        &self.issuers
     }
 
     /// The entry of a Session.
@@ -76,6 +84,8 @@ impl Table {
         self.users.clear();
         self.sessions.clear();
         self.of_user.clear();
+        self.issuers = Issuers::default();
+        self.issuers.set_providers(state);
         for user in state.list(Kind::User) {
             self.user(state, user);
         }
@@ -102,6 +112,7 @@ impl Table {
                 }
                 Object::Device(_) => drop(owners.insert(any.object.uid().to_owned())),
                 Object::IdentityProvider(_) => providers_changed = true,
+                Object::ClusterConfig(_) => self.issuers.set_providers(new),
                 Object::Policy(_) => policies_changed = true,
                 _ => {}
             }
@@ -113,9 +124,13 @@ impl Table {
                 .filter(|entry| policies_changed && entry.names_policies || in_any_group(entry.user.stored(), &groups));
             users.extend(touched.map(|entry| entry.reference.uid.clone()).collect::<Vec<_>>());
         }
+        if providers_changed {
+            self.issuers.set_providers(new);
+        }
         if providers_changed || login::idle_seconds(old) != login::idle_seconds(new) {
-            let people = self.users.values().filter(|entry| entry.kind == user::spec::Type::Human);
-            users.extend(people.map(|entry| entry.reference.uid.clone()));
+            let touched =
+                self.users.values().filter(|entry| providers_changed || entry.kind == user::spec::Type::Human);
+            users.extend(touched.map(|entry| entry.reference.uid.clone()));
         }
         for owner in &owners {
             sessions.extend(new.owned_by(Kind::Session, owner).map(|session| session.object.uid().to_owned()));
@@ -127,7 +142,7 @@ impl Table {
         for uid in &users {
             match new.get(Kind::User, uid) {
                 Some(user) => self.user(new, user),
-                None => drop(self.users.remove(uid)),
+                None => self.issuers.set_user(new, self.users.remove(uid).as_ref(), None),
             }
             let of_user = self.of_user.get(uid).into_iter().flatten();
             sessions.extend(of_user.map(|session| Uuid::from_u128(*session).to_string()));
@@ -189,7 +204,9 @@ impl Table {
             policies: collected.policies,
             names_policies: collected.names_policies,
         };
-        self.users.insert(stored.object.uid().to_owned(), Arc::new(entry));
+        let entry = Arc::new(entry);
+        let old = self.users.insert(stored.object.uid().to_owned(), entry.clone());
+        self.issuers.set_user(state, old.as_ref(), Some(&entry));
     }
 
     fn session(&mut self, state: &State, stored: &Arc<Stored>) -> Option<(u128, Option<Arc<SessionEntry>>)> {
@@ -239,6 +256,7 @@ impl Table {
             is_provider_off: login::is_provider_off(state, status),
             device: device.and_then(device_entry),
             connection: Connection::of(uid, status).map(Arc::new),
+            bearer: None,
             session: Resource::new(stored.clone()),
             policies: collected.policies,
             names_policies: collected.names_policies,

@@ -53,6 +53,8 @@ codes! {
     Unauthenticated = "UNAUTHENTICATED", UNAUTHORIZED,
     /// The Service needs a stronger or more recent log-in. Log in again.
     StepUpRequired = "STEP_UP_REQUIRED", UNAUTHORIZED,
+    /// The keys of the token's issuer can't be fetched. Try again in a moment.
+    IssuerUnavailable = "ISSUER_UNAVAILABLE", SERVICE_UNAVAILABLE,
     /// The log-in has failed.
     LoginFailed = "LOGIN_FAILED", FORBIDDEN,
     /// The Session, its User or the access token was revoked during the request.

@@ -97,7 +97,7 @@ pub(super) fn add_request<H: Host>(
     }
     let edits = &call.effects.edits;
     match call.host.caller() {
-        Some(caller) => hasher.add(caller.session.to_le_bytes()),
+        Some(caller) => hasher.add((caller.session ^ caller.claims).to_le_bytes()),
         None => hasher.add(""),
     };
     hasher.add(received.target).add(edits.target().unwrap_or_default());

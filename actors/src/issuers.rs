@@ -1,0 +1,159 @@
+//! The IdentityProviders that issue tokens for programs, and the Users that such tokens can lead to. This is a part of the view
+//! of Sessions. Signatures are checked elsewhere: everything here takes claims that were verified.
+
+mod bearer;
+mod rules;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use octelium_api::{
+    Kind, Object,
+    core::{
+        IdentityProvider,
+        identity_provider::{
+            Spec,
+            spec::{OidcIdentityToken, Type, oidc_identity_token},
+        },
+    },
+    login, validate,
+};
+use octelium_consensus::{State, Stored};
+
+pub use self::{
+    bearer::Bearer,
+    rules::{Refused, Vouched, Why},
+};
+use crate::{sessions::UserEntry, subject::Resource};
+
+/// See the module. Clones share their memory.
+#[derive(Clone, Default)]
+pub struct Issuers {
+    /// The log index of its last change.
+    pub index: u64,
+    by_name: Arc<BTreeMap<String, Arc<Issuer>>>,
+    users: imbl::HashMap<UserKey, Arc<UserEntry>>,
+}
+
+/// What a User is found by.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum UserKey {
+    Name(String),
+    Email(String),
+    /// A provider's name, and the `sub` there.
+    Identity(String, String),
+}
+
+/// A provider of type `oidcIdentityToken`, compiled.
+pub struct Issuer {
+    /// Its settings.
+    pub block: OidcIdentityToken,
+    /// Disabled or locked.
+    pub is_off: bool,
+    /// Equal for as long as its keys come from the same place.
+    pub source: String,
+    /// The names of the Secrets in its `tls`.
+    pub secrets: Vec<String>,
+    provider: Resource,
+    /// `None` if they don't compile.
+    rules: Option<rules::Rules>,
+    /// The cluster's `defaultState` for the Sessions of HUMAN and of WORKLOAD Users.
+    default_states: [i32; 2],
+}
+
+/// The `spec` and the `oidcIdentityToken` of a provider of that type, and whether it is disabled or locked.
+pub fn settings(object: &Object) -> Option<(&Spec, &OidcIdentityToken, bool)> {
+    let Object::IdentityProvider(IdentityProvider { spec: Some(spec), status, .. }) = object else { return None };
+    let Some(Type::OidcIdentityToken(block)) = &spec.r#type else { return None };
+    Some((spec, block, spec.is_disabled || status.as_ref().is_some_and(|status| status.is_locked)))
+}
+
+/// Whether it is a provider whose tokens start Sessions now.
+pub fn takes_assertions(stored: &Stored) -> bool {
+    settings(&stored.object).is_some_and(|(_, block, is_off)| !is_off && !block.is_bearer_only)
+}
+
+impl Issuer {
+    fn compile(stored: &Arc<Stored>, default_states: [i32; 2]) -> Option<Self> {
+        let (spec, block, is_off) = settings(&stored.object)?;
+        let source = match &block.r#type {
+            // They can be long.
+            Some(oidc_identity_token::Type::JwksContent(_)) => stored.object.resource_version().to_owned(),
+            place => format!("{place:?} {:?} {:?}", block.issuer, spec.tls),
+        };
+        let secrets = validate::references(&stored.object).into_iter().filter(|one| one.kind == Kind::Secret);
+        Some(Self {
+            block: block.clone(),
+            is_off,
+            source,
+            secrets: secrets.map(|secret| secret.name).collect(),
+            provider: Resource::new(stored.clone()),
+            rules: rules::Rules::compile(spec),
+            default_states,
+        })
+    }
+
+    /// The IdentityProvider.
+    pub fn object(&self) -> &Object {
+        &self.provider.stored().object
+    }
+
+    /// Its name.
+    pub fn name(&self) -> &str {
+        self.object().name()
+    }
+}
+
+impl Issuers {
+    /// The one of this name.
+    pub fn get(&self, name: &str) -> Option<&Arc<Issuer>> {
+        self.by_name.get(name)
+    }
+
+    /// All, by name.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Issuer>> {
+        self.by_name.values()
+    }
+
+    /// How many Users have an identity at the provider of this name.
+    pub fn count_identities(&self, provider: &str) -> usize {
+        self.users.keys().filter(|key| matches!(key, UserKey::Identity(at, _) if at == provider)).count()
+    }
+
+    /// Compiles the providers that have changed.
+    pub(crate) fn set_providers(&mut self, state: &State) {
+        let session = crate::login::settings(state).and_then(|spec| spec.session).unwrap_or_default();
+        let states = [session.human.map(|it| it.default_state), session.workload.map(|it| it.default_state)];
+        let states = states.map(Option::unwrap_or_default);
+        let all = state.list(Kind::IdentityProvider).filter_map(|stored| {
+            let name = stored.object.name();
+            let is_same = |known: &&Arc<Issuer>| *known.object() == stored.object && known.default_states == states;
+            let known = self.get(name).filter(is_same).cloned();
+            Some((name.to_owned(), known.or_else(|| Issuer::compile(stored, states).map(Arc::new))?))
+        });
+        (self.by_name, self.index) = (Arc::new(all.collect()), state.index());
+    }
+
+    /// Replaces the entry of a User; `None`: there is none.
+    pub(crate) fn set_user(&mut self, state: &State, old: Option<&Arc<UserEntry>>, new: Option<&Arc<UserEntry>>) {
+        if let Some(old) = old {
+            for key in keys_of(old) {
+                // The same change may have given it to another User.
+                if self.users.get(&key).is_some_and(|known| Arc::ptr_eq(known, old)) {
+                    self.users.remove(&key);
+                }
+            }
+        }
+        if let Some(new) = new {
+            self.users.extend(keys_of(new).into_iter().map(|key| (key, new.clone())));
+        }
+        self.index = state.index();
+    }
+}
+
+fn keys_of(entry: &UserEntry) -> Vec<UserKey> {
+    let Some(user) = entry.resource() else { return Vec::new() };
+    let identities = login::identities(user).iter();
+    let identities = identities.map(|one| UserKey::Identity(one.identity_provider.clone(), one.identifier.clone()));
+    let email = user.spec.iter().filter(|spec| !spec.email.is_empty()).map(|spec| UserKey::Email(spec.email.clone()));
+    identities.chain(email).chain([UserKey::Name(entry.reference.name.clone())]).collect()
+}

@@ -1,0 +1,141 @@
+//! The Session of a bearer JWT. It is in no view and no log: only the workers that have seen the token hold it.
+
+use std::sync::Arc;
+
+use aws_lc_rs::digest;
+use octelium_api::{
+    Object,
+    core::{
+        Session,
+        identity_provider::spec::OidcIdentityToken,
+        session::{self, spec::State, status},
+        user,
+    },
+    meta::Metadata,
+};
+use octelium_consensus::Stored;
+use octelium_policy::{Reads, Value};
+use prost_types::Timestamp;
+use uuid::Builder;
+
+use super::{Issuer, Issuers, Refused, UserKey, Vouched, Why, rules::text};
+use crate::{
+    sessions::{
+        SessionEntry,
+        entry::{CredentialState, LiveToken},
+    },
+    subject::Resource,
+};
+
+/// What such a Session rests on.
+pub struct Bearer {
+    /// Who has signed the token.
+    pub issuer: Arc<Issuer>,
+    /// `ctx.claims`.
+    pub claims: Value,
+    /// A digest of the claims.
+    pub id: u128,
+    found_by: UserKey,
+}
+
+fn digest_of(text: &str) -> [u8; 16] {
+    digest::digest(&digest::SHA256, text.as_bytes()).as_ref().first_chunk().copied().unwrap_or_default()
+}
+
+impl Issuers {
+    /// The Session of a token that `issuer` has signed. All tokens of one subject and User get the same uid on every
+    /// node, so a new token doesn't reset a rate limit or lose what an MCP server has handed out.
+    ///
+    /// # Errors
+    /// As [`Self::vouch`].
+    pub fn session(
+        &self,
+        issuer: &Arc<Issuer>,
+        claims: Value,
+        expires_unix: i64,
+        now_unix_nanos: i64,
+    ) -> Result<Arc<SessionEntry>, Refused> {
+        let Vouched { user, info, proof, found_by, json } = self.vouch(issuer, &claims, now_unix_nanos)?;
+        let subject = format!("{} {} {}", issuer.object().uid(), user.reference.uid, text(&claims, "sub"));
+        let uid = Builder::from_random_bytes(digest_of(&subject)).into_uuid();
+        let id = u128::from_be_bytes(digest_of(&json));
+        // Nobody can approve such a Session, so it stays closed where Sessions need that.
+        let own = user.resource().and_then(|user| user.spec.as_ref()?.session.as_ref()).map(|it| it.default_state);
+        let of_cluster = issuer.default_states[usize::from(user.kind != user::spec::Type::Human)];
+        let state = own.into_iter().chain([of_cluster]).find(|state| *state != 0).unwrap_or(State::Active.into());
+        let shown = Some(status::Authentication { info: Some(info), set_at: proof.at, ..Default::default() });
+        let name = format!("{}-jwt", user.reference.name);
+        let object = Object::from(Session {
+            api_version: "core/v1".to_owned(),
+            kind: "Session".to_owned(),
+            metadata: Some(Metadata { name, uid: uid.to_string(), ..Metadata::default() }),
+            spec: Some(session::Spec {
+                expires_at: Some(Timestamp { seconds: expires_unix, nanos: 0 }),
+                state,
+                authorization: None,
+            }),
+            status: Some(session::Status {
+                user_ref: Some((*user.reference).clone()),
+                r#type: status::Type::Clientless.into(),
+                initial_authentication: shown.clone(),
+                authentication: shown,
+                total_authentications: 1,
+                proof: Some(proof),
+                ..session::Status::default()
+            }),
+        });
+        Ok(Arc::new(SessionEntry {
+            uid: uid.as_u128(),
+            reference: object.reference().into(),
+            state: State::try_from(state).unwrap_or_default(),
+            kind: status::Type::Clientless,
+            expires_unix,
+            is_locked: false,
+            authenticator_action: status::AuthenticatorAction::Unset,
+            scopes: Vec::new(),
+            tokens: vec![LiveToken { id, until_unix: expires_unix }],
+            credential: CredentialState::default(),
+            key: None,
+            last_use: None,
+            is_provider_off: issuer.is_off,
+            device: None,
+            connection: None,
+            bearer: Some(Box::new(Bearer { issuer: issuer.clone(), claims, id, found_by })),
+            session: Resource::new(Arc::new(Stored { object, sealed: None, created_index: 0 })),
+            policies: Vec::new(),
+            reads: user.policies.iter().fold(Reads::default(), |reads, policy| reads | policy.reads()),
+            names_policies: false,
+            user,
+        }))
+    }
+
+    /// Whether nothing has changed that the Session of a bearer JWT was made from.
+    pub fn is_current(&self, session: &SessionEntry) -> bool {
+        let Some(Bearer { issuer, claims, found_by, .. }) = session.bearer.as_deref() else { return false };
+        let user = self.users.get(&issuer.identity(claims)).or_else(|| self.users.get(found_by));
+        self.get(issuer.name()).is_some_and(|present| Arc::ptr_eq(present, issuer))
+            && user.is_some_and(|user| Arc::ptr_eq(user, &session.user))
+    }
+
+    /// That Session as it is now, for a request in flight.
+    ///
+    /// # Errors
+    /// If its token would be verified in another way now, or no longer stands for the same User.
+    pub fn renew(&self, session: &Arc<SessionEntry>, now_unix_nanos: i64) -> Result<Arc<SessionEntry>, Refused> {
+        let Some(bearer) = session.bearer.as_deref().filter(|_| !self.is_current(session)) else {
+            return Ok(session.clone());
+        };
+        // Without keys that are written out: a rotation of those doesn't end requests either.
+        let trust = |block: &OidcIdentityToken| {
+            let place = block.r#type.clone().filter(|_| block.issuer.is_empty());
+            (place, block.issuer.clone(), block.audience.clone(), block.audience_claim.clone())
+        };
+        let issuer = self.get(bearer.issuer.name()).filter(|now| trust(&now.block) == trust(&bearer.issuer.block));
+        let issuer = issuer.ok_or_else(|| Why::NotAdmitted.because("the provider is gone, or takes other tokens"))?;
+        let renewed = self.session(issuer, bearer.claims.clone(), session.expires_unix, now_unix_nanos)?;
+        match renewed.uid == session.uid {
+            true => Ok(renewed),
+            false => Err(Why::NoUser.because("the token stands for another User now")),
+        }
+    }
+}
