@@ -135,6 +135,11 @@ impl Release {
         }
     }
 
+    /// The JSON at a path that is no resource, such as `/openid/v1/jwks`.
+    pub async fn document(&self, path: &str) -> Result<Value, Error> {
+        self.call(Method::GET, path.to_owned(), "json", None).await
+    }
+
     /// Creates the object. If its name is taken, the code is 409.
     pub async fn create(&self, resource: Resource, object: &Value) -> Result<Value, Error> {
         self.call(Method::POST, self.path(resource, ""), "json", Some(object)).await

@@ -219,6 +219,14 @@ macro_rules! service {
                 answer(self.throttled(done, &client).await?)
             }
 
+            async fn authenticate_with_assertion(
+                &self,
+                request: Request<AuthenticateWithAssertionRequest>,
+            ) -> Result<Response<SessionToken>, Status> {
+                let client = client(&request);
+                Logins(self.0.clone()).authenticate(request.into_inner(), &client).await
+            }
+
             async fn authenticate_with_refresh_token(
                 &self,
                 request: Request<AuthenticateWithRefreshTokenRequest>,
@@ -263,7 +271,6 @@ service! {
         authenticate_with_authenticator(AuthenticateWithAuthenticatorRequest) -> SessionToken: factors::authenticate,
     }
     refused {
-        authenticate_with_assertion(AuthenticateWithAssertionRequest) -> SessionToken: "this server has no log-in by assertion yet",
         authenticate_with_passkey_begin(AuthenticateWithPasskeyBeginRequest) -> AuthenticateWithPasskeyBeginResponse: "passkeys work on the log-in page only",
         authenticate_with_passkey(AuthenticateWithPasskeyRequest) -> SessionToken: "passkeys work on the log-in page only",
         run_device_probe_begin(RunDeviceProbeBeginRequest) -> RunDeviceProbeBeginResponse: "this server runs no probes on Devices",

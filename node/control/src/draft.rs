@@ -133,6 +133,7 @@ fn compile(object: &Object, warnings: &mut Vec<String>) -> Vec<validate::Violati
         found.extend(policy_errors(inline.spec.as_ref(), &path, is_for_nobody, warnings));
     }
     found.extend(login::rules::check(object));
+    found.extend(login::issuers::settings::check(object));
     if let Object::Service(service) = object
         && let Err(violations) = router::compile::check(service)
     {

@@ -4,10 +4,12 @@
 
 mod approval;
 mod browser;
+mod cached;
 mod check;
 mod codes;
 mod device_code;
 mod factors;
+pub(crate) mod issuers;
 mod overview;
 mod passkeys;
 mod people;
@@ -34,6 +36,7 @@ pub use self::{
     codes::TotpOffer,
     device_code::DeviceRequest,
     factors::{Factor, Registered},
+    issuers::{Asserted, KubernetesDocument, TokenRefusal},
     overview::Usage,
     passkeys::Challenge,
     provider::{Attempt, Begin, Finished, ProviderResponse},

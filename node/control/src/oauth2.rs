@@ -1,5 +1,6 @@
 //! OAuth2: registration, consent, tokens, introspection and revocation, and the metadata document that names them (RFC 8414).
 
+mod assertion;
 mod client;
 mod code;
 mod consent;
@@ -62,7 +63,9 @@ pub struct Request<'a> {
 impl Control {
     /// `POST /oauth2/token`.
     pub async fn oauth2_token(&self, request: Request<'_>) -> Response<Bytes> {
+        let mut asserted = None;
         let tokens = match Call::read(&request) {
+            Ok(call) if assertion::is_asked_for(&call) => assertion::token(&self.logins(), call, &mut asserted).await,
             Ok(call) if code::is_asked_for(&self.inner, &call) => {
                 return self.finish(&request, code::token(&self.logins(), &request).await);
             }
@@ -73,7 +76,9 @@ impl Control {
         let document = tokens.map(
             |tokens| json!({"access_token": tokens.access, "token_type": "Bearer", "expires_in": tokens.access_life}),
         );
-        self.finish(&request, document)
+        let mut response = self.finish(&request, document);
+        asserted.into_iter().for_each(|asserted| drop(response.extensions_mut().insert(asserted)));
+        response
     }
 
     /// `POST /oauth2/register` (RFC 7591). Whatever it asks for, a client is public and gets these grants (§3.2.1).
@@ -285,7 +290,7 @@ impl<'a> Call<'a> {
         match basic {
             Some((id, _)) if self.form.get("client_id").is_some_and(|other| *other != id) => Err(invalid_client()),
             Some(pair) => Ok(Some(pair)),
-            // Assertions need IdentityProviders, which aren't served yet: nobody vouches for this client.
+            // An assertion counts only as a JWT, and only for a new token.
             None if self.form.contains_key("client_assertion") || self.form.contains_key("client_assertion_type") => {
                 Err(invalid_client())
             }

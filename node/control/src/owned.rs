@@ -107,7 +107,7 @@ impl Change {
         let place = Kind::WRITTEN.iter().position(|written| *written == kind).unwrap_or_default();
         let depth = name.matches('.').count();
         match self {
-            Self::Put(_) => (place, depth),
+            Self::Put(document) => crate::plan::place(&document.draft.object),
             Self::Delete(_) => (usize::MAX - place, usize::MAX - depth),
         }
     }

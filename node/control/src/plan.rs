@@ -30,6 +30,7 @@ use crate::{
 pub use derive::{MANAGED_PORT, derive_user, lasting_reference};
 pub use guard::MISSING_REFERENCE;
 pub use ownership::is_untouched_config;
+pub(crate) use people::place;
 pub use proposal::Proposal;
 
 /// Who changes something.

@@ -38,7 +38,10 @@ fn rank(one: &PreparedChange) -> (u8, usize, usize) {
         Ok(Prepared::Delete { kind, .. }) if matches!(kind, Kind::Credential | Kind::Service | Kind::User) => {
             (0, Kind::WRITTEN.len() - of(*kind), 0)
         }
-        Ok(Prepared::Put(draft, _)) => (1, of(draft.object.kind()), draft.object.name().matches('.').count()),
+        Ok(Prepared::Put(draft, _)) => {
+            let (place, depth) = crate::plan::place(&draft.object);
+            (1, place, depth)
+        }
         // A Policy is deleted after its children.
         Ok(Prepared::Delete { kind, reference, .. }) => {
             (2, Kind::WRITTEN.len() - of(*kind), usize::MAX - reference.name.matches('.').count())

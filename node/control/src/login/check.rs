@@ -38,7 +38,7 @@ impl Trial {
     }
 }
 
-fn check(name: &str, state: State, message: impl ToString) -> Check {
+pub(super) fn check(name: &str, state: State, message: impl ToString) -> Check {
     Check { name: name.to_owned(), state: state.into(), message: message.to_string() }
 }
 
@@ -48,6 +48,9 @@ impl Logins {
         request: &CheckIdentityProviderRequest,
     ) -> Result<CheckIdentityProviderResponse, Rejection> {
         self.0.store.catch_up_views().await?;
+        if let Some(checked) = self.check_issuer(request).await {
+            return checked;
+        }
         let stored = list::find(&self.0.store.state(), Kind::IdentityProvider, "", &request.name, "name")?.clone();
         let origin = self.origin();
         let mut response =

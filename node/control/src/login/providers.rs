@@ -1,10 +1,13 @@
 //! What this node knows of each provider: an HTTP client, and the last good metadata and keys.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 
 use octelium_api::{
     Kind, Object,
-    core::identity_provider::{Spec, spec::Type},
+    core::{
+        identity_provider::{Spec, spec::Type},
+        service::spec::config::Tls,
+    },
     login, text, validate,
 };
 use octelium_consensus::Stored;
@@ -15,28 +18,39 @@ use octelium_login::{
     oidc::{self, Metadata},
 };
 use parking_lot::Mutex;
-use tokio::{task::JoinSet, time::Instant};
+use tokio::runtime::Handle;
 use zeroize::Zeroizing;
 
-use super::{Logins, Reason, Refusal};
+use super::{
+    Logins, Reason, Refusal,
+    cached::{Cached, Fetching},
+    issuers::Signers,
+};
 use crate::{Control, seal};
 
-const RENEW_AFTER: Duration = Duration::from_secs(60 * 60);
-/// How long the last good keys serve while the provider is away.
-const KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
-/// The least time between two fetches for unknown keys, or for a renewal that fails.
-const REFETCH_AFTER: Duration = Duration::from_secs(10);
-/// How long a failure is repeated to callers if there is nothing older to use.
-const FAILURE_KEPT_FOR: Duration = Duration::from_secs(1);
+pub(super) struct Providers {
+    /// Those for people, by uid.
+    remotes: Mutex<HashMap<String, Arc<Remote>>>,
+    pub signers: Signers,
+    /// That of the control plane. Workers ask for keys too.
+    runtime: Option<Handle>,
+}
 
-/// By the provider's uid.
-#[derive(Default)]
-pub(super) struct Providers(Mutex<HashMap<String, Arc<Remote>>>);
+impl Default for Providers {
+    fn default() -> Self {
+        Self { remotes: Mutex::default(), signers: Signers::default(), runtime: Handle::try_current().ok() }
+    }
+}
+
+impl Providers {
+    pub fn runtime(&self) -> Result<Handle, Refusal> {
+        self.runtime.clone().ok_or_else(|| Reason::Unavailable.because("the node is starting"))
+    }
+}
 
 pub(super) struct Discovered {
     pub metadata: Metadata,
     pub keys: Keys,
-    at: Instant,
 }
 
 struct Remote {
@@ -44,16 +58,7 @@ struct Remote {
     version: String,
     issuer: String,
     http: Arc<dyn HttpClient>,
-    good: Mutex<Option<Arc<Discovered>>>,
-    /// Held during a fetch, so that all callers share one.
-    fetches: tokio::sync::Mutex<Fetches>,
-    renewal: Mutex<JoinSet<()>>,
-}
-
-#[derive(Default)]
-struct Fetches {
-    failed: Option<(Instant, ProviderError)>,
-    refetched: Option<Instant>,
+    discovered: Arc<Cached<Discovered>>,
 }
 
 /// An IdentityProvider, ready for requests.
@@ -65,7 +70,18 @@ pub(super) struct Provider {
     redirect_uri: String,
 }
 
+async fn discover(http: Arc<dyn HttpClient>, issuer: String) -> Result<Discovered, ProviderError> {
+    let (metadata, _) = oidc::discover(&*http, &issuer).await?;
+    Ok(Discovered { keys: metadata.keys(&*http).await?, metadata })
+}
+
 impl Logins {
+    pub(super) fn http_client(&self, tls: Option<&Tls>) -> Result<Arc<dyn HttpClient>, Refusal> {
+        let clients = self.0.login.http_clients.get();
+        let clients = clients.ok_or_else(|| Reason::Unavailable.because("the node is starting"))?;
+        clients(&Control { inner: self.0.clone() }, tls).map_err(|cause| Reason::ProviderInvalid.because(cause))
+    }
+
     pub(super) fn provider(&self, stored: &Arc<Stored>) -> Result<Provider, Refusal> {
         let invalid = |cause: String| Reason::ProviderInvalid.because(cause);
         let spec = match &stored.object {
@@ -83,21 +99,16 @@ impl Logins {
             version +=
                 state.by_name(reference.kind, &reference.name).map_or("", |secret| secret.object.resource_version());
         }
-        let known = self.0.login.providers.0.lock().get(stored.object.uid()).cloned();
+        let known = self.0.login.providers.remotes.lock().get(stored.object.uid()).cloned();
         let remote = match known.filter(|remote| remote.version == version) {
             Some(remote) => remote,
             None => {
-                let clients = self.0.login.http_clients.get();
-                let clients = clients.ok_or_else(|| Reason::Unavailable.because("the node is starting"))?;
-                let remote = Arc::new(Remote {
-                    version,
-                    issuer: login::issuer(&spec).to_owned(),
-                    http: clients(&Control { inner: self.0.clone() }, spec.tls.as_ref()).map_err(invalid)?,
-                    good: Mutex::default(),
-                    fetches: tokio::sync::Mutex::default(),
-                    renewal: Mutex::default(),
-                });
-                let mut known = self.0.login.providers.0.lock();
+                let (issuer, http) = (login::issuer(&spec).to_owned(), self.http_client(spec.tls.as_ref())?);
+                let (url, client) = (issuer.clone(), http.clone());
+                let fetch = move || -> Fetching<Discovered> { Box::pin(discover(client.clone(), url.clone())) };
+                let discovered = Cached::new(stored.object.name(), self.0.login.providers.runtime()?, fetch);
+                let remote = Arc::new(Remote { version, issuer, http, discovered });
+                let mut known = self.0.login.providers.remotes.lock();
                 known.retain(|uid, _| state.get(Kind::IdentityProvider, uid).is_some());
                 known.insert(stored.object.uid().to_owned(), remote.clone());
                 remote
@@ -125,57 +136,11 @@ impl Provider {
 
     /// The metadata and keys. Old ones are renewed in the background.
     pub async fn discovered(&self) -> Result<Arc<Discovered>, ProviderError> {
-        let remote = &self.remote;
-        if let Some(good) = remote.good() {
-            if good.at.elapsed() > RENEW_AFTER {
-                let (mut renewal, remote) = (remote.renewal.lock(), remote.clone());
-                while renewal.try_join_next().is_some() {}
-                if renewal.is_empty() {
-                    renewal.spawn(async move { drop(remote.refetch().await) });
-                }
-            }
-            return Ok(good);
-        }
-        let mut fetches = remote.fetches.lock().await;
-        match (remote.good(), &fetches.failed) {
-            (Some(good), _) => Ok(good),
-            (None, Some((at, error))) if at.elapsed() < FAILURE_KEPT_FOR => Err(error.clone()),
-            (None, _) => remote.fetch(&mut fetches).await,
-        }
+        self.remote.discovered.get().await
     }
 
     /// The newest that can be had after a token has named an unknown key.
     pub async fn rediscovered(&self) -> Option<Arc<Discovered>> {
-        self.remote.refetch().await
-    }
-}
-
-impl Remote {
-    fn good(&self) -> Option<Arc<Discovered>> {
-        self.good.lock().clone().filter(|good| good.at.elapsed() < KEPT_FOR)
-    }
-
-    async fn refetch(&self) -> Option<Arc<Discovered>> {
-        let mut fetches = self.fetches.lock().await;
-        if fetches.refetched.is_none_or(|at| at.elapsed() >= REFETCH_AFTER) {
-            if let Err(error) = self.fetch(&mut fetches).await {
-                tracing::warn!(issuer = self.issuer, %error, "a provider's keys can't be renewed; the last good ones stay");
-            }
-            fetches.refetched = Some(Instant::now());
-        }
-        self.good()
-    }
-
-    async fn fetch(&self, fetches: &mut Fetches) -> Result<Arc<Discovered>, ProviderError> {
-        let fetching = async {
-            let (metadata, _) = oidc::discover(&*self.http, &self.issuer).await?;
-            Ok(Arc::new(Discovered { keys: metadata.keys(&*self.http).await?, metadata, at: Instant::now() }))
-        };
-        let fetched: Result<_, ProviderError> = fetching.await;
-        match &fetched {
-            Ok(good) => *self.good.lock() = Some(good.clone()),
-            Err(error) => fetches.failed = Some((Instant::now(), error.clone())),
-        }
-        fetched
+        self.remote.discovered.refetch().await
     }
 }

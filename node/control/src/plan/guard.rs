@@ -49,6 +49,7 @@ impl Plan {
         self.check_identities(&mut found);
         self.check_hostnames(&mut found);
         self.check_portal(&mut found);
+        self.check_bearer_providers(&mut found);
         self.check_referrers(&mut found);
         self.violations.append(&mut found);
         let mut required: Vec<_> = required.into_iter().map(|(kind, uid)| Requirement { kind, uid }).collect();

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use octelium_actors::issuers;
 use octelium_api::{
     Kind, Object,
     core::{
@@ -18,10 +19,22 @@ use crate::{auth::key::is_personal, draft::Draft, rejection::Violation};
 /// Its host is the domain.
 const ROOT_SERVICE: &str = "default.default";
 
+/// Its place in an order in which nothing is put before what it refers to. A provider's rules name Groups and Users, and other
+/// Users have identities there.
+pub(crate) fn place(object: &Object) -> (usize, usize) {
+    let (kind, depth) = match object {
+        Object::IdentityProvider(_) => (Kind::User, 1),
+        Object::User(user) => (Kind::User, if login::identities(user).is_empty() { 0 } else { 2 }),
+        _ => (object.kind(), object.name().matches('.').count()),
+    };
+    (Kind::WRITTEN.iter().position(|written| *written == kind).unwrap_or(Kind::WRITTEN.len()), depth)
+}
+
 pub(super) fn derive_provider(provider: &mut IdentityProvider) {
     let r#type = match provider.spec.as_ref().and_then(|spec| spec.r#type.as_ref()) {
         Some(spec::Type::Github(_)) => status::Type::Github,
         Some(spec::Type::Oidc(_)) => status::Type::Oidc,
+        Some(spec::Type::OidcIdentityToken(_)) => status::Type::OidcIdentityToken,
         _ => status::Type::Unknown,
     };
     provider.status.get_or_insert_default().set_type(r#type);
@@ -92,6 +105,21 @@ impl Plan {
                 {
                     let path = format!("{}spec.authentication.identities[{index}]", put.path);
                     found.push(Violation::at(path, format!("User `{}` already has this identity", other.name())));
+                }
+            }
+        }
+    }
+
+    /// `bearerProviders` names issuers of tokens, and no provider for people: its ID tokens prove nothing to an API.
+    pub(super) fn check_bearer_providers(&self, found: &mut Vec<Violation>) {
+        for put in self.puts() {
+            let Object::Service(service) = &put.object else { continue };
+            let blocks = service.spec.iter().filter_map(|spec| spec.authentication.as_ref());
+            for (index, name) in blocks.flat_map(|block| &block.bearer_providers).enumerate() {
+                if self.by_name(Kind::IdentityProvider, name).is_some_and(|it| issuers::settings(it).is_none()) {
+                    let path = format!("{}spec.authentication.bearerProviders[{index}]", put.path);
+                    found
+                        .push(Violation::at(path, format!("`{name}` is for people; add one with `oidcIdentityToken`")));
                 }
             }
         }
