@@ -1,4 +1,4 @@
-//! Finds the Session of an access token, a cookie or a tunnel. Each worker verifies a token once and keeps it in a bounded cache. Whether it
+//! Finds the Session of an access token, a JWT, a cookie or a tunnel. Each worker verifies a token once and keeps it in a bounded cache. Whether it
 //! is still valid is looked up in the view of Sessions on every request.
 
 use std::{borrow::Cow, cell::RefCell, rc::Rc, sync::Arc};
@@ -19,6 +19,7 @@ use octelium_tokens::{
 };
 
 use super::{
+    bearer::{self, BearerTokens},
     browser,
     exchange::{Caller, Exchange, Request},
     respond::{Code, Rejection},
@@ -40,6 +41,7 @@ const TOKEN_BYTES_MAX: usize = 512;
 pub struct TokenVerifier {
     sealing: Arc<SealingKey>,
     inner: RefCell<Inner>,
+    pub(crate) bearer: BearerTokens,
 }
 
 /// Token keys by name, sealed, as in the view of routes.
@@ -78,10 +80,18 @@ struct Sources {
     allows_basic: bool,
 }
 
+impl Sources {
+    #[inline]
+    fn of(request: &Request, routes: &Routes) -> Self {
+        let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
+        Self { offers_login: routes.offers_login, allows_basic: block.is_some_and(|block| block.allows_basic) }
+    }
+}
+
 impl TokenVerifier {
     /// With an empty cache.
     pub fn new(sealing: Arc<SealingKey>) -> Self {
-        Self { sealing, inner: RefCell::default() }
+        Self { sealing, inner: RefCell::default(), bearer: BearerTokens::default() }
     }
 
     /// Whether `text` is a token of this cluster, of any kind, valid or not.
@@ -151,6 +161,9 @@ impl TokenVerifier {
         if let Some(token) = known {
             return if now_unix < token.expires_unix { Ok(token) } else { Err("the token is expired".into()) };
         }
+        if text.starts_with("eyJ") && bearer::is_jwt(text) {
+            return Err("the token is a JWT, and the Service has no `bearerProviders`".into());
+        }
         if text.len() > TOKEN_BYTES_MAX {
             return Err("the token is too long".into());
         }
@@ -188,21 +201,57 @@ pub fn identify(
     }
     view_age.check()?;
     let request = &exchange.request;
-    let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
-    let sources =
-        Sources { offers_login: routes.offers_login, allows_basic: block.is_some_and(|block| block.allows_basic) };
     let mut is_cookie = false;
     let found = match &request.peer.tunnel {
         Some(tunnel) => of_tunnel(tunnel.connection, sessions, now_unix).map_err(str::to_owned),
-        None => shown(&request.headers, sources).and_then(|shown| match shown {
-            Shown::Token(text) => of_token(&text, routes, sessions, verifier, now_unix),
+        None => shown(&request.headers, Sources::of(request, routes)).and_then(|shown| match shown {
+            Shown::Token(text) => match bearer_providers(request).filter(|_| bearer::is_jwt(&text)) {
+                Some(providers) => {
+                    let session = verifier.bearer.get(&text, providers, &sessions.issuers(), now_unix);
+                    session.map(with_its_token).ok_or_else(String::new)
+                }
+                None => of_token(&text, routes, sessions, verifier, now_unix),
+            },
             Shown::Cookie(text) => {
                 is_cookie = true;
                 of_cookie(text, request, routes, sessions, verifier, now_unix).map_err(str::to_owned)
             }
         }),
     };
-    let (session, token) = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
+    let found = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
+    accept(exchange, found, is_cookie, sessions, now_unix)
+}
+
+/// The Service's `bearerProviders`, if it has any.
+#[inline]
+pub(crate) fn bearer_providers(request: &Request) -> Option<&Arc<[String]>> {
+    Some(&request.route.as_ref()?.authentication.as_deref()?.bearer_providers).filter(|all| !all.is_empty())
+}
+
+/// The JWT of a request, with the providers that may vouch for it. [`identify`] refuses one that it doesn't know yet.
+pub(crate) fn shown_jwt(request: &Request, routes: &Routes) -> Option<(Arc<[String]>, String)> {
+    let providers = bearer_providers(request).filter(|_| request.peer.tunnel.is_none())?;
+    let Shown::Token(text) = shown(&request.headers, Sources::of(request, routes)).ok()? else { return None };
+    bearer::is_jwt(&text).then(|| (providers.clone(), text.into_owned()))
+}
+
+/// The Session of a JWT has no other token.
+pub(crate) fn with_its_token(session: Arc<SessionEntry>) -> (Arc<SessionEntry>, LiveToken) {
+    let token = session.tokens.first().copied().unwrap_or(LiveToken { id: 0, until_unix: 0 });
+    (session, token)
+}
+
+/// Makes a valid Session the caller, and checks what the Service asks of one.
+#[inline]
+pub(crate) fn accept(
+    exchange: &mut Exchange,
+    (session, token): (Arc<SessionEntry>, LiveToken),
+    is_cookie: bool,
+    sessions: &Sessions,
+    now_unix: i64,
+) -> Result<(), Rejection> {
+    let request = &exchange.request;
+    let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
     crate::oauth::check_audience(request.route.as_deref(), &session)
         .map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
     if let Some(last) = &session.last_use {

@@ -15,7 +15,7 @@ use octelium_http::Headers;
 use octelium_policy::{Context, Grpc, Prospect};
 
 use super::{
-    Now, Proxy, authenticate,
+    Now, Proxy, authenticate, bearer, browser,
     context::RequestContext,
     exchange::Exchange,
     respond::{Code, Rejection},
@@ -39,8 +39,43 @@ pub(crate) fn identify(
     now: Now,
 ) -> Result<(), Rejection> {
     authenticate::identify(exchange, access, routes, &proxy.views.sessions, &proxy.token_verifier, view_age, now.unix)?;
-    hide_credentials(&mut exchange.request.headers, proxy, routes);
+    hide_shown(proxy, exchange, routes);
     Ok(())
+}
+
+/// Whether [`identify_again`] may find a Session that [`identify`] hasn't.
+#[inline]
+pub(crate) fn may_ask_again(exchange: &Exchange, routes: &Routes) -> bool {
+    routes.offers_login || authenticate::bearer_providers(&exchange.request).is_some()
+}
+
+/// Finds what may have to be waited for: the Session of a new JWT, or of a cookie that another node has just made.
+pub(crate) async fn identify_again(
+    proxy: &Proxy,
+    exchange: &mut Exchange,
+    route: &Route,
+    routes: &Routes,
+    rejection: Rejection,
+) -> Result<(), Rejection> {
+    let jwt = authenticate::shown_jwt(&exchange.request, routes).filter(|_| rejection.code == Code::Unauthenticated);
+    let Some((providers, text)) = jwt else {
+        return browser::identify_again(proxy, exchange, route, routes, rejection).await;
+    };
+    let now = Now::read();
+    let session = bearer::verify(proxy, exchange, &providers, &text, now).await?;
+    authenticate::accept(exchange, authenticate::with_its_token(session), false, &proxy.views.sessions, now.unix)?;
+    hide_shown(proxy, exchange, routes);
+    Ok(())
+}
+
+#[inline]
+fn hide_shown(proxy: &Proxy, Exchange { request, caller, .. }: &mut Exchange, routes: &Routes) {
+    if let Some(route) =
+        request.route.as_ref().filter(|_| caller.as_ref().is_some_and(|it| it.session.bearer.is_some()))
+    {
+        bearer::hide(&mut request.headers, route);
+    }
+    hide_credentials(&mut request.headers, proxy, routes);
 }
 
 /// Takes away what no rule, expression or upstream may see of a request.

@@ -159,7 +159,7 @@ async fn whoami(
     now: Now,
 ) -> Result<Response, Rejection> {
     if let Err(rejection) = authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
-        identify_again(proxy, exchange, route, routes, rejection).await?;
+        authorize::identify_again(proxy, exchange, route, routes, rejection).await?;
     }
     let session = exchange.session().cloned().ok_or_else(|| Rejection::new(Code::Unauthenticated, "no Session"))?;
     if let Some(gate) = gate::closed_for_request(&session, route.is_public, &route.reference.name, None) {

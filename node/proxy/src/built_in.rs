@@ -1,14 +1,15 @@
 //! Endpoints that the gateway answers itself. No Service can take their place.
 
-use std::pin::Pin;
+use std::{pin::Pin, sync::Arc};
 
 use bytes::Bytes;
-use octelium_actors::router::Routes;
+use octelium_actors::{router::Routes, sessions::SessionEntry};
 use octelium_http::Response;
 
 use super::{Now, Proxy, exchange::Exchange, respond::Rejection};
 
 pub type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Result<Response, Rejection>> + 'a>>;
+pub type SessionFuture<'a> = Pin<Box<dyn Future<Output = Result<Arc<SessionEntry>, Rejection>> + 'a>>;
 
 /// What a person is told at a Service's host.
 pub enum Notice<'a> {
@@ -39,6 +40,9 @@ pub trait BuiltInEndpoints {
 
     /// A page for a refusal with this decision ID.
     fn page(&self, notice: Notice<'_>, decision: &str) -> Response;
+
+    /// The Session of a JWT that one of these providers has signed.
+    fn verify_jwt<'a>(&'a self, providers: &'a [String], token: &'a str) -> SessionFuture<'a>;
 
     /// Waits until the views have all that any node has acknowledged. Returns `false` if that can't be confirmed.
     fn catch_up(&self) -> Pin<Box<dyn Future<Output = bool> + '_>>;

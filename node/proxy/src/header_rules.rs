@@ -167,6 +167,11 @@ pub fn kept_headers(rules: Option<&HeaderRules>, access: Access) -> KeptHeaders 
 
 /// Whether any configuration of the Service may pass on the caller's own `Forwarded` and `X-Forwarded-*` headers.
 pub fn may_keep_forwarded(route: &Route) -> bool {
+    may_have(route, |rules| rules.forwarded == Forwarded::Transparent)
+}
+
+/// Whether any configuration of the Service may have such rules.
+pub(crate) fn may_have(route: &Route, is_it: impl Fn(&HeaderRules) -> bool) -> bool {
     // A generated configuration is known only after the rules were evaluated, and they must see all that the upstream
     // may get.
     if route.rules.iter().any(|rule| matches!(rule.choice, Choice::Generated(_))) {
@@ -177,7 +182,7 @@ pub fn may_keep_forwarded(route: &Route) -> bool {
         Choice::Generated(_) => None,
     });
     let mut rules = route.config.iter().chain(of_rules).filter_map(|config| config.headers.as_ref());
-    rules.any(|rules| rules.forwarded == Forwarded::Transparent)
+    rules.any(|rules| is_it(rules))
 }
 
 /// Edits a request that was scrubbed.

@@ -26,7 +26,7 @@ use octelium_plugins::Effects;
 use octelium_policy::Reads;
 
 use super::{
-    Now, authorize, body,
+    Now, authorize, bearer, body,
     context::RequestContext,
     exchange::{self, Caller, Exchange},
     respond::{Code, Rejection},
@@ -56,6 +56,8 @@ struct Inner {
     /// The hosts of the last comparison, and the memory addresses of their routes.
     hosts: Hosts,
     routes: HashSet<usize>,
+    /// The index of the issuers and Users of the last comparison.
+    issuers: u64,
 }
 
 /// What a request was last checked against. Session and route are compared by their memory addresses. The request holds
@@ -63,6 +65,8 @@ struct Inner {
 struct Slot {
     /// The Session's uid, and the address of its entry.
     session: Option<(u128, usize)>,
+    /// The entry itself if it is that of a JWT, which no view has.
+    bearer: Option<Arc<SessionEntry>>,
     route: usize,
     /// When the Session expires, or the Credential that made it.
     ends_unix: i64,
@@ -80,6 +84,7 @@ impl Slot {
     fn of(session: Option<&Arc<SessionEntry>>, route: &Arc<Route>) -> Self {
         Self {
             session: session.map(|session| (session.uid, address(session))),
+            bearer: session.filter(|session| session.bearer.is_some()).cloned(),
             route: address(route),
             ends_unix: session.map_or(i64::MAX, |session| ends_unix(session)),
             reads_time: reads(session, route).now,
@@ -169,8 +174,13 @@ impl InFlight {
             inner.routes = inner.hosts.values().map(address).collect();
         }
         let sessions = &self.views.sessions;
+        let issuers = sessions.issuers();
+        let are_issuers_same = std::mem::replace(&mut inner.issuers, issuers.index) == issuers.index;
         for slot in inner.slots.iter_mut().flatten() {
-            let is_session_same = |(uid, known)| sessions.get(uid).is_some_and(|entry| address(&entry) == known);
+            let is_session_same = |(uid, known)| match &slot.bearer {
+                Some(session) => are_issuers_same || issuers.is_current(session),
+                None => sessions.get(uid).is_some_and(|entry| address(&entry) == known),
+            };
             if slot.reads_upstream || !inner.routes.contains(&slot.route) || !slot.session.is_none_or(is_session_same) {
                 slot.schedule();
             }
@@ -319,7 +329,7 @@ impl RevocationGuard {
             return Err(Rejection::new(Code::ServiceInvalid, reason.clone()));
         }
         let session = match route.access {
-            Access::Session => Some(self.session(caller, now)?),
+            Access::Session => Some(self.session(caller, route, now)?),
             Access::Anonymous | Access::AnonymousWithPolicy => None,
         };
         if let Some(Err(cause)) = session.as_ref().map(|session| crate::oauth::check_audience(Some(route), session)) {
@@ -371,13 +381,17 @@ impl RevocationGuard {
     }
 
     /// The caller's Session, if it is still valid.
-    fn session(&mut self, caller: Option<&Caller>, now: Now) -> Result<Arc<SessionEntry>, Rejection> {
+    fn session(&mut self, caller: Option<&Caller>, route: &Route, now: Now) -> Result<Arc<SessionEntry>, Rejection> {
         let revoked = |cause: &str| Rejection::new(Code::SessionRevoked, cause);
         let Some(Caller { session: known, .. }) = caller else {
             return Err(Rejection::new(Code::AccessWithdrawn, "the Service asks for a Session now"));
         };
         self.in_flight.view_age.check()?;
-        let entry = self.in_flight.views.sessions.get(known.uid).ok_or_else(|| revoked("the Session is gone"))?;
+        let sessions = &self.in_flight.views.sessions;
+        let entry = match known.bearer {
+            Some(_) => bearer::renew(self.session.as_ref().unwrap_or(known), route, &sessions.issuers(), now)?,
+            None => sessions.get(known.uid).ok_or_else(|| revoked("the Session is gone"))?,
+        };
         if let Some(end) = gate::ended(&entry, now.unix) {
             let code = if end.is_expiry() { Code::SessionExpired } else { Code::SessionRevoked };
             return Err(Rejection::new(code, end.reason()));

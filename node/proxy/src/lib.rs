@@ -6,6 +6,7 @@ pub mod access_log;
 pub mod admission;
 pub mod authenticate;
 pub mod authorize;
+mod bearer;
 pub mod body;
 pub mod browser;
 pub mod built_in;

@@ -191,8 +191,8 @@ async fn admit<'r>(
     }
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
     match authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
-        Err(rejection) if routes.offers_login => {
-            Box::pin(browser::identify_again(proxy, exchange, route, routes, rejection)).await?;
+        Err(rejection) if authorize::may_ask_again(exchange, routes) => {
+            Box::pin(authorize::identify_again(proxy, exchange, route, routes, rejection)).await?;
         }
         identified => identified?,
     }

@@ -51,7 +51,8 @@ pub fn select(
 }
 
 pub(crate) fn caller(session: &SessionEntry) -> Caller<'_> {
-    Caller { session: session.uid, user: &session.user.reference.uid }
+    let claims = session.bearer.as_ref().map_or(0, |bearer| bearer.id);
+    Caller { session: session.uid, claims, user: &session.user.reference.uid }
 }
 
 /// Whose share of the limiter's counters a request takes.

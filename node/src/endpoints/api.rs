@@ -23,7 +23,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use http_body::Frame;
 use octelium_actors::access::ANONYMOUS;
 use octelium_api::descriptor;
-use octelium_control::{Caller, ClientInfo, PrivateCause, ToolsQuestion, connect::Arrival};
+use octelium_control::{Caller, ClientInfo, PrivateCause, ToolsQuestion, connect::Arrival, login::Asserted};
 use octelium_http::{Body, BodyError, Request, Response, Source};
 use octelium_http1::{Drain, Handler, MalformedRequest};
 use octelium_policy::OwnedRequest;
@@ -47,7 +47,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use crate::{
     certificates::is_api_host,
-    endpoints::control::{ControlEndpoints, record_refused_login},
+    endpoints::control::{ControlEndpoints, record_assertion, record_refused_login},
     telemetry::own,
 };
 
@@ -220,6 +220,10 @@ async fn call(api: &Api, request: Request) -> Response {
             let code = if is_unknown { respond::Code::Unauthenticated } else { respond::Code::Denied };
             record_refused_login(guard.exchange(), code, cause);
         }
+    }
+    let refused = answer.extensions().get::<Status>().and_then(std::error::Error::source);
+    if let Some(asserted) = answer.extensions().get::<Asserted>().or_else(|| refused?.downcast_ref()) {
+        record_assertion(guard.exchange(), asserted);
     }
     let mut response: Response = answer
         .map(|body| match http_body::Body::is_end_stream(&body) {

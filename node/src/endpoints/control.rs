@@ -5,12 +5,13 @@ use std::{pin::Pin, sync::Arc};
 use bytes::Bytes;
 use http::{HeaderValue, Method, StatusCode, Version, header};
 use octelium_actors::{access::ANONYMOUS, router::Routes};
-use octelium_control::{ClientInfo, Control, PrivateCause, oauth2};
+use octelium_control::{ClientInfo, Control, PrivateCause, login::Asserted, oauth2};
 use octelium_http::{Body, CollectError, Response};
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Now, Proxy, authorize,
-    built_in::{BuiltInEndpoints, Notice, ResponseFuture},
-    exchange::Exchange,
+    browser::LoginStep,
+    built_in::{BuiltInEndpoints, Notice, ResponseFuture, SessionFuture},
+    exchange::{Caller, Exchange},
     grpc,
     respond::{Code, Rejection},
 };
@@ -159,6 +160,9 @@ impl ControlEndpoints {
         if let Some(cause) = answer.extensions().get::<PrivateCause>() {
             record_refused_login(exchange, Code::Unauthenticated, cause);
         }
+        if let Some(asserted) = answer.extensions().get::<Asserted>() {
+            record_assertion(exchange, asserted);
+        }
         Ok(answer.map(Body::full).into())
     }
 }
@@ -171,6 +175,17 @@ impl BuiltInEndpoints for ControlEndpoints {
 
     fn page(&self, notice: Notice<'_>, decision: &str) -> Response {
         portal::notice(&self.control, notice, decision)
+    }
+
+    fn verify_jwt<'a>(&'a self, providers: &'a [String], token: &'a str) -> SessionFuture<'a> {
+        // On the worker, so that checking signatures scales with the cores and leaves the control plane alone.
+        Box::pin(async move {
+            self.control.logins().bearer(providers, token).await.map_err(|refused| {
+                let code = if refused.is_passing() { Code::IssuerUnavailable } else { Code::Unauthenticated };
+                let by = if refused.provider.is_empty() { "" } else { ": " };
+                Rejection::new(code, format!("{}{by}{}", refused.provider, refused.refusal))
+            })
+        })
     }
 
     fn catch_up(&self) -> Pin<Box<dyn Future<Output = bool> + '_>> {
@@ -216,6 +231,19 @@ pub(super) fn client_of(Exchange { request, .. }: &Exchange) -> ClientInfo {
 pub fn record_refused_login(exchange: &mut Exchange, code: Code, cause: &PrivateCause) {
     exchange.outcome.decision = None;
     exchange.outcome.rejection = Some(Rejection::new(code, cause.to_string()));
+}
+
+/// Records an assertion's provider, and the Session that it has started or why there is none.
+pub fn record_assertion(exchange: &mut Exchange, Asserted { provider, outcome }: &Asserted) {
+    let reason = outcome.as_ref().err().map_or("", |refusal| refusal.reason.text());
+    let step = LoginStep { step: "assertion", provider: provider.clone(), reason, ..LoginStep::default() };
+    exchange.outcome.login = Some(Box::new(step));
+    match outcome.clone() {
+        Ok(session) => {
+            exchange.caller = session.and_then(|session| Some(Caller { token: *session.tokens.first()?, session }));
+        }
+        Err(refusal) => record_refused_login(exchange, Code::LoginFailed, &PrivateCause(refusal.cause)),
+    }
 }
 
 /// Held by whoever waits for a task. If it is dropped before the task ends, a change goes on without its caller, and

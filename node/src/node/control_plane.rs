@@ -86,6 +86,8 @@ pub async fn start(
         let client = SharedClient::new(resolve.clone(), pool.clone());
         Ok(Arc::new(certificates::client::with_settings(client, control, tls)?))
     });
+    #[cfg(feature = "kubernetes")]
+    claimed.operator.lend_api_server(&control);
     control.list_certificates_by(move |control| certificates::list::rows(control, &listed));
     Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver: Arc::new(resolver) })
 }
