@@ -241,7 +241,9 @@ pub fn make_private_directory(path: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).create(path)
 }
 
-fn read_bounded(file: File) -> anyhow::Result<Vec<u8>> {
+/// # Errors
+/// If it is too large for a setting or a token.
+pub fn read_bounded(file: File) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {

@@ -1,5 +1,6 @@
 //! Authenticated calls to the API. The first call authenticates, and a later one does again if the Session's tokens have expired.
 
+mod assertion;
 mod person;
 
 use std::time::{Duration, SystemTime};
@@ -27,6 +28,7 @@ use tonic::{
     transport::Channel,
 };
 
+pub use self::assertion::Assertion;
 use crate::{
     UsageError,
     channel::{self, LONG_TIMEOUT, REQUEST_TIMEOUT},
@@ -50,9 +52,6 @@ pub type User = UserClient<Authenticated>;
 pub type Auth = AuthClient<Authenticated>;
 /// A channel whose requests carry the caller's token.
 pub type Authenticated = InterceptedService<Channel, Caller>;
-
-/// The error for an assertion, which can't be used to log in.
-pub const NO_ASSERTIONS: &str = "the server has no log-in by assertion; use an authentication token";
 
 /// The metadata for the refresh token, in calls about the Session itself.
 const REFRESH_TOKEN: &str = "x-octelium-refresh-token";
@@ -93,6 +92,8 @@ pub struct Cluster {
     temporary_life: Option<Duration>,
     /// An authentication token that the command line gives.
     given_token: Option<String>,
+    /// An assertion that the command line gives.
+    given_assertion: Option<Assertion>,
 }
 
 /// The token to call with.
@@ -121,6 +122,7 @@ impl Cluster {
             allows_lockout: false,
             temporary_life: Some(UNKEPT_LIFE),
             given_token: None,
+            given_assertion: None,
         })
     }
 
@@ -405,7 +407,7 @@ impl Cluster {
                     Err(_) if age == TokenAge::Stale => return Ok(entry.access_token().to_owned()),
                     // The Session works again when the node's clock is corrected, so only a new one replaces it.
                     Err(status) if status.metadata().contains_key(CLOCK_SKEW) => {
-                        if self.configured_token()?.is_none() {
+                        if self.configured_assertion()?.is_none() && self.configured_token()?.is_none() {
                             return Err(exit::Error::new(Exit::Unauthenticated, output::plain(status.message())).into());
                         }
                     }
@@ -416,16 +418,15 @@ impl Cluster {
                 return Ok(entry.access_token().to_owned());
             }
         }
+        if let Some(assertion) = self.configured_assertion()? {
+            return Box::pin(self.start_by(locked, &assertion, Vec::new())).await;
+        }
         let Some(token) = self.configured_token()? else {
-            let domain = &self.settings.domain;
-            let text = match config::variable("OCTELIUM_AUTH_ASSERTION") {
-                Some(_) => format!("not logged in to {domain}: {NO_ASSERTIONS}"),
-                None => format!(
-                    "not logged in to {domain}: run `{} login`, or set OCTELIUM_AUTH_TOKEN \
-                     or authTokenFile in config.yaml",
-                    crate::program()
-                ),
-            };
+            let text = format!(
+                "not logged in to {}: run `{} login`, or set OCTELIUM_AUTH_TOKEN or authTokenFile in config.yaml",
+                self.settings.domain,
+                crate::program()
+            );
             return Err(exit::Error::new(Exit::Unauthenticated, text).into());
         };
         self.start(locked, token, Vec::new(), Vec::new()).await

@@ -60,6 +60,11 @@ pub struct Arguments {
     /// other users of this machine. Default: OCTELIUM_AUTH_TOKEN, then authTokenFile
     #[arg(long, value_name = "TOKEN|-", allow_hyphen_values = true)]
     auth_token: Option<String>,
+
+    /// The same with a token of the platform: `github-actions`, `jwt:file=PATH` or `jwt:env=NAME`. Default:
+    /// OCTELIUM_AUTH_ASSERTION
+    #[arg(long, value_name = "SPEC", conflicts_with = "auth_token")]
+    assertion: Option<crate::session::Assertion>,
 }
 
 /// How packets travel.
@@ -105,6 +110,7 @@ pub async fn run(cluster: &mut Cluster, arguments: Arguments) -> anyhow::Result<
         Some("-") => Some(login::read_token()?),
         token => token.map(|token| token.trim().to_owned()),
     });
+    cluster.assert_by(arguments.assertion.clone());
     // Published ports stay open from one tunnel to the next.
     let (current, links) = watch::channel(None);
     let is_stopping = watch::Sender::new(false);

@@ -85,7 +85,9 @@ fn report(checked: &CheckIdentityProviderResponse) -> String {
         vec![check.name.clone(), result.to_owned(), check.message.clone()]
     });
     let mut text = table::text(&["Check", "Result", "Details"], rows.collect());
-    text += &format!("\nRedirect URI: {}\n", plain(&checked.redirect_uri));
+    if !checked.redirect_uri.is_empty() {
+        text += &format!("\nRedirect URI: {}\n", plain(&checked.redirect_uri));
+    }
     if !checked.post_logout_redirect_uri.is_empty() {
         text += &format!("Post-logout redirect URI: {}\n", plain(&checked.post_logout_redirect_uri));
     }

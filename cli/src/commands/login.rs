@@ -14,9 +14,9 @@ use octelium_api::{
 use super::clusters;
 use crate::{
     UsageError, browser,
-    config::{self, ClusterFlags},
+    config::ClusterFlags,
     output::{self, plain},
-    session::{Cluster, NO_ASSERTIONS},
+    session::{Assertion, Cluster},
 };
 
 /// No token is longer, in bytes.
@@ -38,9 +38,10 @@ pub struct Arguments {
     #[arg(long, conflicts_with = "assertion")]
     device: bool,
 
-    /// Log in with an assertion from an identity provider. The server does not support this yet
+    /// Log in with a token of the platform: `github-actions`, `jwt:file=PATH` or `jwt:env=NAME`. Default:
+    /// OCTELIUM_AUTH_ASSERTION
     #[arg(long, value_name = "SPEC")]
-    assertion: Option<String>,
+    assertion: Option<Assertion>,
 
     /// Restrict the Session to this scope, such as `api:core` or `service:my-api`. Repeatable
     #[arg(long, value_name = "SCOPE")]
@@ -53,15 +54,16 @@ pub struct Arguments {
 /// If there is no way to log in, or the log-in is refused.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments, given: &ClusterFlags) -> anyhow::Result<()> {
     cluster.needs_own_session()?;
-    if arguments.assertion.is_some() {
-        return Err(UsageError(NO_ASSERTIONS.into()).into());
-    }
-    let token = token(cluster, arguments)?;
-    let is_by_person = token.is_none();
-    match token {
-        Some(token) if token.is_empty() => bail!("the authentication token is empty"),
-        Some(token) => cluster.login(token, Vec::new(), arguments.scope.clone()).await?,
-        None => Box::pin(by_person(cluster, arguments)).await?,
+    cluster.assert_by(arguments.assertion.clone());
+    let is_other_way = arguments.auth_token.is_some() || arguments.web || arguments.device;
+    let assertion = if is_other_way { None } else { cluster.configured_assertion()? };
+    let token = if assertion.is_some() { None } else { token(cluster, arguments)? };
+    let is_by_person = token.is_none() && assertion.is_none();
+    match (token, assertion) {
+        (Some(token), _) if token.is_empty() => bail!("the authentication token is empty"),
+        (Some(token), _) => cluster.login(token, Vec::new(), arguments.scope.clone()).await?,
+        (None, Some(assertion)) => Box::pin(cluster.login_by(&assertion, arguments.scope.clone())).await?,
+        (None, None) => Box::pin(by_person(cluster, arguments)).await?,
     }
     // Scopes and Policies may keep this Session from asking who it is, and it is logged in nevertheless.
     let status = cluster.user(async |user| user.get_status(GetStatusRequest {}).await).await.unwrap_or_default();
@@ -90,12 +92,7 @@ fn token(cluster: &Cluster, arguments: &Arguments) -> anyhow::Result<Option<Stri
         Some("-") => read_token().map(Some),
         Some(token) => Ok(Some(token.trim().to_owned())),
         None if arguments.web || arguments.device => Ok(None),
-        None => match cluster.configured_token()? {
-            None if config::variable("OCTELIUM_AUTH_ASSERTION").is_some() => {
-                Err(UsageError(format!("OCTELIUM_AUTH_ASSERTION: {NO_ASSERTIONS}")).into())
-            }
-            token => Ok(token),
-        },
+        None => cluster.configured_token(),
     }
 }
 

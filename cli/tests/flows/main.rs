@@ -567,13 +567,18 @@ fn a_local_process_may_call_for_us() {
 }
 
 #[test]
-fn an_assertion_is_refused_in_words() {
+fn an_assertion_of_no_known_form_is_refused_in_words() {
     let server = Server::start();
-    let environment = [("OCTELIUM_AUTH_ASSERTION", "k8s")];
-    let run = server.run_with(&["get", "svc"], &environment, b"");
-    assert_eq!((run.code, run.err.contains("no log-in by assertion")), (4, true), "{}", run.err);
-    let run = server.run_with(&["login"], &environment, b"");
-    assert_eq!((run.code, run.err.contains("no log-in by assertion")), (2, true), "{}", run.err);
+    let environment = [("OCTELIUM_AUTH_ASSERTION", "eyJhbGciOiJub25lIn0.e30.")];
+    for command in [&["get", "svc"][..], &["login"]] {
+        let run = server.run_with(command, &environment, b"");
+        assert_eq!(
+            (run.code, run.err.contains("jwt:file=PATH"), run.err.contains("eyJ")),
+            (2, true, false),
+            "{}",
+            run.err
+        );
+    }
     let run = server.run_with(&["login", "--auth-token", TOKEN], &environment, b"");
     assert_eq!(run.code, 0, "a token given by hand counts first: {}", run.err);
 }
