@@ -279,6 +279,11 @@ fn of_cookie(
     let cookie = cookie.ok_or("the cookie is damaged, or is for another host or Service")?;
     let entry = sessions.get(cookie.session).ok_or("the cookie's Session is gone")?;
     let token = entry.tokens.first().ok_or("the cookie's Session was revoked")?.id;
+    let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
+    let counts_age = block.is_some_and(|block| block.assurance.age_max.is_some());
+    if entry.status().is_some_and(|status| cookie.is_outdated(status, counts_age)) {
+        return Err("the cookie is older than the Session's last step-up");
+    }
     check(entry, token, now_unix)
 }
 

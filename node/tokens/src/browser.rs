@@ -3,6 +3,7 @@
 use aws_lc_rs::{digest, rand};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use cookie::{Cookie, SameSite, time::Duration};
+use octelium_api::{core::session::Status, login::is_owed};
 use serde::{Deserialize, Serialize};
 
 use crate::sealer::Sealer;
@@ -68,20 +69,48 @@ pub struct SessionCookie {
     pub session: u128,
     /// A node whose views are older than this log index must catch up before it refuses the cookie.
     pub index: u64,
+    /// The Session's `stepUps` when the cookie was made.
+    #[serde(default)]
+    pub step_ups: u32,
+    /// Its AAL then; 0 if it owed a factor.
+    #[serde(default)]
+    pub level: u8,
+}
+
+fn level(status: &Status) -> u8 {
+    let proof = status.proof.as_ref().filter(|_| !is_owed(status.authenticator_action()));
+    proof.and_then(|proof| proof.aal.try_into().ok()).unwrap_or_default()
 }
 
 impl SessionCookie {
+    pub fn new(session: u128, index: u64, status: Option<&Status>) -> Self {
+        Self { session, index, step_ups: status.map_or(0, |status| status.step_ups), level: status.map_or(0, level) }
+    }
+
+    /// Whether it would gain from a later step-up, although it may have been stolen before that. One that only renewed the
+    /// level matters only where the proof's age counts, so pages that are open elsewhere keep working.
+    #[inline]
+    pub fn is_outdated(self, status: &Status, counts_age: bool) -> bool {
+        self.step_ups < status.step_ups && (counts_age || self.level != level(status))
+    }
+
     /// Seals it for one host of one Service; `service_uid` is empty for the domain. The key is that of the Session's start,
     /// which is kept as long as the Session.
     pub fn seal(self, sealer: &Sealer, service_uid: &str, host: &str, began_unix: i64) -> String {
-        let state = [&self.session.to_be_bytes()[..], &self.index.to_be_bytes()].concat();
+        let state =
+            [&self.session.to_be_bytes()[..], &self.index.to_be_bytes(), &self.step_ups.to_be_bytes(), &[self.level]]
+                .concat();
         sealer.seal(&Self::binding(service_uid, host), &state, began_unix)
     }
 
     pub fn open(sealer: &Sealer, service_uid: &str, host: &str, text: &[u8]) -> Option<Self> {
         let state = sealer.open(&Self::binding(service_uid, host), text)?;
-        let (session, index) = state.split_first_chunk()?;
-        Some(Self { session: u128::from_be_bytes(*session), index: u64::from_be_bytes(index.try_into().ok()?) })
+        let (session, rest) = state.split_first_chunk()?;
+        let (index, rest) = rest.split_first_chunk()?;
+        // Older cookies end here.
+        let [step_ups @ .., level] = <[u8; 5]>::try_from(rest).unwrap_or_default();
+        let (session, index) = (u128::from_be_bytes(*session), u64::from_be_bytes(*index));
+        Some(Self { session, index, step_ups: u32::from_be_bytes(step_ups), level })
     }
 
     fn binding(service_uid: &str, host: &str) -> Vec<u8> {

@@ -81,7 +81,7 @@ fn sealed(bytes: &[u8], text: &str) {
     let handshake = Handshake { target: Target::Is(text.to_owned()), ..Handshake::default() };
     let request = handshake.seal(&SEALER, NOW);
     assert_eq!((Handshake::open(&SEALER, &request), Ticket::open(&SEALER, &request)), (Some(handshake), None));
-    let cookie = SessionCookie { session: 1, index: 2 };
+    let cookie = SessionCookie { session: 1, index: 2, step_ups: 3, level: 4 };
     let value = cookie.seal(&SEALER, "uid", "wiki.example.com", NOW);
     let opened = SessionCookie::open(&SEALER, "uid", text, value.as_bytes());
     assert_eq!(opened, (text == "wiki.example.com").then_some(cookie));

@@ -25,6 +25,9 @@ use crate::{
     seal,
 };
 
+/// The log-ins of tabs that open together count as one, or each would end the cookies of the others.
+const TOGETHER_SECONDS: i64 = 60;
+
 /// Who visits the portal.
 pub struct Browser {
     pub client: ClientInfo,
@@ -52,7 +55,15 @@ pub(super) fn add_proof(status: &mut session::Status, new: &Proof) {
     }
 }
 
-/// Shows a new proof to policies. The Session keeps its cookies and their end.
+/// Whether a new log-in makes a Session stronger or newer.
+fn is_step_up(old: &Proof, new: &Proof) -> bool {
+    let gains = |time: fn(&Proof) -> Option<prost_types::Timestamp>| {
+        time(new).is_some_and(|new| time(old).is_none_or(|old| new.seconds > old.seconds + TOGETHER_SECONDS))
+    };
+    new.aal > old.aal || new.aal == old.aal && gains(|it| it.aal_at) || gains(|it| it.at) || gains(|it| it.vouched_at)
+}
+
+/// Shows a new proof to policies. The Session keeps the end of its cookies.
 pub(super) fn set_info(status: &mut session::Status, info: &Info) {
     let aal = status.proof.as_ref().map_or(0, |proof| proof.aal);
     if let Some(present) = status.authentication.as_mut().and_then(|present| present.info.as_mut()) {
@@ -68,7 +79,13 @@ impl Logins {
             return Ok(None);
         };
         self.0.store.catch_up_views().await?;
-        Ok(self.valid(cookie.session))
+        let is_current = |entry: &Arc<SessionEntry>| entry.status().is_some_and(|it| !cookie.is_outdated(it, true));
+        Ok(self.valid(cookie.session).filter(is_current))
+    }
+
+    /// The cookie that replaces the browser's, once it has shown a factor.
+    pub fn stepped_up(&self, session: &SessionEntry) -> Result<LoggedIn, Refusal> {
+        self.logged_in(&(Kind::Session, session.reference.uid.clone()))
     }
 
     pub(crate) fn valid(&self, uid: u128) -> Option<Arc<SessionEntry>> {
@@ -118,6 +135,7 @@ impl Logins {
         }
         if let Some((stored, mut session)) = shared {
             let status = session.status.get_or_insert_default();
+            status.step_ups += u32::from(status.proof.as_ref().is_none_or(|old| is_step_up(old, proof)));
             add_proof(status, proof);
             set_info(status, info);
             if !may_owe_factor {
@@ -153,7 +171,7 @@ impl Logins {
     }
 
     fn cookie_of(&self, session: &SessionEntry) -> SessionCookie {
-        SessionCookie { session: session.uid, index: self.0.store.views.sessions.index() }
+        SessionCookie::new(session.uid, self.0.store.views.sessions.index(), session.status())
     }
 
     /// What lets the host of a handshake set its own cookie for this Session.

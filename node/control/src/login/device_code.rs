@@ -54,6 +54,9 @@ pub struct DeviceRequest {
     expires_unix: i64,
     is_client: bool,
     answer: Option<Answer>,
+    /// Those of the approving Session. An approval doesn't gain from a later one.
+    #[serde(default)]
+    step_ups: u32,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -151,6 +154,7 @@ impl Logins {
                     expires_unix: plan.now().unix() + i64::from(LIFE_SECONDS),
                     is_client,
                     answer: None,
+                    step_ups: 0,
                 };
                 write(&self.0, plan, &name_of(&user_code), &request);
                 Ok((user_code, device_code))
@@ -190,13 +194,13 @@ impl Logins {
         self.device_request(session, user_code)?;
         let name = name_of(user_code);
         let done = self.change(|plan| {
-            Holder::complete(plan, session)?;
+            let step_ups = Holder::complete(plan, session)?.session.status.map_or(0, |status| status.step_ups);
             let request = read(&self.0, plan.state(), &name).filter(|request| request.answer.is_none());
             let request = request.ok_or_else(|| Reason::Expired.because("the device code was answered meanwhile"))?;
             let answer = Some(if is_approved { Answer::Approved(session.uid) } else { Answer::Denied });
             // A code that was redeemed meanwhile must not come back.
             plan.key(Write::TakeKey { name: name.clone() });
-            write(&self.0, plan, &name, &DeviceRequest { answer, ..request });
+            write(&self.0, plan, &name, &DeviceRequest { answer, step_ups, ..request });
             Ok(())
         });
         done.await.map(drop)
@@ -231,6 +235,7 @@ impl Logins {
             let request = find(plan.state())?;
             plan.key(Write::TakeKey { name: name.clone() });
             let approver = if let Answer::Approved(uid) = answer { self.valid(uid) } else { None };
+            let approver = approver.filter(|it| it.status().is_some_and(|status| status.step_ups == request.step_ups));
             let Some(approver) = approver else { return Ok(None) };
             let Holder { user, session: approving, .. } = Holder::complete(plan, &approver)?;
             let status = approving.status.unwrap_or_default();

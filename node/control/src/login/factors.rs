@@ -278,6 +278,10 @@ impl Holder {
         let (Object::Session(session), Object::User(user)) = (stored.object.clone(), stored_user.object.clone()) else {
             return Err(ended());
         };
+        // Whoever has stolen a cookie could time a request so that it meets its owner's step-up.
+        if entry.status().map(|status| status.step_ups) != session.status.as_ref().map(|status| status.step_ups) {
+            return Err(Reason::Expired.because("the Session has stepped up meanwhile"));
+        }
         if gate::closed_beside_factors(entry).is_some() || session::is_blocked(&session) || session::is_off(&user) {
             return Err(Reason::Blocked.because("the Session or its User is pending, locked or disabled"));
         }
@@ -337,6 +341,7 @@ impl Holder {
         let status = self.session.status.get_or_insert_default();
         browser::add_proof(status, &proof_at(plan.now()));
         (status.authenticator_action, status.wrong_codes) = (0, 0);
+        status.step_ups += u32::from(status.is_browser);
         if renews_tokens {
             session::reauthenticate(&mut self.session, info, plan.now());
             let earlier = &mut self.session.status.get_or_insert_default().last_authentications;

@@ -163,7 +163,10 @@ pub async fn verify(visit: &mut Visit) -> Outcome {
         response => visit.logins.show_passkey(&session, &visit.field("state"), response).await,
     };
     match shown {
-        Ok(()) => visit.continue_with(&visit.flow),
+        Ok(()) => {
+            visit.log_in(visit.logins.stepped_up(&session)?);
+            visit.continue_with(&visit.flow)
+        }
         Err(refusal)
             if matches!(refusal.reason, Reason::WrongCode | Reason::PasskeyInvalid | Reason::TooManyAttempts) =>
         {
@@ -204,6 +207,9 @@ pub async fn add(visit: &mut Visit) -> Outcome {
         true => visit.logins.add_totp(&session, &state, &code, &label).await,
         false => visit.logins.add_passkey(&session, &state, &response, &label).await,
     };
+    if added.as_ref().is_ok_and(|registered| !registered.is_pending) {
+        visit.log_in(visit.logins.stepped_up(&session)?);
+    }
     match added {
         Ok(registered) if registered.recovery_codes.is_empty() => visit.continue_with(&visit.flow),
         Ok(registered) => recovery_page(visit, registered.recovery_codes, visit.flow.at("/login")),

@@ -6,6 +6,7 @@ mod backup;
 mod key;
 #[cfg(feature = "passkeys")]
 mod passkeys;
+mod step_up;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

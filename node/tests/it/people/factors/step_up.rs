@@ -1,0 +1,60 @@
+//! What a step-up changes, and for whom.
+
+use serde_json::json;
+
+use super::{
+    App, Browser, DOMAIN, Office, PORTAL, VERIFY, WIKI, assert_arrived, person, portal, since_an_hour, type_code, web,
+};
+
+async fn status(browser: &Browser, url: &str) -> u16 {
+    browser.fetch(url, "GET", url).await.status
+}
+
+async fn is_at_portal(browser: &Browser) -> bool {
+    browser.step(PORTAL).await.status == 200
+}
+
+/// Adds a Service with `maxAge`, and returns its URL.
+async fn fresh_service(office: &Office) -> String {
+    let more = json!({ "authentication": { "maxAge": { "minutes": 5 } } });
+    office.cluster.api.apply(&[web("fresh", &office.upstream, more)]).await;
+    format!("https://fresh.{DOMAIN}")
+}
+
+#[tokio::test]
+async fn a_cookie_from_before_a_step_up_gains_nothing_from_it() {
+    let office = Office::start().await;
+    let (fresh, node) = (fresh_service(&office).await, [office.cluster.https]);
+
+    // A newer log-in at the provider.
+    let (browser, _) = office.visit_as(since_an_hour("alice")).await;
+    let thief = browser.at(&node);
+    assert!(is_at_portal(&thief).await);
+    office.provider.script().person = person("alice");
+    assert_arrived(&browser.open(&fresh).await);
+    assert!(!is_at_portal(&thief).await);
+    assert_eq!(status(&browser, WIKI).await, 200, "the level is the same, and the wiki doesn't ask for its age");
+
+    // A higher level. The thief has approved a device code before.
+    let thief = browser.at(&node);
+    let begun = thief.post(PORTAL, &format!("{PORTAL}/oauth2/device"), "client_id=any").await.json();
+    let answer = [("code", begun["user_code"].as_str().unwrap()), ("answer", "approve")];
+    thief.submit(&portal(&thief, "/device").await, "/device", &answer).await;
+    let (app, _) = App::add(&browser).await;
+    assert_eq!([status(&thief, WIKI).await, status(&thief, &fresh).await], [401, 401]);
+    assert!(!is_at_portal(&thief).await);
+    let code = begun["device_code"].as_str().unwrap();
+    let poll = format!("grant_type=urn:ietf:params:oauth:grant-type:device_code&device_code={code}");
+    assert_eq!(thief.post(PORTAL, &format!("{PORTAL}/oauth2/token"), &poll).await.json()["error"], "access_denied");
+    let asked = office.provider.requests("/authorize").len();
+    for url in [WIKI, &fresh] {
+        assert_arrived(&browser.open(url).await);
+    }
+    assert_eq!(office.provider.requests("/authorize").len(), asked, "the owner needn't log in again");
+
+    // The same level once more.
+    let thief = browser.at(&node);
+    assert_eq!(type_code(&browser, &portal(&browser, VERIFY).await, &app.code(1)).await.url.path(), "/");
+    assert_eq!([status(&thief, &fresh).await, status(&browser, WIKI).await], [401, 200]);
+    assert!(!is_at_portal(&thief).await);
+}
