@@ -40,11 +40,20 @@ pub fn offered(stored: &Stored) -> Option<&IdentityProvider> {
     }
 }
 
-/// Whether the provider that vouched for a Session is disabled, locked or deleted.
+/// Whether the provider that vouched for a Session is disabled, locked or deleted, or has another issuer now.
 pub fn is_provider_off(state: &State, status: &session::Status) -> bool {
+    if status.proof.as_ref().is_some_and(|proof| is_withdrawn(state, proof)) {
+        return true;
+    }
     let reference = status.proof.as_ref().and_then(|proof| proof.identity_provider_ref.as_ref());
     let is_on = |stored: &Arc<Stored>| offered(stored).is_some() || crate::issuers::takes_assertions(stored);
     reference.is_some_and(|by| !state.get(Kind::IdentityProvider, &by.uid).is_some_and(is_on))
+}
+
+fn is_withdrawn(state: &State, proof: &session::status::Proof) -> bool {
+    let Some(by) = proof.identity_provider_ref.as_ref().filter(|_| !proof.issuer.is_empty()) else { return false };
+    let spec = state.get(Kind::IdentityProvider, &by.uid).and_then(|stored| offered(stored)?.spec.as_ref());
+    spec.is_none_or(|spec| login::issuer(spec) != proof.issuer)
 }
 
 /// `session.human.idleTimeout`.
@@ -67,7 +76,7 @@ pub fn add_groups(state: &State, user: &mut User) {
     };
     let mut given: Vec<&String> = Vec::new();
     for link in login::links(user).iter().filter(|link| !link.groups.is_empty()) {
-        let Some(spec) = spec_of(login::provider_of(link)) else { continue };
+        let Some(spec) = spec_of(login::provider_of(link)).filter(|spec| login::issuer(spec) == link.issuer) else { continue };
         let is_provisioned = spec.scim.is_some() && login::provision(user, login::provider_of(link)).is_some();
         let rules = spec.group_rules.iter().filter(|rule| !is_provisioned || source(rule).is_none());
         let named: HashSet<&String> = rules.map(|rule| &rule.group).collect();

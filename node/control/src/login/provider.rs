@@ -164,7 +164,7 @@ impl Logins {
             let admitted = people::admit(&self.0, plan, &stored, provider.issuer(), &vouched.claims)?;
             let at = Some(Timestamp { seconds: vouched.at_unix, nanos: 0 });
             let by = Some(lasting_reference(&stored.object));
-            let proof = Proof { identity_provider_ref: by, aal: admitted.info.aal, aal_at: at, at, ..Proof::default() };
+            let proof = Proof { identity_provider_ref: by, aal: admitted.info.aal, aal_at: at, at, issuer: provider.issuer().to_owned(), ..Proof::default() };
             let id = self.open_session(plan, browser, &admitted.user, &admitted.info, &proof, true)?;
             if provider.oidc().is_some_and(|oidc| oidc.log_out_at_provider) {
                 plan.set_secret(&id, vouched.id_token.clone().into_bytes());

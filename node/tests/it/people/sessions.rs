@@ -19,7 +19,7 @@ use crate::{
     support::{
         api::deletion,
         http::get,
-        manifest::resource,
+        manifest::{only, resource, rule},
         until,
         upstream::{Reply, Upstream},
     },
@@ -101,6 +101,31 @@ async fn a_lock_or_the_providers_removal_stops_a_session_at_once() {
     api.core().delete_identity_provider(deletion("company")).await.unwrap();
     office.configure(json!({})).await;
     assert_eq!(browser.fetch(WIKI, "GET", WIKI).await.status, 401, "a provider of the same name is another one");
+}
+
+#[tokio::test]
+async fn another_issuer_stops_the_sessions_and_groups_of_the_former() {
+    let (office, other) = (Office::start().await, Provider::start().await);
+    let for_staff = only(&[rule("ALLOW", r#""staff" in ctx.user.spec.groups"#)]);
+    office.cluster.api.apply(&[web("wiki", &office.upstream, for_staff)]).await;
+    let browser = office.logged_in("alice").await;
+    let spec = json!({ "type": "HUMAN", "email": "alice@example.com" });
+    let own = get("wiki", "/").token(&office.cluster.api.caller_of("alice", spec).await);
+    assert_eq!(office.cluster.call(&own).await.status, 200);
+
+    office.configure(json!({ "oidc": { "issuerURL": other.url } })).await;
+    assert_eq!(browser.fetch(WIKI, "GET", WIKI).await.status, 401);
+    assert_eq!(office.cluster.call(&own).await.status, 403, "a Session by a Credential loses the Group");
+    // The same subject is somebody else there.
+    other.script().person = json!({ "sub": "id-of-alice", "email": "bob@example.com", "email_verified": true });
+    let old = browser.at(&[office.cluster.https]);
+    assert_eq!(browser.log_in(WIKI).await.text(), "hello");
+    assert_eq!(who(&browser).await, "bob");
+    other.script().person = person("alice");
+    other.script().person["sub"] = json!("new");
+    assert_eq!(office.browser().log_in(WIKI).await.text(), "hello");
+    assert_eq!(office.cluster.call(&own).await.status, 200, "her address has led to a new link");
+    assert_eq!(old.fetch(WIKI, "GET", WIKI).await.status, 401);
 }
 
 /// Case 25.
