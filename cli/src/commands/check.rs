@@ -99,6 +99,7 @@ fn show(result: &TrialResult) -> anyhow::Result<()> {
     if let Ok(claims) = serde_json::from_str(&result.claims) {
         text += &format!("Claims: {}", output::document(&claims, Format::Json)?);
     }
+    text.extend(result.warnings.iter().map(|warning| format!("Warning: {warning}\n")));
     if result.refusal.is_empty() {
         let new = if result.is_new_user { " (new)" } else { "" };
         let groups = if result.groups.is_empty() { "none".to_owned() } else { result.groups.join(", ") };

@@ -124,7 +124,7 @@ impl Visit {
         const TYPING_SECONDS: i64 = 120;
         let margin = if self.request.method == Method::GET { TYPING_SECONDS } else { 0 };
         let needed = self.logins.assurance_for_changes(session);
-        session.status().is_some_and(|status| needed.is_met(status, self.logins.now_unix() + margin))
+        session.status().is_some_and(|status| needed.is_met_or_vouched(status, self.logins.now_unix() + margin))
     }
 
     /// Sends the browser to the log-in, and then on with `flow`.

@@ -53,6 +53,9 @@ pub(super) fn add_proof(status: &mut session::Status, new: &Proof) {
         proof.aal_at = if new.aal == proof.aal { later(proof.aal_at) } else { new.at };
         proof.aal = new.aal;
     }
+    if new.identity_provider_ref.is_some() {
+        (proof.vouched_at, proof.issuer) = (new.vouched_at, new.issuer.clone());
+    }
 }
 
 /// Whether a new log-in makes a Session stronger or newer.

@@ -309,7 +309,7 @@ impl Holder {
             "the Session owes a second factor"
         } else if !is_owed && !status.scopes.is_empty() {
             "the Session is limited by scopes"
-        } else if !assurance_for_changes(&self.factors).is_met(status, now.unix()) {
+        } else if !assurance_for_changes(&self.factors).is_met_or_vouched(status, now.unix()) {
             "the Session's last proof is too old or too weak"
         } else {
             return Ok(self);

@@ -22,6 +22,7 @@ use crate::plan::{Actor, lasting_reference};
 
 const STATE_SECONDS: i64 = 15 * 60;
 const CODE_BYTES_MAX: usize = 8192;
+const UNDATED: &str = "the provider sent no `auth_time`; unless it does for `max_age`, only a second factor meets `maxAge`";
 
 /// How a log-in at a provider begins.
 pub struct Begin<'a> {
@@ -72,8 +73,8 @@ struct Vouched {
     claims: Claims,
     /// Empty for GitHub.
     id_token: String,
-    /// When the person proved it there.
-    at_unix: i64,
+    /// When the person proved it there, if the provider tells.
+    at_unix: Option<i64>,
 }
 
 impl Attempt {
@@ -162,9 +163,10 @@ impl Logins {
             // With its present rules, which hold only for the issuer that vouched.
             let stored = attempt.provider(plan.state())?.clone();
             let admitted = people::admit(&self.0, plan, &stored, provider.issuer(), &vouched.claims)?;
-            let at = Some(Timestamp { seconds: vouched.at_unix, nanos: 0 });
+            let at = vouched.at_unix.map(|seconds| Timestamp { seconds, nanos: 0 });
+            let vouched_at = at.is_none().then(|| plan.now().timestamp());
             let by = Some(lasting_reference(&stored.object));
-            let proof = Proof { identity_provider_ref: by, aal: admitted.info.aal, aal_at: at, at, issuer: provider.issuer().to_owned(), ..Proof::default() };
+            let proof = Proof { identity_provider_ref: by, aal: admitted.info.aal, aal_at: at, at, vouched_at, issuer: provider.issuer().to_owned(), ..Proof::default() };
             let id = self.open_session(plan, browser, &admitted.user, &admitted.info, &proof, true)?;
             if provider.oidc().is_some_and(|oidc| oidc.log_out_at_provider) {
                 plan.set_secret(&id, vouched.id_token.clone().into_bytes());
@@ -187,7 +189,7 @@ impl Logins {
         if provider.oidc().is_none() {
             let github = Github(provider.issuer());
             let claims = github.claims(&client, &github.redeem(&client, code).await?.access).await?;
-            return Ok(Vouched { claims, id_token: String::new(), at_unix: self.now_unix() });
+            return Ok(Vouched { claims, id_token: String::new(), at_unix: None });
         }
         let known = provider.discovered().await?;
         known.metadata.check_issuer(response.issuer)?;
@@ -201,14 +203,14 @@ impl Logins {
             verified = newer.metadata.verify(&newer.keys, &tokens.id, expected, now);
         }
         let mut claims = verified.map_err(ProviderError::from)?;
-        let at_unix = jwt::time(&claims, "auth_time").map_err(ProviderError::from)?.map_or(now, |at| at.min(now));
+        let at_unix = jwt::time(&claims, "auth_time").map_err(ProviderError::from)?.map(|at| at.min(now));
         let began_unix = attempt.expires_unix - STATE_SECONDS;
-        let at_unix = match attempt.age_max {
-            Some(max) if began_unix.saturating_sub(at_unix) > max + jwt::SKEW_SECONDS => {
+        let at_unix = match at_unix.zip(attempt.age_max) {
+            Some((at, max)) if began_unix.saturating_sub(at) > max + jwt::SKEW_SECONDS => {
                 return Err(Reason::TokenInvalid.because("the provider has ignored `max_age`"));
             }
             // The provider has found it recent enough by its own clock, and asking again would change nothing.
-            Some(max) => at_unix.max(now - max),
+            Some((at, max)) => Some(at.max(now - max)),
             None => at_unix,
         };
         if (Person { spec: &provider.spec, claims: &claims }).needs_user_info() {
@@ -220,7 +222,8 @@ impl Logins {
     /// Plans the log-in, and proposes nothing.
     fn try_out(&self, vouched: Result<(Vouched, Provider), Refusal>) -> TrialResult {
         let mut result = TrialResult::default();
-        let admitted = vouched.and_then(|(Vouched { claims, .. }, provider)| {
+        let admitted = vouched.and_then(|(Vouched { claims, at_unix, .. }, provider)| {
+            result.warnings.extend(at_unix.is_none().then(|| UNDATED.to_owned()));
             result.claims = serde_json::to_string(&claims).unwrap_or_default();
             people::admit(
                 &self.0,

@@ -89,7 +89,7 @@ reasons! {
     SessionEnded = "SESSION_ENDED", FORBIDDEN,
     /// This needs a log-in from the last 10 minutes, with your second factor if you have one. Log in again.
     ProofNeeded = "PROOF_NEEDED", FORBIDDEN,
-    /// This service needs a stronger log-in than yours. Ask your administrator.
+    /// This service needs a stronger or newer log-in than your identity provider confirms. Ask your administrator.
     LevelUnreachable = "LEVEL_UNREACHABLE", FORBIDDEN,
     /// The gateway can't accept the request of the program that sent you here. Check its settings, or ask your administrator.
     ClientInvalid = "CLIENT_INVALID", BAD_REQUEST,

@@ -69,7 +69,9 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     // It must still hold when the browser arrives, also by another node's clock.
     let meets = |needed: Assurance| {
         let soon = visit.logins.now_unix() + needed.age_max.map_or(0, |age| age / 4);
-        session.status().is_some_and(|status| needed.is_met(status, soon))
+        let is_for_changes = handshake.is_none() && flow.needs_recent_proof;
+        let is_met = if is_for_changes { Assurance::is_met_or_vouched } else { Assurance::is_met };
+        session.status().is_some_and(|status| is_met(needed, status, soon))
     };
     let has_factor = visit.logins.factors(&session).iter().any(Factor::counts);
     let factor_page = |flow: &Flow| {
@@ -77,9 +79,17 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     };
     if !meets(needed) {
         let had_level = meets(Assurance { age_max: None, ..needed });
+        // The provider was asked with `max_age` on this way, and asking again would change nothing.
+        let is_undated = (1..u8::MAX).contains(&flow.tries)
+            && !flow.needs_recent_proof
+            && session.status().and_then(|status| status.proof.as_ref()?.vouched_at).is_some();
         return match needed.aal {
             Aal::Aal2 if has_factor || !had_level => factor_page(flow),
             Aal::Aal3 if !had_level => Err(Reason::LevelUnreachable.because("only a provider's `aalRules` give AAL3")),
+            Aal::Aal1 if is_undated && has_factor => factor_page(flow),
+            _ if is_undated => Err(Reason::LevelUnreachable.because(
+                "the provider doesn't tell when the person logged in (`auth_time`), so only a second factor meets `maxAge`",
+            )),
             _ => choose(visit, handshake),
         };
     }

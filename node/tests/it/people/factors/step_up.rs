@@ -58,3 +58,29 @@ async fn a_cookie_from_before_a_step_up_gains_nothing_from_it() {
     assert_eq!([status(&thief, &fresh).await, status(&browser, WIKI).await], [401, 200]);
     assert!(!is_at_portal(&thief).await);
 }
+
+#[tokio::test]
+async fn a_log_in_without_a_time_does_not_meet_max_age() {
+    let office = Office::start().await;
+    let fresh = fresh_service(&office).await;
+    office.provider.script().id_token = json!({ "auth_time": null });
+    let (browser, other) = (office.logged_in("alice").await, office.logged_in("alice").await);
+    let refused = browser.open(&fresh).await;
+    assert_eq!(refused.reason(), "LEVEL_UNREACHABLE", "{refused:?}");
+    assert!(office.cause_of(&refused).await.contains("auth_time"));
+
+    // Some providers tell it only when they are asked with `max_age`.
+    office.provider.script().id_token = json!({});
+    assert_arrived(&browser.click(&refused, "Try again").await);
+
+    // Such a log-in still adds a first factor, which has a time.
+    office.provider.script().id_token = json!({ "auth_time": null });
+    let (app, _) = App::add(&other).await;
+    let browser = office.logged_in("alice").await;
+    assert_arrived(&type_code(&browser, &browser.open(&fresh).await, &app.code(1)).await);
+
+    office.configure(office.provider.as_github()).await;
+    let (browser, page) = office.visit_as(json!({ "id": 7, "login": "octo" })).await;
+    assert_arrived(&page);
+    assert_eq!(browser.open(&fresh).await.reason(), "LEVEL_UNREACHABLE");
+}
