@@ -430,6 +430,9 @@ impl Logins {
         let done = self.change(|plan| {
             let holder = Holder::read(plan, session)?.recent(plan.now())?;
             let removed = holder.factor(name)?;
+            if self.is_only_way_in(session, &removed) {
+                return Err(Reason::OnlyPasskey.because("the User has no other passkey and no provider"));
+            }
             let others = || holder.factors.iter().filter(|other| other.name() != removed.name());
             plan.drop(&removed.stored);
             if !others().any(|other| other.is_registered() && other.r#type() != Type::Recovery) {

@@ -83,6 +83,8 @@ reasons! {
     PasskeyInvalid = "PASSKEY_INVALID", FORBIDDEN,
     /// Your user logs in through an identity provider. A passkey works only as a second factor.
     ProviderNeeded = "PROVIDER_NEEDED", FORBIDDEN,
+    /// This passkey is your only way to log in. Add another one before you remove it.
+    OnlyPasskey = "ONLY_PASSKEY", FORBIDDEN,
     /// This code is wrong or was already used.
     WrongCode = "WRONG_CODE", FORBIDDEN,
     /// Your session has ended. Log in again.

@@ -10,22 +10,15 @@ mod step_up;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use aws_lc_rs::{digest, hmac};
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use aws_lc_rs::hmac;
 use futures_util::future::join_all;
-use octelium_api::{
-    auth::{AuthenticateWithAuthenticationTokenRequest, ClientLoginRequest, ClientLoginResponse},
-    core::{ListAuthenticatorOptions, authenticator::spec::State},
-};
-use prost::Message;
+use octelium_api::core::{ListAuthenticatorOptions, authenticator::spec::State};
 use serde_json::{Value, json};
 
 use super::support::{
-    Office, PORTAL, WIKI,
+    Office, PORTAL, WIKI, approved_client,
     browser::{Browser, Page},
-    person,
-    provider::encode,
-    sessions_of, web,
+    person, sessions_of, web,
 };
 use crate::support::{
     api::{Api, deletion},
@@ -244,6 +237,14 @@ async fn a_providers_second_factor_does_not_replace_one_that_the_rules_ask_for()
     assert_eq!(type_code(&browser, &page, &app.code(1)).await.url.path(), ADD);
 }
 
+/// Deletes an Authenticator with a command line that the browser has approved.
+async fn delete_by_api(api: &Api, browser: &Browser, scopes: Vec<String>, name: &str) -> Result<(), tonic::Status> {
+    let token = approved_client(api, browser, scopes).await;
+    let mut request = tonic::Request::new(deletion(name));
+    request.metadata_mut().insert("x-octelium-refresh-token", token.refresh_token.parse().unwrap());
+    api.auth().delete_authenticator(request).await.map(drop)
+}
+
 #[tokio::test]
 async fn a_session_with_scopes_cannot_change_factors() {
     let office = Office::start().await;
@@ -251,31 +252,7 @@ async fn a_session_with_scopes_cannot_change_factors() {
     App::add(&browser).await;
     let name = between(&portal(&browser, "/authenticators").await, r#"name="name" value=""#, "\"").remove(0);
     for (scopes, code) in [(vec!["service:wiki".to_owned()], Some(tonic::Code::PermissionDenied)), (vec![], None)] {
-        let code_verifier = vec![b'v'; 43];
-        let code_challenge = digest::digest(&digest::SHA256, &code_verifier).as_ref().to_vec();
-        let asked = ClientLoginRequest {
-            callback_port: 20_000,
-            callback_suffix: "abcd".to_owned(),
-            code_challenge,
-            ..Default::default()
-        };
-        let path = "/callback/success/approval";
-        let page = portal(&browser, &format!("{path}?octelium_req={}", encode(asked.encode_to_vec()))).await;
-        let (url, fields) = page.form(path);
-        let back =
-            browser.post(PORTAL, url.as_str(), &format!("csrf={}&answer=approve", fields[0].1)).await.next().unwrap();
-        let bytes = URL_SAFE_NO_PAD.decode(&*back.query_pairs().next().unwrap().1).unwrap();
-        let authentication_token = ClientLoginResponse::decode(&*bytes).unwrap().authentication_token;
-        let log_in = AuthenticateWithAuthenticationTokenRequest {
-            authentication_token,
-            scopes,
-            code_verifier,
-            session_duration: None,
-        };
-        let token = api.auth().authenticate_with_authentication_token(log_in).await.unwrap().into_inner();
-        let mut request = tonic::Request::new(deletion(&name));
-        request.metadata_mut().insert("x-octelium-refresh-token", token.refresh_token.parse().unwrap());
-        assert_eq!(api.auth().delete_authenticator(request).await.err().map(|status| status.code()), code);
+        assert_eq!(delete_by_api(api, &browser, scopes, &name).await.err().map(|status| status.code()), code);
     }
 }
 

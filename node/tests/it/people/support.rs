@@ -4,8 +4,14 @@ pub mod browser;
 pub mod github;
 pub mod provider;
 
-use octelium_api::core::{ListSessionOptions, Session, User};
+use aws_lc_rs::digest;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use octelium_api::{
+    auth::{AuthenticateWithAuthenticationTokenRequest, ClientLoginRequest, ClientLoginResponse, SessionToken},
+    core::{ListSessionOptions, Session, User},
+};
 use octelium_node::config::Settings;
+use prost::Message;
 use serde_json::{Value, json};
 
 use self::{
@@ -77,6 +83,27 @@ pub async fn who(browser: &Browser) -> String {
     let page = browser.fetch(WIKI, "GET", &format!("{WIKI}/.octelium/whoami")).await;
     assert_eq!(page.status, 200, "{page:?}");
     page.json()["preferred_username"].as_str().unwrap().to_owned()
+}
+
+/// The tokens of a command line that the browser approves.
+pub async fn approved_client(api: &Api, browser: &Browser, scopes: Vec<String>) -> SessionToken {
+    let code_verifier = vec![b'v'; 43];
+    let code_challenge = digest::digest(&digest::SHA256, &code_verifier).as_ref().to_vec();
+    let asked = ClientLoginRequest {
+        callback_port: 20_000,
+        callback_suffix: "abcd".to_owned(),
+        code_challenge,
+        ..Default::default()
+    };
+    let path = "/callback/success/approval";
+    let page = browser.open(&format!("{PORTAL}{path}?octelium_req={}", provider::encode(asked.encode_to_vec()))).await;
+    let (url, fields) = page.form(path);
+    let back = browser.post(PORTAL, url.as_str(), &format!("csrf={}&answer=approve", fields[0].1)).await;
+    let bytes = URL_SAFE_NO_PAD.decode(parameter(back.next().unwrap().as_str(), "octelium_response")).unwrap();
+    let authentication_token = ClientLoginResponse::decode(&*bytes).unwrap().authentication_token;
+    let log_in =
+        AuthenticateWithAuthenticationTokenRequest { authentication_token, scopes, code_verifier, ..Default::default() };
+    api.auth().authenticate_with_authentication_token(log_in).await.unwrap().into_inner()
 }
 
 /// A parameter of a URL's query.

@@ -7,8 +7,8 @@ use octelium_api::{control::UnlinkUserRequest, core::credential_token};
 use serde_json::json;
 
 use super::{
-    ADD, App, Browser, Office, PORTAL, Page, VERIFY, WIKI, WRONG, always, asked, assert_arrived, assert_wrong,
-    configure, enforce,
+    ADD, App, Browser, Office, PORTAL, Page, VERIFY, WIKI, WRONG, always, asked, assert_arrived, assert_wrong, between,
+    configure, delete_by_api, enforce,
     key::{Key, PRESENT, VERIFIED},
     portal, sessions_of, type_code,
 };
@@ -131,6 +131,22 @@ async fn a_passkey_logs_in_only_if_every_check_holds() {
     let page = elsewhere.open(WIKI).await;
     let end = elsewhere.submit(&page, LOG_IN, &[("response", &key.sign(&page, &json!({ "counter": 9 })))]).await;
     assert_eq!(end.reason(), "BLOCKED");
+}
+
+#[tokio::test]
+async fn nobody_deletes_their_only_passkey() {
+    let office = with_passkeys().await;
+    let (key, browser, api) = (joined(&office, "dana").await, office.browser(), &office.cluster.api);
+    assert_arrived(&key.show(&browser, &browser.open(WIKI).await, LOG_IN).await);
+    let all = api.core().list_authenticator(super::ListAuthenticatorOptions::default()).await.unwrap().into_inner();
+    let name = &all.items[0].metadata.as_ref().unwrap().name;
+    let refused = delete_by_api(api, &browser, Vec::new(), name).await.unwrap_err();
+    assert!(refused.message().contains("your only way to log in"), "{refused:?}");
+
+    let page = portal(&browser, ADD).await;
+    Key::new(&page).register(&browser, &page, ADD, "").await;
+    assert!(between(&portal(&browser, "/authenticators").await, r#"name="name" value=""#, "\"").contains(name));
+    delete_by_api(api, &browser, Vec::new(), name).await.unwrap();
 }
 
 #[tokio::test]
