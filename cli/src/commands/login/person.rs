@@ -22,6 +22,7 @@ use crate::{
 
 /// What `slow_down` adds to the interval (RFC 8628 §3.5).
 const SLOWER: Duration = Duration::from_secs(5);
+const DENIED: &str = "the log-in was denied in the browser";
 const EXPIRED: &str = "the code has expired; try again";
 
 /// Logs in through the browser. Only this process can redeem the token that comes back (PKCE).
@@ -40,6 +41,9 @@ pub async fn by_browser(cluster: &mut Cluster, portal: &str, scopes: Vec<String>
     browser::open(&format!("{portal}/login?octelium_req={}{recent}", URL_SAFE_NO_PAD.encode(request.encode_to_vec())))?;
     let is_ours = |response: &ClientLoginResponse| response.code_challenge == request.code_challenge;
     let response = callback.receive("octelium_response", Some(portal), is_ours).await?;
+    if response.authentication_token.is_empty() {
+        return Err(refused(DENIED));
+    }
     cluster.login(response.authentication_token, verifier, scopes).await
 }
 
@@ -64,7 +68,7 @@ async fn poll(cluster: &Cluster, begun: &DeviceLogin) -> anyhow::Result<SessionT
             Ok(polled) => match polled.state() {
                 State::Pending => {}
                 State::SlowDown => interval += SLOWER,
-                State::Denied => return Err(refused("the log-in was denied in the browser")),
+                State::Denied => return Err(refused(DENIED)),
                 State::Approved => return Ok(polled.token.unwrap_or_default()),
             },
             Err(error) => match error.code() {

@@ -50,6 +50,12 @@ impl Callback {
         })
     }
 
+    /// The URL that tells a command line not to wait: its response has no token.
+    pub fn denial(request: &str) -> Result<String, Refusal> {
+        let (callback, code_challenge) = Self::parse(request)?;
+        Ok(callback.url("octelium_response", &ClientLoginResponse { code_challenge, ..Default::default() }))
+    }
+
     /// The URL that hands a message to the command line.
     pub fn url(&self, parameter: &str, message: &impl Message) -> String {
         let value = URL_SAFE_NO_PAD.encode(message.encode_to_vec());

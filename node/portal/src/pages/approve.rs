@@ -50,7 +50,7 @@ pub async fn answer_client(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
     match visit.field("answer") == "approve" {
         true => Ok(visit.go_to(&visit.logins.approve_client(&session, &visit.flow.client).await?)),
-        false => Ok(answered(visit, false)),
+        false => Ok(visit.go_to(&Callback::denial(&visit.flow.client)?)),
     }
 }
 

@@ -102,9 +102,13 @@ impl Waiting {
 
 /// Clicks "Approve". Returns the URL on loopback to which that leads.
 async fn approve(browser: &Browser, page: &Page) -> Url {
+    decide(browser, page, "approve").await
+}
+
+async fn decide(browser: &Browser, page: &Page, answer: &str) -> Url {
     let (action, fields) = page.form("/callback/success/approval");
     let mut form = url::form_urlencoded::Serializer::new(String::new());
-    let body = form.extend_pairs(fields).append_pair("answer", "approve").finish();
+    let body = form.extend_pairs(fields).append_pair("answer", answer).finish();
     let approved = browser.post(&page.url.origin().ascii_serialization(), action.as_str(), &body).await;
     approved.next().unwrap_or_else(|| panic!("{approved:?}"))
 }

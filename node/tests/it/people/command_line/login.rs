@@ -9,7 +9,7 @@ use prost::Message;
 use serde_json::{Value, json};
 use url::Url;
 
-use super::{BROWSER, Terminal, approve, return_to, says};
+use super::{BROWSER, Terminal, approve, decide, return_to, says};
 use crate::{
     people::support::{
         Office, PORTAL,
@@ -103,6 +103,17 @@ async fn a_person_logs_in_with_the_browser_and_calls_what_is_theirs() {
     assert_eq!(terminal.log_in(&browser).await.ok(), LOGGED_IN);
     assert_eq!(sessions_of(&office.cluster.api, "alice").await.len(), 2, "the browser's and the program's");
     assert_eq!(office.cluster.call(&get("wiki", "/").token(&printed[2])).await.status, 401);
+}
+
+#[tokio::test]
+async fn a_denial_in_the_browser_ends_the_wait() {
+    let office = Office::start().await;
+    let Some(root) = shell(&office.cluster).await else { return };
+    let browser = office.logged_in("alice").await;
+    let mut login = Terminal::new(&root, "alice").start("octeliumctl login", &[BROWSER]);
+    return_to(&decide(&browser, &browser.open(&login.shown().await).await, "deny").await).await;
+    says(&login.end().await, 4, &["denied in the browser"]);
+    assert_eq!(sessions_of(&office.cluster.api, "alice").await.len(), 1);
 }
 
 #[tokio::test]
