@@ -214,7 +214,7 @@ pub(crate) fn adapt_refusal(proxy: &Proxy, exchange: &mut Exchange, routes: &Rou
             let is_blocked =
                 outcome.decision.as_ref().is_some_and(|decision| matches!(decision.reason, Reason::Gate(_)));
             let url = format!("{origin}{}", request.target.as_str());
-            page(Notice::Denied { user: &session.user.reference.name, url: &url, is_blocked })
+            page(Notice::Denied { session, url: &url, is_blocked })
         }
         Code::LoginFailed if outcome.login.as_ref().is_some_and(|login| login.reason == handshake::COOKIES_BLOCKED) => {
             page(Notice::CookiesBlocked)

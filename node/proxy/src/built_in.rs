@@ -15,7 +15,7 @@ pub type SessionFuture<'a> = Pin<Box<dyn Future<Output = Result<Arc<SessionEntry
 pub enum Notice<'a> {
     /// `url`: that of the page. `is_blocked`: a gate has refused it, not a policy.
     Denied {
-        user: &'a str,
+        session: &'a SessionEntry,
         url: &'a str,
         is_blocked: bool,
     },

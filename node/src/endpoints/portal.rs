@@ -60,7 +60,7 @@ pub async fn answer(
 pub fn notice(control: &Control, notice: Notice<'_>, decision: &str) -> Response {
     let logins = control.logins();
     let page = match notice {
-        Notice::Denied { user, url, is_blocked } => portal::denied(&logins, user, url, is_blocked, decision),
+        Notice::Denied { session, url, is_blocked } => portal::denied(&logins, session, url, is_blocked, decision),
         Notice::CookiesBlocked => portal::refused(&logins, Reason::CookiesBlocked, decision),
         Notice::InvalidLink => portal::refused(&logins, Reason::Invalid, decision),
     };

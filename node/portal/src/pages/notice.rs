@@ -2,6 +2,7 @@
 
 use askama::Template;
 use http::StatusCode;
+use octelium_actors::sessions::SessionEntry;
 use octelium_control::login::{Logins, Reason, Refusal};
 
 use crate::{
@@ -9,6 +10,7 @@ use crate::{
     flow::Flow,
     page::{self, Frame},
     visit::Visit,
+    words,
 };
 
 #[derive(Template)]
@@ -78,7 +80,7 @@ pub fn refused(logins: &Logins, reason: Reason, decision: &str) -> Response {
 }
 
 /// The page for a person whom a Service denies. `is_blocked`: a gate has refused them, not a policy.
-pub fn denied(logins: &Logins, user: &str, url: &str, is_blocked: bool, decision: &str) -> Response {
+pub fn denied(logins: &Logins, session: &SessionEntry, url: &str, is_blocked: bool, decision: &str) -> Response {
     let origin = logins.origin();
     let text = match is_blocked {
         true => Reason::Blocked.sentence(),
@@ -86,6 +88,6 @@ pub fn denied(logins: &Logins, user: &str, url: &str, is_blocked: bool, decision
     };
     let switch = Flow { is_switch: true, ..Flow::to(url) }.at(&format!("{origin}/logout"));
     let links = vec![("See what you can open", format!("{origin}/")), ("Use another account", switch)];
-    let frame = Frame { person: user.to_owned(), ..Frame::plain(logins, "You don't have access") };
+    let frame = Frame { person: words::person(session), ..Frame::plain(logins, "You don't have access") };
     page::html(StatusCode::FORBIDDEN, &origin, &Notice { frame, text, links, refusal: Some(("DENIED", decision)) })
 }

@@ -33,7 +33,7 @@ async fn a_person_logs_in_and_is_let_in_or_told_why_not() {
     office.cluster.api.apply(&[web("api", &office.upstream, admins)]).await;
     let denied = browser.open(&format!("{API}/salaries")).await;
     assert_eq!((denied.short(), denied.url.path()), ((403, "DENIED"), "/salaries"), "{denied:?}");
-    assert!(denied.text().contains("alice") && denied.element("decision") == denied.decision(), "{denied:?}");
+    assert!(denied.text().contains("<strong>alice@example.com<") && denied.element("decision") == denied.decision(), "{denied:?}");
     let script = browser.fetch(API, "GET", API).await;
     assert!(script.status == 403 && !script.text().contains("<html"), "{script:?}");
 
