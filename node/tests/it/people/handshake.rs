@@ -33,7 +33,10 @@ async fn a_person_logs_in_and_is_let_in_or_told_why_not() {
     office.cluster.api.apply(&[web("api", &office.upstream, admins)]).await;
     let denied = browser.open(&format!("{API}/salaries")).await;
     assert_eq!((denied.short(), denied.url.path()), ((403, "DENIED"), "/salaries"), "{denied:?}");
-    assert!(denied.text().contains("<strong>alice@example.com<") && denied.element("decision") == denied.decision(), "{denied:?}");
+    assert!(
+        denied.text().contains("<strong>alice@example.com<") && denied.element("decision") == denied.decision(),
+        "{denied:?}"
+    );
     let script = browser.fetch(API, "GET", API).await;
     assert!(script.status == 403 && !script.text().contains("<html"), "{script:?}");
 
@@ -227,4 +230,18 @@ async fn a_refusal_at_the_provider_is_shown_and_can_be_tried_again() {
     office.provider.script().intercept = None;
     let page = browser.log_in(page.link("Try again").as_str()).await;
     assert_eq!((page.url.path(), page.text().as_str()), ("/a", "hello"), "{page:?}");
+}
+
+#[test]
+fn the_manual_lists_exactly_the_reasons_of_a_failed_log_in() {
+    let page = crate::documents::read("docs/src/errors.md");
+    let section = page.split("\n## ").find(|section| section.starts_with("LOGIN_FAILED")).unwrap();
+    let cells = |row: &str| row.split(" | ").take(2).collect::<Vec<_>>().join(" ");
+    let mut listed: Vec<_> = section.lines().filter(|line| line.starts_with("| `")).map(cells).collect();
+    let reasons = octelium_control::login::Reason::ALL.iter();
+    let mut known: Vec<_> =
+        reasons.map(|reason| format!("| `{}` {}", reason.text(), reason.status().as_u16())).collect();
+    listed.sort();
+    known.sort();
+    assert_eq!(listed, known);
 }
