@@ -40,7 +40,8 @@ pub fn offered(stored: &Stored) -> Option<&IdentityProvider> {
     }
 }
 
-/// Whether the provider that vouched for a Session is disabled, locked or deleted, or has another issuer now.
+/// Whether the provider that vouched for a Session is disabled, locked or deleted, or has another issuer now, or has
+/// ended the log-in.
 pub fn is_provider_off(state: &State, status: &session::Status) -> bool {
     if status.proof.as_ref().is_some_and(|proof| is_withdrawn(state, proof)) {
         return true;
@@ -54,6 +55,20 @@ fn is_withdrawn(state: &State, proof: &session::status::Proof) -> bool {
     let Some(by) = proof.identity_provider_ref.as_ref().filter(|_| !proof.issuer.is_empty()) else { return false };
     let spec = state.get(Kind::IdentityProvider, &by.uid).and_then(|stored| offered(stored)?.spec.as_ref());
     spec.is_none_or(|spec| login::issuer(spec) != proof.issuer)
+        || !proof.login_id.is_empty() && state.key(&login_key(&by.uid, &proof.login_id)).is_none()
+}
+
+/// Begins the keys that hold the log-ins at providers.
+pub const LOGIN_PREFIX: &str = "login/provider/";
+
+/// The name of a log-in's key. Its ID begins with the User's uid and a dot.
+pub fn login_key(provider_uid: &str, id: &str) -> String {
+    format!("{LOGIN_PREFIX}{provider_uid}/{id}")
+}
+
+/// The uid of the User whose log-in the key of this name holds.
+pub fn user_of_login(key: &str) -> Option<&str> {
+    key.strip_prefix(LOGIN_PREFIX)?.split_once('/')?.1.split('.').next()
 }
 
 /// `session.human.idleTimeout`.
@@ -76,7 +91,9 @@ pub fn add_groups(state: &State, user: &mut User) {
     };
     let mut given: Vec<&String> = Vec::new();
     for link in login::links(user).iter().filter(|link| !link.groups.is_empty()) {
-        let Some(spec) = spec_of(login::provider_of(link)).filter(|spec| login::issuer(spec) == link.issuer) else { continue };
+        let Some(spec) = spec_of(login::provider_of(link)).filter(|spec| login::issuer(spec) == link.issuer) else {
+            continue;
+        };
         let is_provisioned = spec.scim.is_some() && login::provision(user, login::provider_of(link)).is_some();
         let rules = spec.group_rules.iter().filter(|rule| !is_provisioned || source(rule).is_none());
         let named: HashSet<&String> = rules.map(|rule| &rule.group).collect();

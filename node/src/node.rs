@@ -93,6 +93,7 @@ impl Node {
         }
         tasks.spawn(background::sweep(control.clone(), membership.clone(), replica.clone()));
         tasks.spawn(control.clone().record_key_uses());
+        tasks.spawn(control.logins().run_rechecks());
         tasks.spawn(cache::sweep(views, freshness.clone(), config.view_age_max));
         tasks.spawn(freshness.clone().keep(replica.clone()));
         tasks.spawn(certificates.watch());
@@ -194,6 +195,7 @@ impl Node {
             sources.tunnels.table.stopped(),
             self.writer.finish(),
             exporter.finish(),
+            self.control.logins().finish_rechecks(),
             self.supervisor.release_leases(),
             self.supervisor.close_accounts()
         );

@@ -142,7 +142,7 @@ impl End {
             Self::Expired => "the Session is expired",
             Self::CredentialOff => "the Credential that made the Session is disabled or locked",
             Self::CredentialExpired => "the Credential that made the Session is expired",
-            Self::ProviderOff => "the Session's IdentityProvider is disabled, locked or deleted",
+            Self::ProviderOff => "the Session's IdentityProvider is off, has another issuer, or has ended the log-in",
         }
     }
 }

@@ -100,6 +100,10 @@ impl Table {
         let mut owners = HashSet::new();
         let (mut policies_changed, mut providers_changed) = (false, false);
         for change in old.changes(new) {
+            // This also stops a Session that was made while another node was ending its log-in.
+            if let Change::KeyDeleted { name } = change {
+                users.extend(login::user_of_login(name).map(str::to_owned));
+            }
             let (before, after) = before_and_after(&change);
             let Some(any) = after.or(before) else { continue };
             match &any.object {

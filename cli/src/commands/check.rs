@@ -91,6 +91,9 @@ fn report(checked: &CheckIdentityProviderResponse) -> String {
     if !checked.post_logout_redirect_uri.is_empty() {
         text += &format!("Post-logout redirect URI: {}\n", plain(&checked.post_logout_redirect_uri));
     }
+    if !checked.back_channel_logout_uri.is_empty() {
+        text += &format!("Back-channel logout URI: {}\n", plain(&checked.back_channel_logout_uri));
+    }
     text
 }
 

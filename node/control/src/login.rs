@@ -3,6 +3,7 @@
 //! A log-in that has only begun is stored nowhere. Its state travels sealed, and is spent in the change that makes the Session.
 
 mod approval;
+mod back_channel;
 mod browser;
 mod cached;
 mod check;
@@ -16,7 +17,10 @@ mod people;
 mod personal_keys;
 mod provider;
 mod providers;
+mod recheck;
+mod record;
 mod refusal;
+mod rounds;
 pub(crate) mod rules;
 mod service;
 mod spent;
@@ -70,6 +74,8 @@ pub(crate) struct Memory {
     providers: providers::Providers,
     rules: rules::Rules,
     polls: device_code::Polls,
+    /// Whether this node begins no more rechecks. Those under way hold it for reading.
+    has_stopped_rechecks: tokio::sync::RwLock<bool>,
     /// The JWKS, with the keys and the minute for which it was made. Anyone may ask for it, and deriving it takes time.
     identity_keys: Mutex<Option<(Arc<TokenKeys>, i64, String)>>,
 }

@@ -6,7 +6,7 @@ use url::Url;
 
 use crate::{
     jwt::Claims,
-    oauth::{self, Attempt, Client, ProviderError, Tokens},
+    oauth::{self, Attempt, Client, Grant, ProviderError, Tokens},
 };
 
 const PER_PAGE: usize = 100;
@@ -40,8 +40,8 @@ impl Github<'_> {
         Ok(url)
     }
 
-    pub async fn redeem(&self, client: &Client<'_>, code: (&str, &str)) -> Result<Tokens, ProviderError> {
-        client.redeem(&self.url(self.0, "/login/oauth/access_token")?, code, false).await
+    pub async fn redeem(&self, client: &Client<'_>, grant: Grant<'_>) -> Result<Tokens, ProviderError> {
+        client.redeem(&self.url(self.0, "/login/oauth/access_token")?, grant, false).await
     }
 
     /// `sub` is the numeric ID, `email` the primary address, and `groups` has organizations and `org/team` in lower case.

@@ -9,6 +9,7 @@ pub mod codes;
 pub mod github;
 pub mod issuer;
 pub mod jwt;
+pub mod logout;
 pub mod oauth;
 pub mod oidc;
 pub mod passkey;

@@ -35,7 +35,7 @@ pub enum ProviderError {
     Keys(#[from] KeysError),
     #[error("the provider refuses the client's ID or secret ({0})")]
     Client(String),
-    #[error("the provider refuses the code ({0})")]
+    #[error("the provider refuses the code or token ({0})")]
     Grant(String),
     #[error("the provider refuses the request ({0})")]
     Refused(String),
@@ -80,6 +80,15 @@ pub struct Tokens {
     pub access: String,
     /// Empty if there is none.
     pub id: String,
+    /// Empty if there is none.
+    pub refresh: String,
+}
+
+/// What a client shows to the token endpoint.
+#[derive(Clone, Copy)]
+pub enum Grant<'a> {
+    Code { code: &'a str, verifier: &'a str },
+    Refresh(&'a str),
 }
 
 impl Client<'_> {
@@ -99,21 +108,22 @@ impl Client<'_> {
         url
     }
 
-    /// Redeems a code. `is_basic`: whether the secret goes into the `Authorization` header instead of the form.
+    /// Asks for tokens. `is_basic`: whether the secret goes into the `Authorization` header instead of the form.
     pub(crate) async fn redeem(
         &self,
         endpoint: &Url,
-        (code, verifier): (&str, &str),
+        grant: Grant<'_>,
         is_basic: bool,
     ) -> Result<Tokens, ProviderError> {
         let mut headers = Headers::new();
         headers.append(header::CONTENT_TYPE, &HeaderValue::from_static("application/x-www-form-urlencoded"));
-        let mut form = vec![
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", self.redirect_uri),
-            ("code_verifier", verifier),
-        ];
+        let (shown_secret, mut form) = match grant {
+            Grant::Code { code, verifier } => {
+                let proofs = [("code", code), ("redirect_uri", self.redirect_uri), ("code_verifier", verifier)];
+                (code, [&[("grant_type", "authorization_code")][..], &proofs].concat())
+            }
+            Grant::Refresh(token) => (token, vec![("grant_type", "refresh_token"), ("refresh_token", token)]),
+        };
         if is_basic {
             let [id, secret] =
                 [self.id, self.secret].map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>());
@@ -128,7 +138,7 @@ impl Client<'_> {
         let document = jwt::object(&body).unwrap_or_default();
         let text = |name: &str| document.get(name).and_then(Value::as_str).unwrap_or_default();
         // Descriptions may repeat what was sent.
-        let hidden = [self.secret, code].into_iter().filter(|secret| !secret.is_empty());
+        let hidden = [self.secret, shown_secret].into_iter().filter(|secret| !secret.is_empty());
         let description = hidden.fold(text("error_description").to_owned(), |text, secret| text.replace(secret, "…"));
         let told = jwt::short(format!("{}: {description}", text("error")).trim_end_matches([':', ' ']));
         match text("error") {
@@ -136,12 +146,16 @@ impl Client<'_> {
             "invalid_client" | "unauthorized_client" | "incorrect_client_credentials" => {
                 Err(ProviderError::Client(told))
             }
-            "invalid_grant" | "bad_verification_code" => Err(ProviderError::Grant(told)),
+            "invalid_grant" | "bad_verification_code" | "bad_refresh_token" => Err(ProviderError::Grant(told)),
             _ if status == StatusCode::UNAUTHORIZED => Err(ProviderError::Client(status.to_string())),
             error if !error.is_empty() && !status.is_server_error() => Err(ProviderError::Refused(told)),
             _ if !status.is_success() => Err(ProviderError::Status { url: shown(endpoint), status }),
             _ if text("access_token").is_empty() => Err(ProviderError::malformed(endpoint, "without an access token")),
-            _ => Ok(Tokens { access: text("access_token").to_owned(), id: text("id_token").to_owned() }),
+            _ => {
+                let [access, id, refresh] =
+                    ["access_token", "id_token", "refresh_token"].map(|name| text(name).to_owned());
+                Ok(Tokens { access, id, refresh })
+            }
         }
     }
 }

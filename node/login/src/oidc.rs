@@ -9,8 +9,11 @@ use url::Url;
 
 use crate::{
     jwt::{self, Claims, Expected, JwtError, Keys},
-    oauth::{self, Attempt, Client, ProviderError, Tokens},
+    oauth::{self, Attempt, Client, Grant, ProviderError, Tokens},
 };
+
+const GOOGLE: &str = "https://accounts.google.com";
+const ENTRA: &str = "https://login.microsoftonline.";
 
 /// What a provider says of itself. All its URLs are HTTPS.
 #[derive(Debug, Clone)]
@@ -28,6 +31,8 @@ pub struct Metadata {
     sends_issuer: bool,
     /// The `prompt` that lets a person choose another account.
     switch_prompt: &'static str,
+    /// Whether it lists its grant types, and `refresh_token` isn't one.
+    lacks_refresh: bool,
 }
 
 /// Fetches the metadata of the provider at `issuer_url`, which has no slash at its end. Also returns the time by its `Date`.
@@ -60,9 +65,8 @@ impl Metadata {
         let methods = "token_endpoint_auth_methods_supported";
         let takes_form = lists(methods, "client_secret_post") == Some(true);
         // Google and Entra have `select_account`, and don't say so.
-        let selects = lists("prompt_values_supported", "select_account").unwrap_or_else(|| {
-            ["https://accounts.google.com", "https://login.microsoftonline."].iter().any(|url| issuer.starts_with(url))
-        });
+        let selects = lists("prompt_values_supported", "select_account")
+            .unwrap_or_else(|| [GOOGLE, ENTRA].iter().any(|url| issuer.starts_with(url)));
         Ok(Self {
             issuer: issuer.to_owned(),
             authorization: url("authorization_endpoint")?.ok_or("names no authorization_endpoint")?,
@@ -74,6 +78,7 @@ impl Metadata {
             takes_form,
             sends_issuer: document["authorization_response_iss_parameter_supported"] == true,
             switch_prompt: if selects { "select_account" } else { "login" },
+            lacks_refresh: lists("grant_types_supported", "refresh_token") == Some(false),
         })
     }
 
@@ -98,6 +103,18 @@ impl Metadata {
         url
     }
 
+    /// Why these settings get no refresh token, as far as that is known without a log-in.
+    pub fn refresh_obstacle(&self, spec: &Oidc) -> Option<&'static str> {
+        let has = |name: &str, value: &str| spec.parameters.get(name).is_some_and(|given| given.contains(value));
+        if self.issuer.starts_with(GOOGLE) && !(has("access_type", "offline") && has("prompt", "consent")) {
+            Some("Google needs `oidc.parameters: {access_type: offline, prompt: consent}`")
+        } else if self.issuer.starts_with(ENTRA) && !spec.scopes.iter().any(|scope| scope == "offline_access") {
+            Some("Entra needs `oidc.scopes: [profile, email, offline_access]`")
+        } else {
+            self.lacks_refresh.then_some("the provider has no grant type `refresh_token`")
+        }
+    }
+
     /// Checks the `iss` of an authorization response: with several providers, one could pass on another's code.
     pub fn check_issuer(&self, named: Option<&str>) -> Result<(), ProviderError> {
         match named {
@@ -107,30 +124,36 @@ impl Metadata {
         }
     }
 
-    pub async fn redeem(&self, client: &Client<'_>, code: (&str, &str)) -> Result<Tokens, ProviderError> {
-        match client.redeem(&self.token, code, self.takes_basic).await {
+    pub async fn redeem(&self, client: &Client<'_>, grant: Grant<'_>) -> Result<Tokens, ProviderError> {
+        match client.redeem(&self.token, grant, self.takes_basic).await {
             // Some providers announce both ways, and hold each client to the one that it was registered with.
             Err(ProviderError::Client(_)) if self.takes_basic && self.takes_form => {
-                client.redeem(&self.token, code, false).await
+                client.redeem(&self.token, grant, false).await
             }
             result => result,
         }
     }
 
-    /// The claims of an ID token (OpenID Connect Core §3.1.3.7).
+    /// The claims of an ID token (OpenID Connect Core §3.1.3.7). One from a refresh needs no nonce (§12.2).
     pub fn verify(
         &self,
         keys: &Keys,
         token: &str,
-        (client_id, nonce): (&str, &str),
+        (client_id, nonce): (&str, Option<&str>),
         now_unix: i64,
     ) -> Result<Claims, JwtError> {
         let claims = keys.verify(token, &Expected { issuer: &self.issuer, audience: client_id, now_unix })?;
-        jwt::require(&claims, "nonce", nonce).map_err(|_| JwtError::Missing("nonce"))?;
+        if let Some(nonce) = nonce {
+            jwt::require(&claims, "nonce", nonce).map_err(|_| JwtError::Missing("nonce"))?;
+        }
         if claims.contains_key("azp") {
             jwt::require(&claims, "azp", client_id)?;
         }
         Ok(claims)
+    }
+
+    pub fn has_user_info(&self) -> bool {
+        self.user_info.is_some()
     }
 
     /// Adds what UserInfo says and the ID token doesn't, if the provider has that endpoint.

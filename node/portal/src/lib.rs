@@ -66,6 +66,11 @@ pub async fn answer(logins: Logins, request: Request) -> Answer {
 }
 
 async fn route(visit: &mut Visit) -> Outcome {
+    if let Some(provider) = visit.request.path.strip_prefix("/logout/").filter(|_| visit.request.method == Method::POST)
+    {
+        let provider = provider.to_owned();
+        return Ok(Box::pin(logout::by_provider(visit, provider)).await);
+    }
     macro_rules! routes {
         ($($method:ident $path:literal => $step:literal $page:path,)*) => {
             match (&visit.request.method, visit.request.path.as_str()) {

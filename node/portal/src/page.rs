@@ -67,7 +67,7 @@ impl Frame {
     }
 }
 
-fn protected(status: StatusCode, body: String) -> Response {
+pub fn protected(status: StatusCode, body: String) -> Response {
     let mut response = Response::new(Bytes::from(body));
     *response.status_mut() = status;
     response.headers_mut().extend([

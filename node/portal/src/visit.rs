@@ -106,6 +106,11 @@ impl Visit {
         self.cookies.push(set_cookie(LOGIN_COOKIE, LOGGED_OUT, None));
     }
 
+    /// For a caller that is no browser.
+    pub fn set_no_cookies(&mut self) {
+        self.cookies.clear();
+    }
+
     /// The Session, even if it owes a factor; `None` if the person has to log in.
     pub fn session(&self) -> Result<Option<Arc<SessionEntry>>, Refusal> {
         match self.browser.session.as_deref().and_then(gate::closed_beside_factors) {

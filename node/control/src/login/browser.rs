@@ -17,7 +17,10 @@ use octelium_api::{
 use octelium_tokens::browser::{Handshake, SessionCookie, Ticket};
 use uuid::Uuid;
 
-use super::{Logins, Reason, Refusal, factors};
+use super::{
+    Logins, Reason, Refusal, factors,
+    record::{self, Record},
+};
 use crate::{
     ClientInfo,
     auth::session::{self as sessions, By, New},
@@ -54,7 +57,7 @@ pub(super) fn add_proof(status: &mut session::Status, new: &Proof) {
         proof.aal = new.aal;
     }
     if new.identity_provider_ref.is_some() {
-        (proof.vouched_at, proof.issuer) = (new.vouched_at, new.issuer.clone());
+        (proof.vouched_at, proof.issuer, proof.login_id) = (new.vouched_at, new.issuer.clone(), new.login_id.clone());
     }
 }
 
@@ -196,14 +199,18 @@ impl Logins {
 
     /// A provider that is away doesn't keep anyone from logging out here.
     async fn provider_logout(&self, session: &SessionEntry) -> Option<String> {
-        let by = session.status()?.proof.as_ref()?.identity_provider_ref.as_ref()?;
+        let proof = session.status()?.proof.as_ref()?;
+        let by = proof.identity_provider_ref.as_ref()?;
         let provider = self.provider(self.0.store.state().get(Kind::IdentityProvider, &by.uid)?).ok()?;
         provider.oidc().filter(|oidc| oidc.log_out_at_provider)?;
         let mut url = provider.discovered().await.ok()?.metadata.end_session.clone()?;
         let back = format!("{}/logout", self.origin());
         url.query_pairs_mut().extend_pairs([("client_id", provider.client().id), ("post_logout_redirect_uri", &back)]);
-        if let Some(token) = seal::open_data(&self.0.store.sealing, session.session.stored()) {
-            url.query_pairs_mut().append_pair("id_token_hint", &String::from_utf8_lossy(&token));
+        let record = record::name_of(proof).and_then(|name| Record::read(&self.0, &self.0.store.state(), &name));
+        // A Session without a `loginID` has the token itself.
+        let own = || String::from_utf8(seal::open_data(&self.0.store.sealing, session.session.stored())?.to_vec()).ok();
+        if let Some(token) = record.map(|record| record.id_token).or_else(own).filter(|token| !token.is_empty()) {
+            url.query_pairs_mut().append_pair("id_token_hint", &token);
         }
         Some(url.into())
     }

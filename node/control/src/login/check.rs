@@ -10,13 +10,13 @@ use octelium_api::{
 use octelium_login::{
     github::Github,
     jwt::SKEW_SECONDS,
-    oauth::{Client, ProviderError, Tokens},
+    oauth::{Client, Grant, ProviderError, Tokens},
     oidc::{self, Metadata},
 };
 use octelium_tokens::browser::random;
 use serde::{Deserialize, Serialize};
 
-use super::{Callback, Logins, Reason, Refusal, providers::Provider};
+use super::{Callback, Logins, Reason, Refusal, providers::Provider, recheck, record::Record};
 use crate::{list, rejection::Rejection};
 
 const TRIAL_SECONDS: i64 = 5 * 60;
@@ -71,6 +71,9 @@ impl Logins {
                 if provider.oidc().is_some_and(|oidc| oidc.log_out_at_provider) {
                     response.post_logout_redirect_uri = format!("{origin}/logout");
                 }
+                if provider.oidc().is_some() {
+                    response.back_channel_logout_uri = format!("{origin}/logout/{}", stored.object.name());
+                }
                 self.test(&provider, &mut response.checks).await;
             }
         }
@@ -95,7 +98,9 @@ impl Logins {
     /// Fetches everything anew, whatever this node remembers.
     async fn test(&self, provider: &Provider, checks: &mut Vec<Check>) {
         let client = provider.client();
-        let Some(spec) = provider.oidc() else { return checks.push(test_secret(provider, None).await) };
+        let Some(spec) = provider.oidc() else {
+            return checks.extend([test_secret(provider, None).await, self.test_rechecks(provider, None)]);
+        };
         let (metadata, date) = match oidc::discover(client.http, provider.issuer()).await {
             Ok(found) => found,
             Err(error) => {
@@ -128,6 +133,7 @@ impl Logins {
             }
         });
         checks.push(test_secret(provider, Some(&metadata)).await);
+        checks.push(self.test_rechecks(provider, metadata.refresh_obstacle(spec)));
         if spec.log_out_at_provider && metadata.end_session.is_none() {
             checks.push(check(
                 "log-out",
@@ -135,6 +141,36 @@ impl Logins {
                 "the provider has no `end_session_endpoint` for `logOutAtProvider`",
             ));
         }
+    }
+
+    /// Only a log-in shows for certain whether the provider gives refresh tokens, so this looks at those that are stored.
+    fn test_rechecks(&self, provider: &Provider, obstacle: Option<&str>) -> Check {
+        let (state, prefix) = (self.0.store.state(), provider.login_prefix());
+        let (mut all, mut unchecked, mut failing) = (0, 0, 0);
+        for record in state.key_names(&prefix).filter_map(|name| Record::read(&self.0, &state, name)) {
+            all += 1;
+            unchecked += usize::from(!record.can_be_rechecked());
+            failing += usize::from(record.has_failed);
+        }
+        let every = format!("every {} s", recheck::interval(&provider.spec).as_secs());
+        let (result, message) = match obstacle {
+            Some(obstacle) => (State::Warning, format!("nothing can be rechecked: {obstacle}")),
+            None if unchecked > 0 => (
+                State::Warning,
+                format!(
+                    "{unchecked} of {all} log-ins have no refresh token, and aren't rechecked; try the scope `offline_access`"
+                ),
+            ),
+            None if failing > 0 => (
+                State::Warning,
+                format!("the last one has failed for {failing} of {all} log-ins; see the leader's log"),
+            ),
+            None if all == 0 && provider.oidc().is_some() => {
+                (State::Passed, format!("{every}, if the provider gives refresh tokens; `--login` tells"))
+            }
+            None => (State::Passed, every),
+        };
+        check("rechecks", result, message)
     }
 }
 
@@ -167,7 +203,7 @@ async fn redeem(
     code: &str,
 ) -> Result<Tokens, ProviderError> {
     match metadata {
-        Some(metadata) => metadata.redeem(client, (code, code)).await,
-        None => Github(provider.issuer()).redeem(client, (code, code)).await,
+        Some(metadata) => metadata.redeem(client, Grant::Code { code, verifier: code }).await,
+        None => Github(provider.issuer()).redeem(client, Grant::Code { code, verifier: code }).await,
     }
 }

@@ -7,7 +7,7 @@ use octelium_api::{
     Kind, Object,
     control::UnlinkUserRequest,
     core::{
-        User,
+        Condition, User,
         identity_provider::spec::{group_rule, post_authentication_rule::Effect},
         login_context,
         session::status::authentication::{
@@ -33,7 +33,7 @@ use octelium_tokens::browser::derive;
 use tonic::Code;
 use uuid::Uuid;
 
-use super::{Logins, Reason, Refusal};
+use super::{Logins, Reason, Refusal, providers::Provider};
 use crate::{
     Inner,
     auth::session,
@@ -60,6 +60,11 @@ struct Account<'a> {
     provider: &'a str,
     issuer: &'a str,
     subject: &'a str,
+    /// Its `status.type`.
+    r#type: i32,
+    assertion_map: Value,
+    /// What `admission` and the conditions of Groups and levels see.
+    ctx: Value,
 }
 
 /// Finds or makes the person's User, and writes their link into the plan. `issuer` has vouched for the claims.
@@ -70,42 +75,15 @@ pub(super) fn admit(
     issuer: &str,
     claims: &Claims,
 ) -> Result<Admitted, Refusal> {
-    let changed = || Reason::Expired.because("the provider was changed meanwhile");
-    let Object::IdentityProvider(provider) = &stored.object else { return Err(changed()) };
-    let spec = provider.spec.as_ref().filter(|spec| login::issuer(spec) == issuer).ok_or_else(changed)?;
-    let person = Person { spec, claims };
-    let subject = person.text("sub").unwrap_or_default();
-    let account = Account { person, provider: stored.object.name(), issuer, subject };
+    let account = Account::new(stored, issuer, claims)?;
+    let (spec, subject) = (account.person.spec, account.subject);
     let (rules, now) = (&inner.login.rules, plan.now());
-    let json = serde_json::Value::Object(account.person.assertion_map());
-    let assertion_map = Value::from_json(&json);
-    let ctx = Value::map([("assertionMap", assertion_map.clone()), ("assertion", Value::string(json.to_string()))]);
-    let holds = |path: &str, condition| {
-        let holds = rules.holds::<login_context::Assertion>(Some(condition), &ctx, now);
-        holds.map_err(|error| Reason::RuleFailed.because(format!("{path}: {error}")))
-    };
-
-    if account.person.has_too_many_groups() {
-        let cause = "the token only points to the person's groups; set a group filter at the provider, such as \"groups assigned to the application\", as SCIM isn't supported yet";
-        return Err(Reason::TooManyGroups.because(cause));
-    }
+    account.check_groups_are_whole()?;
     if account.person.fails_email_check() {
         return Err(Reason::EmailUnverified.because(format!("`checkEmailVerified` refuses {account}")));
     }
-    if let Some(admission) = &spec.admission
-        && !holds("admission", admission)?
-    {
-        return Err(Reason::NotAdmitted.because(format!("`admission` doesn't hold for {account}")));
-    }
-    let mut groups = BTreeSet::new();
-    for (index, rule) in spec.group_rules.iter().enumerate() {
-        let is_member = match &rule.r#type {
-            Some(group_rule::Type::From(group)) => account.person.is_in(group),
-            Some(group_rule::Type::Condition(condition)) => holds(&format!("groupRules[{index}]"), condition)?,
-            None => false,
-        };
-        groups.extend(is_member.then(|| rule.group.clone()));
-    }
+    account.check_admission(inner, plan)?;
+    let groups = account.groups(inner, plan)?;
 
     let (found, origin) = account.find(plan)?;
     let mut user = match found.as_ref().map(|stored| &stored.object) {
@@ -123,7 +101,7 @@ pub(super) fn admit(
     links.push(Link {
         identity_provider_ref: Some(lasting_reference(&stored.object)),
         subject: subject.to_owned(),
-        groups: groups.into_iter().collect(),
+        groups,
         checked_at: Some(now.timestamp()),
         issuer: issuer.to_owned(),
         origin: origin.into(),
@@ -135,10 +113,10 @@ pub(super) fn admit(
     add_groups(plan.state(), &mut user);
 
     let levels = spec.aal_rules.iter().map(|rule| (rule.condition.as_ref(), false));
-    let level = rules.first::<login_context::Assertion>(levels, &ctx, now);
+    let level = rules.first::<login_context::Assertion>(levels, &account.ctx, now);
     let details = info::IdentityProvider {
         identity_provider_ref: Some(lasting_reference(&stored.object)),
-        r#type: provider.status.as_ref().map_or(0, |status| status.r#type),
+        r#type: account.r#type,
         identifier: account.person.identifier().unwrap_or_else(|| subject.to_owned()),
         email: account.verified_address().unwrap_or_default(),
         ..Default::default()
@@ -155,7 +133,7 @@ pub(super) fn admit(
             ("user", Value::from_generated(&user)),
             ("identityProvider", Value::from_object(&stored.object)),
             ("authenticationInfo", Value::from_generated(&info)),
-            ("assertionMap", assertion_map),
+            ("assertionMap", account.assertion_map.clone()),
         ]);
         let denies = |index: usize| last[index].effect() != Effect::Allow;
         let conditions = last.iter().enumerate().map(|(index, rule)| (rule.condition.as_ref(), denies(index)));
@@ -165,6 +143,33 @@ pub(super) fn admit(
         }
     }
     Ok(Admitted { user, is_new: found.is_none(), info })
+}
+
+/// Judges the claims of a recheck, and replaces the Groups in the User's link. `NotAdmitted` ends the log-in.
+pub(super) fn readmit(
+    inner: &Inner,
+    plan: &mut Plan,
+    provider: &Provider,
+    user_uid: &str,
+    claims: &Claims,
+) -> Result<(), Refusal> {
+    let present = |kind, uid: &str| plan.state().get(kind, uid).cloned();
+    let both = present(Kind::IdentityProvider, provider.stored.object.uid()).zip(present(Kind::User, user_uid));
+    // UserInfo was asked, or not, for the rules of that version.
+    let both = both.filter(|(stored, _)| stored.object.resource_version() == provider.stored.object.resource_version());
+    let (stored, before) = both.ok_or_else(|| Reason::Expired.because("the provider or User was changed meanwhile"))?;
+    let account = Account::new(&stored, provider.issuer(), claims)?;
+    account.check_groups_are_whole()?;
+    account.check_admission(inner, plan).map_err(|refusal| Reason::NotAdmitted.because(refusal.cause))?;
+    let groups = account.groups(inner, plan)?;
+    let mut user = User::try_from(before.object.clone()).unwrap_or_default();
+    let mut links = user.status.iter_mut().flat_map(|status| &mut status.links);
+    let link = links.find(|link| account.is_of_provider(link) && link.subject == account.subject);
+    if let Some(link) = link.filter(|link| link.groups != groups) {
+        (link.groups, link.checked_at) = (groups, Some(plan.now().timestamp()));
+        plan.edit(&before, user);
+    }
+    Ok(())
 }
 
 impl std::fmt::Display for Account<'_> {
@@ -185,13 +190,73 @@ fn with_address<'p>(plan: &'p Plan, address: &str) -> Option<(&'p Arc<Stored>, &
     users(plan).find(|(_, user)| user.spec.as_ref().is_some_and(|spec| spec.email == address))
 }
 
-impl Account<'_> {
+impl<'a> Account<'a> {
+    fn new(stored: &'a Stored, issuer: &'a str, claims: &'a Claims) -> Result<Self, Refusal> {
+        let changed = || Reason::Expired.because("the provider was changed meanwhile");
+        let Object::IdentityProvider(provider) = &stored.object else { return Err(changed()) };
+        let spec = provider.spec.as_ref().filter(|spec| login::issuer(spec) == issuer).ok_or_else(changed)?;
+        let person = Person { spec, claims };
+        let json = serde_json::Value::Object(person.assertion_map());
+        let assertion_map = Value::from_json(&json);
+        Ok(Self {
+            subject: person.text("sub").unwrap_or_default(),
+            provider: stored.object.name(),
+            r#type: provider.status.as_ref().map_or(0, |status| status.r#type),
+            ctx: Value::map([("assertionMap", assertion_map.clone()), ("assertion", Value::string(json.to_string()))]),
+            person,
+            issuer,
+            assertion_map,
+        })
+    }
+
+    fn holds(&self, inner: &Inner, plan: &Plan, path: &str, condition: &Condition) -> Result<bool, Refusal> {
+        let holds = inner.login.rules.holds::<login_context::Assertion>(Some(condition), &self.ctx, plan.now());
+        holds.map_err(|error| Reason::RuleFailed.because(format!("{path}: {error}")))
+    }
+
+    fn check_groups_are_whole(&self) -> Result<(), Refusal> {
+        if self.person.has_too_many_groups() {
+            let cause = "the token only points to the person's groups; set a group filter at the provider, such as \"groups assigned to the application\", as SCIM isn't supported yet";
+            return Err(Reason::TooManyGroups.because(cause));
+        }
+        Ok(())
+    }
+
+    fn check_admission(&self, inner: &Inner, plan: &Plan) -> Result<(), Refusal> {
+        match &self.person.spec.admission {
+            Some(admission) if !self.holds(inner, plan, "admission", admission)? => {
+                Err(Reason::NotAdmitted.because(format!("`admission` doesn't hold for {self}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Those that `groupRules` give, sorted.
+    fn groups(&self, inner: &Inner, plan: &Plan) -> Result<Vec<String>, Refusal> {
+        let mut groups = BTreeSet::new();
+        for (index, rule) in self.person.spec.group_rules.iter().enumerate() {
+            let is_member = match &rule.r#type {
+                Some(group_rule::Type::From(group)) => self.person.is_in(group),
+                Some(group_rule::Type::Condition(condition)) => {
+                    self.holds(inner, plan, &format!("groupRules[{index}]"), condition)?
+                }
+                None => false,
+            };
+            groups.extend(is_member.then(|| rule.group.clone()));
+        }
+        Ok(groups.into_iter().collect())
+    }
+
+    fn is_of_provider(&self, link: &Link) -> bool {
+        login::provider_of(link) == self.provider && link.issuer == self.issuer
+    }
+
     fn verified_address(&self) -> Option<String> {
         self.person.address().filter(|address| address.is_verified).map(|address| address.text)
     }
 
     fn link_of<'u>(&self, user: &'u User) -> Option<&'u Link> {
-        login::links(user).iter().find(|link| login::provider_of(link) == self.provider && link.issuer == self.issuer)
+        login::links(user).iter().find(|link| self.is_of_provider(link))
     }
 
     /// The User, and what led to it; none if one is to be made.

@@ -2,27 +2,34 @@
 
 use std::sync::Arc;
 
-use octelium_actors::login::offered;
+use octelium_actors::login::{login_key, offered};
 use octelium_api::{Kind, control::TrialResult, core::session::status::Proof};
 use octelium_consensus::{State, Stored};
 use octelium_login::{
     claims::Person,
     github::Github,
     jwt::{self, Claims, JwtError},
-    oauth::{self, ProviderError},
+    oauth::{self, Grant, ProviderError, Tokens},
 };
 use octelium_tokens::browser::{derive, random};
 use prost_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Browser, Callback, LoggedIn, Logins, Reason, Refusal, check::Trial, people, providers::Provider, spent::Once,
+    Browser, Callback, LoggedIn, Logins, Reason, Refusal,
+    check::Trial,
+    people,
+    providers::{Discovered, Provider},
+    record::{self, Record},
+    spent::Once,
 };
 use crate::plan::{Actor, lasting_reference};
 
 const STATE_SECONDS: i64 = 15 * 60;
 const CODE_BYTES_MAX: usize = 8192;
-const UNDATED: &str = "the provider sent no `auth_time`; unless it does for `max_age`, only a second factor meets `maxAge`";
+const UNCHECKED: &str = "the provider sent no refresh token, so this log-in would never be rechecked";
+const UNDATED: &str =
+    "the provider sent no `auth_time`; unless it does for `max_age`, only a second factor meets `maxAge`";
 
 /// How a log-in at a provider begins.
 pub struct Begin<'a> {
@@ -71,8 +78,7 @@ pub enum Finished {
 /// What a provider has vouched for.
 struct Vouched {
     claims: Claims,
-    /// Empty for GitHub.
-    id_token: String,
+    tokens: Tokens,
     /// When the person proved it there, if the provider tells.
     at_unix: Option<i64>,
 }
@@ -91,6 +97,24 @@ impl Attempt {
         let stored = state.get(Kind::IdentityProvider, &self.provider_uid);
         let stored = stored.filter(|stored| self.trial.is_some() || offered(stored).is_some());
         stored.ok_or_else(|| Reason::NotOffered.because("the provider is disabled, locked or deleted"))
+    }
+}
+
+impl Provider {
+    /// Verifies a token, once more with newer keys if the known ones don't fit.
+    pub(super) async fn verified<T>(
+        &self,
+        verify: impl Fn(&Discovered) -> Result<T, JwtError>,
+    ) -> Result<T, ProviderError> {
+        let known = self.discovered().await?;
+        let mut verified = verify(&known);
+        // Without a `kid`, a new key shows as a wrong signature.
+        if matches!(verified, Err(JwtError::UnknownKey(_) | JwtError::Signature))
+            && let Some(newer) = self.rediscovered().await
+        {
+            verified = verify(&newer);
+        }
+        Ok(verified?)
     }
 }
 
@@ -166,12 +190,15 @@ impl Logins {
             let at = vouched.at_unix.map(|seconds| Timestamp { seconds, nanos: 0 });
             let vouched_at = at.is_none().then(|| plan.now().timestamp());
             let by = Some(lasting_reference(&stored.object));
-            let proof = Proof { identity_provider_ref: by, aal: admitted.info.aal, aal_at: at, at, vouched_at, issuer: provider.issuer().to_owned(), ..Proof::default() };
-            let id = self.open_session(plan, browser, &admitted.user, &admitted.info, &proof, true)?;
-            if provider.oidc().is_some_and(|oidc| oidc.log_out_at_provider) {
-                plan.set_secret(&id, vouched.id_token.clone().into_bytes());
-            }
-            Ok(id)
+            let (user_uid, issuer) = (admitted.user.metadata.as_ref().map_or("", |it| &it.uid), provider.issuer());
+            let login_id = record::id(user_uid, issuer, &vouched.claims, &browser.id);
+            let name = login_key(stored.object.uid(), &login_id);
+            let earlier = Record::read(&self.0, plan.state(), &name).unwrap_or_default();
+            let record = earlier.renewed(&provider, &vouched.claims, &vouched.tokens, plan.now().unix());
+            record.write(&self.0, plan, &name);
+            let (aal, issuer) = (admitted.info.aal, issuer.to_owned());
+            let proof = Proof { identity_provider_ref: by, aal, aal_at: at, at, login_id, issuer, vouched_at };
+            self.open_session(plan, browser, &admitted.user, &admitted.info, &proof, true)
         });
         Ok(Finished::LoggedIn(self.logged_in(&done.await?.value)?))
     }
@@ -183,26 +210,21 @@ impl Logins {
         response: &ProviderResponse<'_>,
     ) -> Result<Vouched, Refusal> {
         let code = response.code.filter(|code| code.len() <= CODE_BYTES_MAX);
-        let code =
-            (code.ok_or_else(|| Reason::Invalid.because("the callback has no code"))?, &*attempt.derived("verifier"));
-        let client = provider.client();
+        let code = code.ok_or_else(|| Reason::Invalid.because("the callback has no code"))?;
+        let (verifier, nonce) = (attempt.derived("verifier"), attempt.derived("nonce"));
+        let (grant, client) = (Grant::Code { code, verifier: &verifier }, provider.client());
         if provider.oidc().is_none() {
             let github = Github(provider.issuer());
-            let claims = github.claims(&client, &github.redeem(&client, code).await?.access).await?;
-            return Ok(Vouched { claims, id_token: String::new(), at_unix: None });
+            let tokens = github.redeem(&client, grant).await?;
+            let claims = github.claims(&client, &tokens.access).await?;
+            return Ok(Vouched { claims, tokens, at_unix: None });
         }
         let known = provider.discovered().await?;
         known.metadata.check_issuer(response.issuer)?;
-        let tokens = known.metadata.redeem(&client, code).await?;
-        let (expected, now) = ((client.id, &*attempt.derived("nonce")), self.now_unix());
-        let mut verified = known.metadata.verify(&known.keys, &tokens.id, expected, now);
-        // Without a `kid`, a new key shows as a wrong signature.
-        if matches!(verified, Err(JwtError::UnknownKey(_) | JwtError::Signature))
-            && let Some(newer) = provider.rediscovered().await
-        {
-            verified = newer.metadata.verify(&newer.keys, &tokens.id, expected, now);
-        }
-        let mut claims = verified.map_err(ProviderError::from)?;
+        let tokens = known.metadata.redeem(&client, grant).await?;
+        let (expected, now) = ((client.id, Some(nonce.as_str())), self.now_unix());
+        let mut claims =
+            provider.verified(|known| known.metadata.verify(&known.keys, &tokens.id, expected, now)).await?;
         let at_unix = jwt::time(&claims, "auth_time").map_err(ProviderError::from)?.map(|at| at.min(now));
         let began_unix = attempt.expires_unix - STATE_SECONDS;
         let at_unix = match at_unix.zip(attempt.age_max) {
@@ -216,13 +238,15 @@ impl Logins {
         if (Person { spec: &provider.spec, claims: &claims }).needs_user_info() {
             known.metadata.add_user_info(client.http, &tokens.access, &mut claims).await?;
         }
-        Ok(Vouched { claims, id_token: tokens.id, at_unix })
+        Ok(Vouched { claims, tokens, at_unix })
     }
 
     /// Plans the log-in, and proposes nothing.
     fn try_out(&self, vouched: Result<(Vouched, Provider), Refusal>) -> TrialResult {
         let mut result = TrialResult::default();
-        let admitted = vouched.and_then(|(Vouched { claims, at_unix, .. }, provider)| {
+        let admitted = vouched.and_then(|(Vouched { claims, tokens, at_unix }, provider)| {
+            let is_checked = Record::default().renewed(&provider, &claims, &tokens, 0).can_be_rechecked();
+            result.warnings.extend((!is_checked).then(|| UNCHECKED.to_owned()));
             result.warnings.extend(at_unix.is_none().then(|| UNDATED.to_owned()));
             result.claims = serde_json::to_string(&claims).unwrap_or_default();
             people::admit(

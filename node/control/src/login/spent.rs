@@ -6,7 +6,7 @@
 use octelium_consensus::{State, Write};
 use octelium_tokens::browser::derive;
 
-use super::{OPERATION, Reason, Refusal, device_code};
+use super::{OPERATION, Reason, Refusal, device_code, record, rounds};
 use crate::{
     Inner,
     plan::{Actor, Plan},
@@ -47,7 +47,7 @@ impl Once<'_> {
     }
 }
 
-/// Forgets what has expired, device codes too.
+/// Forgets what has expired, with device codes and the log-ins that no Session needs.
 pub(crate) async fn sweep(inner: &Inner) -> Result<(), Rejection> {
     let actor = Actor { operation: OPERATION.to_owned(), ..Actor::default() };
     while inner.store.state().key_names(super::KEY_PREFIX).next().is_some() {
@@ -58,6 +58,8 @@ pub(crate) async fn sweep(inner: &Inner) -> Result<(), Rejection> {
             let is_all = over.len() < AT_ONCE_MAX;
             over.into_iter().for_each(|name| plan.key(Write::DeleteKey { name }));
             device_code::sweep(inner, plan);
+            record::sweep(plan);
+            rounds::sweep(plan);
             Ok::<_, Rejection>(is_all)
         });
         if done.await?.value {
