@@ -8,6 +8,7 @@ mod factors;
 mod handshake;
 mod identity_token;
 mod isolation;
+mod leaving;
 mod parsers;
 mod providers;
 mod sessions;

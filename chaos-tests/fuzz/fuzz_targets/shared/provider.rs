@@ -8,6 +8,7 @@ use octelium_api::core::identity_provider::{Spec, spec::Type};
 use octelium_login::{
     claims::Person,
     jwt::{Claims, Expected, Keys, SKEW_SECONDS},
+    logout::{AGE_SECONDS_MAX, EVENT, Logout},
     oidc::Metadata,
 };
 use serde_json::{Value, json};
@@ -27,7 +28,7 @@ static KEYS: LazyLock<Keys> = LazyLock::new(|| {
 });
 static GENUINE: LazyLock<String> = LazyLock::new(|| signed(HEADER, CLAIMS));
 
-/// Reads the bytes as a token, as each of its signed parts, as a JWKS and as a discovery document.
+/// Reads the bytes as a token, as each of its signed parts, as a log-out's claims, as a JWKS and as a discovery document.
 pub fn all(bytes: &[u8]) {
     let read = || -> Value {
         serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).expect("only JSON is accepted")
@@ -39,6 +40,10 @@ pub fn all(bytes: &[u8]) {
     }
     if let Ok(claims) = KEYS.verify(&signed(HEADER, bytes), &EXPECTED) {
         check_claims(&claims, &read());
+    }
+    assert!(Logout::verify(&KEYS, &GENUINE, &EXPECTED).is_err(), "an ID token is no log-out");
+    if let Ok(logout) = Logout::verify(&KEYS, &signed(HEADER, bytes), &EXPECTED) {
+        check_logout(&logout, &read());
     }
     if let Ok(keys) = Keys::parse(bytes) {
         assert!((1..=100).contains(&keys.count()));
@@ -82,4 +87,13 @@ fn check_claims(claims: &Claims, read: &Value) {
     }
     assert!(person.identifier().is_none() || is_verified, "only a verified address identifies anyone");
     assert!(!person.is_in("staff") || read["groups"].to_string().contains("\"staff\""));
+}
+
+fn check_logout(logout: &Logout, read: &Value) {
+    assert!(read["iss"] == EXPECTED.issuer && read["events"][EVENT].is_object() && read.get("nonce").is_none());
+    assert!(logout.subject.is_some() || logout.session.is_some());
+    for (found, claim) in [(&logout.subject, "sub"), (&logout.session, "sid"), (&Some(logout.id.clone()), "jti")] {
+        assert_eq!(found.as_deref().map(Value::from).as_ref(), read.get(claim));
+    }
+    assert!((-SKEW_SECONDS..=AGE_SECONDS_MAX).contains(&(EXPECTED.now_unix - logout.issued_unix)));
 }

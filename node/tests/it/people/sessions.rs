@@ -2,6 +2,7 @@
 
 use octelium_api::{
     control::{GetClusterRequest, SetLockRequest, WaitForIndexRequest, node::Role},
+    core::credential_token,
     meta::ObjectReference,
 };
 use octelium_tokens::browser::{HOST_COOKIE, LOGIN_COOKIE};
@@ -12,7 +13,7 @@ use super::support::{
     browser::Browser,
     manifests, parameter, person,
     provider::{self, Provider},
-    sessions_of, web, who,
+    sessions_of, sockets, web, who,
 };
 use crate::{
     nodes::{Member, clocks::has_faketime, three, voters},
@@ -21,7 +22,7 @@ use crate::{
         http::get,
         manifest::{only, resource, rule},
         until,
-        upstream::{Reply, Upstream},
+        upstream::Reply,
     },
 };
 
@@ -30,9 +31,7 @@ use crate::{
 async fn a_log_out_ends_the_session_on_all_hosts_and_polling_stores_nothing() {
     const CHAT: &str = "https://chat.other.test";
     let office = Office::start().await;
-    let switch = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
-        Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n";
-    let sockets = Upstream::start(move |_| Reply::Bytes(switch.into())).await;
+    let sockets = sockets().await;
     office.cluster.api.apply(&[web("chat", &sockets, json!({ "hostnames": ["chat.other.test"] }))]).await;
     office.configure(json!({ "oidc": { "logOutAtProvider": true } })).await;
     let (browser, elsewhere) = (office.logged_in("alice").await, office.logged_in("alice").await);
@@ -109,8 +108,10 @@ async fn another_issuer_stops_the_sessions_and_groups_of_the_former() {
     let for_staff = only(&[rule("ALLOW", r#""staff" in ctx.user.spec.groups"#)]);
     office.cluster.api.apply(&[web("wiki", &office.upstream, for_staff)]).await;
     let browser = office.logged_in("alice").await;
-    let spec = json!({ "type": "HUMAN", "email": "alice@example.com" });
-    let own = get("wiki", "/").token(&office.cluster.api.caller_of("alice", spec).await);
+    let api = &office.cluster.api;
+    api.apply(&[resource("Credential", "own", json!({ "type": "AUTH_TOKEN", "user": "alice" }))]).await;
+    let credential_token::Type::AuthenticationToken(token) = api.generate("own").await else { panic!("another type") };
+    let own = get("wiki", "/").token(&api.try_log_in(&token.authentication_token, &[]).await.unwrap().access_token);
     assert_eq!(office.cluster.call(&own).await.status, 200);
 
     office.configure(json!({ "oidc": { "issuerURL": other.url } })).await;

@@ -22,7 +22,7 @@ use crate::support::{
     api::{Api, by_name},
     cluster::Cluster,
     manifest::{merge, resource, secret, service},
-    upstream::{Upstream, answer},
+    upstream::{Reply, Upstream, answer},
 };
 
 pub const PORTAL: &str = "https://octelium.test";
@@ -43,6 +43,13 @@ pub fn person(name: &str) -> Value {
 /// An upstream that answers everything with `hello`.
 pub async fn application() -> Upstream {
     Upstream::start(|_| answer("200 OK", &[("Content-Type", "text/plain")], "hello")).await
+}
+
+/// An upstream that accepts every WebSocket, and keeps it open.
+pub async fn sockets() -> Upstream {
+    let switch = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+        Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n";
+    Upstream::start(move |_| Reply::Bytes(switch.into())).await
 }
 
 /// A public WEB Service for everybody who is logged in; `more` is laid over its spec.
@@ -101,9 +108,22 @@ pub async fn approved_client(api: &Api, browser: &Browser, scopes: Vec<String>) 
     let back = browser.post(PORTAL, url.as_str(), &format!("csrf={}&answer=approve", fields[0].1)).await;
     let bytes = URL_SAFE_NO_PAD.decode(parameter(back.next().unwrap().as_str(), "octelium_response")).unwrap();
     let authentication_token = ClientLoginResponse::decode(&*bytes).unwrap().authentication_token;
-    let log_in =
-        AuthenticateWithAuthenticationTokenRequest { authentication_token, scopes, code_verifier, ..Default::default() };
+    let log_in = AuthenticateWithAuthenticationTokenRequest {
+        authentication_token,
+        scopes,
+        code_verifier,
+        ..Default::default()
+    };
     api.auth().authenticate_with_authentication_token(log_in).await.unwrap().into_inner()
+}
+
+/// The form that redeems a device code which the browser approves.
+pub async fn approved_device(browser: &Browser) -> String {
+    let begun = browser.post(PORTAL, &format!("{PORTAL}/oauth2/device"), "client_id=any").await.json();
+    let answer = [("code", begun["user_code"].as_str().unwrap()), ("answer", "approve")];
+    browser.submit(&browser.open(&format!("{PORTAL}/device")).await, "/device", &answer).await;
+    let code = begun["device_code"].as_str().unwrap();
+    format!("grant_type=urn:ietf:params:oauth:grant-type:device_code&device_code={code}")
 }
 
 /// A parameter of a URL's query.

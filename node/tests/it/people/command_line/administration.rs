@@ -25,6 +25,13 @@ async fn a_check_finds_a_wrong_secret_issuer_or_clock() {
     let Some(root) = shell(&office.cluster).await else { return };
     let all_well = ["discovery ok", "keys ok", "clock ok", "client secret ok", "URI: https://octelium.test/callback"];
     says(&root.run(&CHECK).await, 0, &all_well);
+    office.logged_in("alice").await;
+    says(&root.run(&CHECK).await, 0, &["rechecks ok every 900 s", "logout URI: https://octelium.test/logout/company"]);
+    office.provider.script().tokens = json!({ "refresh_token": null });
+    office.logged_in("bob").await;
+    says(&root.run(&CHECK).await, 0, &["rechecks warning 1 of 2 log-ins have no refresh token"]);
+    office.provider.script().discovery = json!({ "grant_types_supported": ["authorization_code"] });
+    says(&root.run(&CHECK).await, 0, &["rechecks warning nothing can be rechecked"]);
 
     office.cluster.api.apply(&[secret(SECRET_NAME, "mistyped")]).await;
     let wrong = root.run(&CHECK).await;

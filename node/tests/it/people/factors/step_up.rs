@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{
     App, Browser, DOMAIN, Office, PORTAL, VERIFY, WIKI, assert_arrived, person, portal, since_an_hour, type_code, web,
 };
+use crate::people::support::approved_device;
 
 async fn status(browser: &Browser, url: &str) -> u16 {
     browser.fetch(url, "GET", url).await.status
@@ -37,14 +38,10 @@ async fn a_cookie_from_before_a_step_up_gains_nothing_from_it() {
 
     // A higher level. The thief has approved a device code before.
     let thief = browser.at(&node);
-    let begun = thief.post(PORTAL, &format!("{PORTAL}/oauth2/device"), "client_id=any").await.json();
-    let answer = [("code", begun["user_code"].as_str().unwrap()), ("answer", "approve")];
-    thief.submit(&portal(&thief, "/device").await, "/device", &answer).await;
+    let poll = approved_device(&thief).await;
     let (app, _) = App::add(&browser).await;
     assert_eq!([status(&thief, WIKI).await, status(&thief, &fresh).await], [401, 401]);
     assert!(!is_at_portal(&thief).await);
-    let code = begun["device_code"].as_str().unwrap();
-    let poll = format!("grant_type=urn:ietf:params:oauth:grant-type:device_code&device_code={code}");
     assert_eq!(thief.post(PORTAL, &format!("{PORTAL}/oauth2/token"), &poll).await.json()["error"], "access_denied");
     let asked = office.provider.requests("/authorize").len();
     for url in [WIKI, &fresh] {
@@ -71,7 +68,7 @@ async fn a_log_in_without_a_time_does_not_meet_max_age() {
 
     // Some providers tell it only when they are asked with `max_age`.
     office.provider.script().id_token = json!({});
-    assert_arrived(&browser.click(&refused, "Try again").await);
+    assert_arrived(&browser.log_in(refused.link("Try again").as_str()).await);
 
     // Such a log-in still adds a first factor, which has a time.
     office.provider.script().id_token = json!({ "auth_time": null });

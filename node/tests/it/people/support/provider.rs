@@ -29,6 +29,7 @@ use crate::support::{
 pub const CLIENT: &str = "gateway";
 pub const SECRET: &str = "dummy-client-secret";
 pub const SECRET_NAME: &str = "company-sso";
+pub const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 /// It signs the certificates of all providers.
 pub static AUTHORITY: LazyLock<Authority> = LazyLock::new(Authority::new);
 
@@ -45,6 +46,14 @@ pub struct Script {
     pub discovery: Value,
     pub id_token: Value,
     pub user_info: Value,
+    /// Laid over the token endpoint's response.
+    pub tokens: Value,
+    /// What has become of people since their log-in, by `sub` or GitHub's `login`. `null`: they are disabled.
+    pub accounts: HashMap<String, Value>,
+    /// The `sub` of each refresh that it has granted.
+    pub refreshed: Vec<String>,
+    /// How many refresh tokens it was shown a second time. It rotates them, and that revokes the newest one too.
+    pub reuses: usize,
     /// By how many seconds its clock is ahead.
     pub ahead: i64,
     /// All are published, and the last one signs.
@@ -76,6 +85,10 @@ impl Provider {
             discovery: json!({}),
             id_token: json!({}),
             user_info: json!({}),
+            tokens: json!({}),
+            accounts: HashMap::new(),
+            refreshed: Vec::new(),
+            reuses: 0,
             ahead: 0,
             keys: vec![Key::new("first", "ES256")],
             other_keys: Vec::new(),
@@ -150,7 +163,7 @@ impl Script {
             return reply;
         }
         let code = seen.header("authorization").and_then(|value| value.strip_prefix("Bearer token-"));
-        let owner = code.and_then(|code| self.grants.get(code)).map(|(_, person)| person.clone());
+        let owner = code.and_then(|code| self.grants.get(code)).and_then(|(_, person)| self.present(person));
         match (path, owner) {
             ("/.well-known/openid-configuration", _) => self.discovery(),
             ("/jwks", _) => {
@@ -161,7 +174,11 @@ impl Script {
             ("/token", _) => match self.redeem(seen) {
                 Ok((code, nonce, person)) => {
                     let id_token = self.id_token(nonce, person);
-                    document("200 OK", &json!({ "access_token": format!("token-{code}"), "id_token": id_token }))
+                    let refresh = format!("refresh-{}.{code}", self.refreshed.len());
+                    self.grants.get_mut(&code).unwrap().0.insert("refresh".to_owned(), refresh.clone());
+                    let access = format!("token-{code}");
+                    let tokens = json!({ "access_token": access, "id_token": id_token, "refresh_token": refresh });
+                    document("200 OK", &patched(tokens, &self.tokens))
                 }
                 Err("invalid_client") => document("401 Unauthorized", &json!({ "error": "invalid_client" })),
                 Err(error) => document("400 Bad Request", &json!({ "error": error })),
@@ -170,6 +187,7 @@ impl Script {
             ("/logout", _) => answer("200 OK", &[], "logged out at the provider"),
             ("/userinfo", Some(person)) => document("200 OK", &patched(person, &self.user_info)),
             (_, Some(person)) => github::api(path, &query, &person),
+            (_, None) if code.is_some() => answer("401 Unauthorized", &[], ""),
             _ => answer("404 Not Found", &[], ""),
         }
     }
@@ -205,6 +223,9 @@ impl Script {
         if seen.header("authorization") != Some(basic.as_str()) && !is_in_form {
             return Err("invalid_client");
         }
+        if field("grant_type") == "refresh_token" {
+            return self.refresh(field("refresh_token"));
+        }
         let (request, person) = self.grants.get_mut(field("code")).ok_or("invalid_grant")?;
         let challenge = encode(digest::digest(&digest::SHA256, field("code_verifier").as_bytes()));
         let is_replay = request.insert("spent".to_owned(), String::new()).is_some() && !self.forgives_replays;
@@ -212,6 +233,32 @@ impl Script {
             return Err("invalid_grant");
         }
         Ok((field("code").to_owned(), request.get("nonce").cloned(), person.clone()))
+    }
+
+    fn refresh(&mut self, token: &str) -> Result<(String, Option<String>, Value), &'static str> {
+        let (_, code) = token.split_once('.').ok_or("invalid_grant")?;
+        let (request, person) = self.grants.get_mut(code).ok_or("invalid_grant")?;
+        let (newest, person) = (request.remove("refresh"), person.clone());
+        if newest.as_deref() != Some(token) {
+            self.reuses += 1;
+            return Err("invalid_grant");
+        }
+        let person = self.present(&person).ok_or("invalid_grant")?;
+        self.refreshed.push(person["sub"].as_str().unwrap().to_owned());
+        Ok((code.to_owned(), None, person))
+    }
+
+    fn present(&self, person: &Value) -> Option<Value> {
+        let name = person["sub"].as_str().or(person["login"].as_str()).unwrap_or_default();
+        Some(self.accounts.get(name).unwrap_or(person).clone()).filter(|person| !person.is_null())
+    }
+
+    /// A token for a back-channel log-out; `more` is laid over its claims.
+    pub fn logout_token(&self, more: &Value) -> String {
+        let (now, key) = (self.now(), self.keys.last().unwrap());
+        let (id, events) = (octelium_tokens::browser::random(), json!({ LOGOUT_EVENT: {} }));
+        let own = json!({ "iss": self.url, "aud": CLIENT, "iat": now, "exp": now + 120, "jti": id, "events": events });
+        key.token(&key.id, &patched(own, more).to_string())
     }
 
     fn id_token(&self, nonce: Option<String>, person: Value) -> String {
