@@ -27,6 +27,7 @@ mod lock;
 pub mod lockout;
 pub mod login;
 mod models;
+mod new_user;
 pub mod nodes;
 pub mod oauth2;
 pub mod owned;
@@ -37,6 +38,7 @@ mod rate_limits;
 mod rejection;
 mod rescue;
 mod rotation;
+pub mod scim;
 mod serve;
 mod store;
 pub mod sweep;
@@ -125,6 +127,7 @@ pub(crate) struct Inner {
     linter: OnceLock<Arc<dyn lint::Linter>>,
     certificates: OnceLock<certificates::Lister>,
     login: login::Memory,
+    scim_calls: scim::Calls,
 }
 
 type Answerer = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
@@ -198,6 +201,7 @@ impl Control {
                 linter: OnceLock::new(),
                 certificates: OnceLock::new(),
                 login: login::Memory::default(),
+                scim_calls: scim::Calls::default(),
             }),
         }
     }

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tracing::{Instrument, info_span};
 
-use super::{front, portal};
+use super::{front, portal, scim};
 use crate::{certificates::is_api_host, telemetry::own};
 
 /// The largest form that is read.
@@ -98,6 +98,9 @@ impl ControlEndpoints {
         }
         let is_of_domain = exchange.request.host == *routes.domain;
         let Some(endpoint) = Endpoint::at(exchange.request.path(), routes).filter(|_| is_of_domain) else {
+            if is_of_domain && exchange.request.path().starts_with(octelium_control::scim::PREFIX) {
+                return Box::pin(scim::answer(self, proxy, exchange)).await;
+            }
             if is_of_domain {
                 return Box::pin(portal::answer(self, proxy, exchange)).await;
             }
