@@ -5,6 +5,8 @@ mod browser;
 #[cfg(feature = "passkeys")]
 #[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/factors.rs"]
 mod factors;
+#[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/oauth_client.rs"]
+mod oauth_client;
 #[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/provider.rs"]
 mod provider;
 
@@ -44,6 +46,11 @@ fn check(target: &str, properties: fn(&[u8])) {
 #[test]
 fn only_a_providers_valid_word_is_accepted() {
     check("provider", provider::all);
+}
+
+#[test]
+fn an_oauth_client_is_what_the_consent_page_shows() {
+    check("oauth_client", oauth_client::all);
 }
 
 #[test]
