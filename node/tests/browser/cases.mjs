@@ -1,4 +1,4 @@
-// What people do in a real browser. `it/people/chromium.rs` runs this. By hand, after `.ci/tools/browser`:
+// What people do in a real browser. `it/people/chromium.rs` runs this. By hand, after `.ci/tools/browser` and `.ci/tools/mcp`:
 //
 //   target/debug/octelium-node start --domain octelium.test --data-dir NEW --listen https://127.0.0.1:8443 &
 //   target/tools/browser/node/bin/node node/tests/browser/cases.mjs target/debug/octeliumctl NEW 127.0.0.1:8443
@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import { createPrivateKey } from "node:crypto";
 import { test } from "node:test";
 
+import { UnauthorizedError, ide, mcpServer } from "./mcp.mjs";
 import { DOMAIN, PORTAL, SECRET, addAuthenticator, application, apply, ctl, launch, logInCommandLine, provider, resource } from "./setup.mjs";
 
 const [WIKI, PAYROLL, BLOG] = ["wiki", "payroll", "blog"].map((name) => `https://${name}.${DOMAIN}`);
@@ -37,6 +38,7 @@ const [browser] = await Promise.all([
       groupRules: [{ group: "staff", from: "/staff" }],
     }),
     web("wiki", allowing("staff")),
+    web("docs", { mode: "MCP", config: { upstream: { url: await mcpServer() } }, ...allowing("staff") }),
     web("payroll", allowing("finance")),
     web("blog", { isAnonymous: true }),
   ),
@@ -134,6 +136,36 @@ await inBrowser("a person logs in, is denied, adds a passkey, logs out and shows
   await page.setContent(`<form method="post" action="${WIKI}/delete"><button>Win a prize</button></form>`);
   const [forged] = await Promise.all([page.waitForResponse(`${WIKI}/delete`), click(page, "Win a prize")]);
   assert.equal(forged.headers()["x-octelium-error"], "ORIGIN_DENIED");
+});
+
+await inBrowser("the MCP SDK needs only the URL, refreshes its token, and asks again once the portal has ended it", async (page) => {
+  const client = await ide("<i>Test</i> IDE", `https://docs.${DOMAIN}/mcp`);
+  await assert.rejects(client.call("token"), UnauthorizedError);
+  await page.goto(client.kept.open, { waitUntil: "commit" });
+  await signInAtProvider(page, "carol");
+  await sees(page, "Let this program act as you?");
+  const shown = await page.locator("#client, #redirect, #service, #person").allTextContents();
+  assert.deepEqual(shown, ["<i>Test</i> IDE", "localhost", `docs.${DOMAIN}`, "carol@example.com"]);
+  await click(page, "Approve");
+  await sees(page, "Back in the IDE");
+  await client.finish(page.url());
+  assert.equal(await client.call("token"), "none");
+  assert.match(await ctl("get", "session", "--user", "carol"), /OAuth: <i>Test<\/i> IDE/);
+
+  const first = client.kept.tokens.refresh_token;
+  client.kept.tokens.access_token = "expired";
+  assert.equal(await client.call("token"), "none");
+  assert.notEqual(client.kept.tokens.refresh_token, first);
+
+  await page.goto(`${PORTAL}/sessions`);
+  const row = page.locator("li", { hasText: "<i>Test</i> IDE" });
+  await row.getByRole("button").click();
+  await row.waitFor({ state: "detached" });
+  await assert.rejects(client.call("token"), UnauthorizedError);
+  await page.goto(client.kept.open);
+  await click(page, "Deny");
+  await sees(page, "Back in the IDE");
+  assert.equal(new URL(page.url()).searchParams.get("error"), "access_denied");
 });
 
 await apply(settings(true));

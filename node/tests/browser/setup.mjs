@@ -10,6 +10,7 @@ import { createRequire } from "node:module";
 import os from "node:os";
 import path from "node:path";
 import { createInterface } from "node:readline";
+import { Readable } from "node:stream";
 import { promisify } from "node:util";
 
 const require = createRequire(new URL("../../../target/tools/browser/tests/", import.meta.url));
@@ -51,12 +52,23 @@ export async function apply(...documents) {
   await ctl("apply", "all.yaml", "--wait");
 }
 
-async function listen(server) {
+export async function listen(server) {
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
   return server.address().port;
 }
 
-const page = (body) => `<!doctype html><link rel="icon" href="data:,">${body}`;
+/** `fetch` for a program that finds every host at the node. */
+export async function fetchFromNode(url, init) {
+  const request = new Request(url, init);
+  const { host, pathname, search } = new URL(request.url);
+  const headers = { ...Object.fromEntries(request.headers), host };
+  const options = { method: request.method, headers, servername: host, ca: read(cluster.OCTELIUM_CA_FILE), agent: false, signal: init?.signal };
+  const sending = https.request(`https://${address}${pathname}${search}`, options).end(await request.text());
+  const [response] = await once(sending.on("error", () => {}), "response");
+  return new Response(Readable.toWeb(response), { status: response.statusCode, headers: response.headers });
+}
+
+export const page = (body) => `<!doctype html><link rel="icon" href="data:,">${body}`;
 
 /** Starts an application that shows the cookies that it gets, and accepts WebSockets. Returns its URL. */
 export async function application() {

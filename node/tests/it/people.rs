@@ -9,6 +9,7 @@ mod handshake;
 mod identity_token;
 mod isolation;
 mod leaving;
+mod oauth_clients;
 mod parsers;
 mod providers;
 mod sessions;

@@ -14,6 +14,7 @@ const WITHIN: Duration = Duration::from_secs(240);
 #[tokio::test]
 async fn a_real_browser_logs_in_through_a_real_provider_and_with_passkeys() {
     let Some(nodejs) = tool("browser/node/bin/node") else { return };
+    let Some(_) = tool("mcp/node_modules/@modelcontextprotocol/sdk/package.json") else { return };
     let Some(octeliumctl) = client_program("octeliumctl") else { return };
     let directory = tempfile::tempdir().unwrap();
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
