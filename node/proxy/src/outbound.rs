@@ -154,7 +154,10 @@ impl GuardedConnector<'_> {
         let allowed: Vec<_> =
             addresses.filter(|address| destinations.allows(host, *address, || is_local(*address))).collect();
         if allowed.is_empty() {
-            let cause = "the destination isn't allowed; name it in the plugin's allowedDestinations";
+            let cause = match destinations.key() == Destinations::public().key() {
+                true => "the destination isn't allowed, as its address isn't public",
+                false => "the destination isn't allowed; name it in the plugin's allowedDestinations",
+            };
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, cause));
         }
         tcp::connect(allowed.into_iter()).await
