@@ -34,7 +34,7 @@ use tokio::{
 use zeroize::Zeroizing;
 
 pub use self::fault::Fault;
-pub(crate) use self::matching::{Claimed, is_made_by};
+pub(crate) use self::matching::{Claimed, is_made_by, users};
 use self::{groups::Edit, query::Query};
 use crate::{ClientInfo, Control, Inner, seal};
 

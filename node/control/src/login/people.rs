@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use octelium_actors::login::add_groups;
+use octelium_actors::login::{add_groups, source};
 use octelium_api::{
     Kind, Object,
     control::UnlinkUserRequest,
@@ -20,31 +20,25 @@ use octelium_api::{
         },
     },
     kubernetes, login,
-    meta::Metadata,
-    name,
 };
-use octelium_consensus::Stored;
+use octelium_consensus::{Stored, state::Term};
 use octelium_login::{
     claims::{Address, Person},
     jwt::Claims,
 };
 use octelium_policy::Value;
-use octelium_tokens::browser::derive;
 use tonic::Code;
-use uuid::Uuid;
 
 use super::{Logins, Reason, Refusal, providers::Provider};
 use crate::{
     Inner,
     auth::session,
     list,
+    new_user::NewUser,
     plan::{Actor, Plan, derive_user, lasting_reference},
     rejection::Rejection,
+    scim::{Claimed, is_made_by, users},
 };
-
-/// Leaves room for a suffix.
-const NAME_BYTES_MAX: usize = 32;
-const DISPLAY_NAME_BYTES_MAX: usize = 100;
 
 pub(super) struct Admitted {
     /// With all their Groups.
@@ -65,6 +59,8 @@ struct Account<'a> {
     assertion_map: Value,
     /// What `admission` and the conditions of Groups and levels see.
     ctx: Value,
+    /// Whether SCIM's groups are the input of `from`, in place of the claim.
+    is_provisioned: bool,
 }
 
 /// Finds or makes the person's User, and writes their link into the plan. `issuer` has vouched for the claims.
@@ -75,7 +71,11 @@ pub(super) fn admit(
     issuer: &str,
     claims: &Claims,
 ) -> Result<Admitted, Refusal> {
-    let account = Account::new(stored, issuer, claims)?;
+    let mut account = Account::new(stored, issuer, claims)?;
+    let found = account.find(plan);
+    if let Ok((Some(user), _)) = &found {
+        account.note_provision(user);
+    }
     let (spec, subject) = (account.person.spec, account.subject);
     let (rules, now) = (&inner.login.rules, plan.now());
     account.check_groups_are_whole()?;
@@ -85,7 +85,7 @@ pub(super) fn admit(
     account.check_admission(inner, plan)?;
     let groups = account.groups(inner, plan)?;
 
-    let (found, origin) = account.find(plan)?;
+    let (found, origin) = found?;
     let mut user = match found.as_ref().map(|stored| &stored.object) {
         Some(Object::User(user)) => user.clone(),
         _ => account.new_user(plan, stored),
@@ -158,7 +158,8 @@ pub(super) fn readmit(
     // UserInfo was asked, or not, for the rules of that version.
     let both = both.filter(|(stored, _)| stored.object.resource_version() == provider.stored.object.resource_version());
     let (stored, before) = both.ok_or_else(|| Reason::Expired.because("the provider or User was changed meanwhile"))?;
-    let account = Account::new(&stored, provider.issuer(), claims)?;
+    let mut account = Account::new(&stored, provider.issuer(), claims)?;
+    account.note_provision(&before);
     account.check_groups_are_whole()?;
     account.check_admission(inner, plan).map_err(|refusal| Reason::NotAdmitted.because(refusal.cause))?;
     let groups = account.groups(inner, plan)?;
@@ -179,15 +180,8 @@ impl std::fmt::Display for Account<'_> {
     }
 }
 
-fn users(plan: &Plan) -> impl Iterator<Item = (&Arc<Stored>, &User)> {
-    plan.state().list(Kind::User).filter_map(|stored| match &stored.object {
-        Object::User(user) => Some((stored, user)),
-        _ => None,
-    })
-}
-
 fn with_address<'p>(plan: &'p Plan, address: &str) -> Option<(&'p Arc<Stored>, &'p User)> {
-    users(plan).find(|(_, user)| user.spec.as_ref().is_some_and(|spec| spec.email == address))
+    users(plan.state(), Term::Address(address)).next()
 }
 
 impl<'a> Account<'a> {
@@ -206,7 +200,13 @@ impl<'a> Account<'a> {
             person,
             issuer,
             assertion_map,
+            is_provisioned: false,
         })
+    }
+
+    fn note_provision(&mut self, user: &Stored) {
+        self.is_provisioned = self.person.spec.scim.is_some()
+            && matches!(&user.object, Object::User(user) if login::provision(user, self.provider).is_some());
     }
 
     fn holds(&self, inner: &Inner, plan: &Plan, path: &str, condition: &Condition) -> Result<bool, Refusal> {
@@ -215,8 +215,13 @@ impl<'a> Account<'a> {
     }
 
     fn check_groups_are_whole(&self) -> Result<(), Refusal> {
-        if self.person.has_too_many_groups() {
-            let cause = "the token only points to the person's groups; set a group filter at the provider, such as \"groups assigned to the application\", as SCIM isn't supported yet";
+        let is_missed_by_conditions = || {
+            let mut spec = self.person.spec.clone();
+            spec.group_rules.retain(|rule| source(rule).is_none());
+            Person { spec: &spec, claims: self.person.claims }.has_too_many_groups()
+        };
+        if self.person.has_too_many_groups() && (!self.is_provisioned || is_missed_by_conditions()) {
+            let cause = "the token only points to the person's groups; set a group filter at the provider, such as \"groups assigned to the application\", or provision the person by SCIM and read groups only in `from`";
             return Err(Reason::TooManyGroups.because(cause));
         }
         Ok(())
@@ -236,7 +241,7 @@ impl<'a> Account<'a> {
         let mut groups = BTreeSet::new();
         for (index, rule) in self.person.spec.group_rules.iter().enumerate() {
             let is_member = match &rule.r#type {
-                Some(group_rule::Type::From(group)) => self.person.is_in(group),
+                Some(group_rule::Type::From(group)) => !self.is_provisioned && self.person.is_in(group),
                 Some(group_rule::Type::Condition(condition)) => {
                     self.holds(inner, plan, &format!("groupRules[{index}]"), condition)?
                 }
@@ -261,7 +266,8 @@ impl<'a> Account<'a> {
 
     /// The User, and what led to it; none if one is to be made.
     fn find(&self, plan: &Plan) -> Result<(Option<Arc<Stored>>, Origin), Refusal> {
-        let mut links = users(plan).filter_map(|(stored, user)| Some((stored, self.link_of(user)?)));
+        let linked = users(plan.state(), Term::Subject(self.provider, self.subject));
+        let mut links = linked.filter_map(|(stored, user)| Some((stored, self.link_of(user)?)));
         if let Some((stored, link)) = links.find(|(_, link)| link.subject == self.subject) {
             return Ok((Some(stored.clone()), link.origin()));
         }
@@ -270,12 +276,19 @@ impl<'a> Account<'a> {
                 listed == identifier || self.person.ignores_case() && listed.eq_ignore_ascii_case(identifier)
             })
         };
-        let by_identity = |identifier: &str| users(plan).find(|(_, user)| is_named(user, identifier));
+        let by_identity = |identifier: &str| {
+            users(plan.state(), Term::Identity(self.provider, identifier)).find(|(_, user)| is_named(user, identifier))
+        };
         let by_address =
             |address: &str| with_address(plan, address).filter(|_| !self.person.spec.disable_email_as_identity);
-        let identified = self.person.identifier().and_then(|identifier| by_identity(&identifier));
+        let claimed =
+            Claimed { subject: self.subject, identifier: self.person.identifier(), address: self.verified_address() };
+        let identified = claimed.identifier.as_deref().and_then(by_identity).map(|found| (found, Origin::Identity));
+        let provisioned = claimed.provisioned(plan.state(), self.provider);
+        let made =
+            provisioned.filter(|(_, user)| is_made_by(user, self.provider)).map(|found| (found, Origin::Created));
         let addressed = || Some((by_address(&self.verified_address()?)?, Origin::Email));
-        match (identified.map(|found| (found, Origin::Identity)).or_else(addressed), self.person.address()) {
+        match (identified.or(made).or_else(addressed), self.person.address()) {
             (Some(((stored, user), _)), _) if self.link_of(user).is_some() => Err(Reason::LinkedToAnother.because(format!(
                 "{self} leads to User `{user}`, who is linked to another subject; `octeliumctl update user {user} --unlink {}` removes that link",
                 self.provider,
@@ -289,65 +302,55 @@ impl<'a> Account<'a> {
                 let cause = format!("the address of {self} isn't verified: see `email_verified` and `trustedEmailDomains`");
                 Err(Reason::EmailUnverified.because(cause))
             }
+            // A second User would escape the provider's deactivation.
+            (None, _) if let Some((stored, _)) = provisioned => Err(Reason::NoUser.because(format!(
+                "SCIM knows {self} as User `{}`; give that User the person's address or identity",
+                stored.object.name()
+            ))),
             (None, _) if self.person.spec.create_users => Ok((None, Origin::Created)),
             (None, _) => Err(Reason::NoUser.because(format!("no User has the identity or the address of {self}"))),
         }
     }
 
     fn new_user(&self, plan: &Plan, provider: &Stored) -> User {
-        let printable = self.person.text("name").unwrap_or_default().chars().filter(|sign| !sign.is_control());
-        let mut display_name: String = printable.take(DISPLAY_NAME_BYTES_MAX).collect();
-        display_name.truncate(display_name.floor_char_boundary(DISPLAY_NAME_BYTES_MAX));
-        let (name, uid) = (self.free_name(plan), Uuid::new_v4().to_string());
-        User {
-            metadata: Some(Metadata { name, uid, display_name, ..Metadata::default() }),
-            spec: Some(user::Spec { r#type: user::spec::Type::Human.into(), ..user::Spec::default() }),
-            status: Some(user::Status {
-                identity_provider_ref: Some(lasting_reference(&provider.object)),
-                ..user::Status::default()
-            }),
-            ..User::default()
-        }
-    }
-
-    /// The same on every node, so that two first log-ins at once conflict. Only a verified address gets a name without a
-    /// suffix: anyone can call themselves `admin`.
-    fn free_name(&self, plan: &Plan) -> String {
         let address = self.person.address();
         let local = address.as_ref().and_then(|address| address.text.split('@').next());
-        let given = local.or(self.person.text("preferred_username")).or(self.person.text("login")).unwrap_or_default();
-        let words: Vec<&str> =
-            given.split(|sign: char| !sign.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
-        let mut base = words.join("-").to_ascii_lowercase();
-        base.truncate(NAME_BYTES_MAX);
-        let base = Some(base.trim_end_matches('-')).filter(|base| name::is_plain(base));
-        let plain = base.filter(|_| self.verified_address().is_some()).map(str::to_owned);
-        let suffixed = (0_u32..).map(|round| {
-            let digest = derive("name", format!("{round} {} {}", self.issuer, self.subject).as_bytes());
-            let suffix: String = digest.chars().filter(char::is_ascii_alphanumeric).take(5).collect();
-            format!("{}-{}", base.unwrap_or("user"), suffix.to_ascii_lowercase())
-        });
-        plain.into_iter().chain(suffixed).find(|name| plan.by_name(Kind::User, name).is_none()).unwrap_or_default()
+        let new = NewUser {
+            provider,
+            wish: local.or(self.person.text("preferred_username")).or(self.person.text("login")).unwrap_or_default(),
+            is_verified: self.verified_address().is_some(),
+            account: &format!("{} {}", self.issuer, self.subject),
+            display_name: self.person.text("name").unwrap_or_default(),
+        };
+        new.make(plan)
     }
 
     /// A User that this provider made follows the person's verified address, unless another User has it.
     fn update_address(&self, plan: &Plan, user: &mut User) {
-        if let Some(address) = self.verified_address().filter(|address| with_address(plan, address).is_none()) {
-            user.spec.get_or_insert_default().email = address;
-            derive_user(user);
+        let (is_first, verified) = (self.link_of(user).is_none(), self.verified_address());
+        let spec = user.spec.get_or_insert_default();
+        match verified.filter(|address| *address == spec.email || with_address(plan, address).is_none()) {
+            Some(address) => spec.email = address,
+            // SCIM has set it, and this log-in doesn't bear it out.
+            None if is_first => spec.email.clear(),
+            None => {}
         }
+        derive_user(user);
     }
 }
 
 impl Logins {
-    /// Removes a link, and ends the Sessions that came through its provider.
+    /// Removes a link, and ends the Sessions that came through its provider. Also forgets that it has deactivated the User.
     pub(crate) async fn unlink(&self, actor: &Actor, request: &UnlinkUserRequest) -> Result<(), Rejection> {
         let done = self.0.store.change(actor, |plan| {
             let state = plan.state().clone();
             let stored = list::find(&state, Kind::User, "", &request.user, "user")?;
             let mut user = User::try_from(stored.object.clone()).unwrap_or_default();
-            let links = &mut user.status.get_or_insert_default().links;
-            if links.extract_if(.., |link| login::provider_of(link) == request.identity_provider).count() == 0 {
+            let user::Status { links, provisions, .. } = user.status.get_or_insert_default();
+            let count = links.len() + provisions.len();
+            links.retain(|link| login::provider_of(link) != request.identity_provider);
+            provisions.retain(|one| one.identity_provider != request.identity_provider || !one.is_deactivated);
+            if links.len() + provisions.len() == count {
                 let provider = request.identity_provider.escape_default();
                 return Err(Rejection::new(
                     Code::NotFound,

@@ -21,7 +21,7 @@ use crate::plan::is_system;
 
 type Found<'s> = (&'s Arc<Stored>, &'s User);
 
-fn users<'s>(state: &'s State, term: Term<'_>) -> impl Iterator<Item = Found<'s>> + use<'s> {
+pub fn users<'s>(state: &'s State, term: Term<'_>) -> impl Iterator<Item = Found<'s>> + use<'s> {
     state.users_with(term, 0).filter_map(|stored| match &stored.object {
         Object::User(user) => Some((stored, user)),
         _ => None,
