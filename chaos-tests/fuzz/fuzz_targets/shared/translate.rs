@@ -1,0 +1,139 @@
+//! What holds for any bytes that `octelium-translate` reads. That crate's own tests check it too.
+
+use octelium_llm::{
+    Endpoint, Framing, Prompt, Protocol, Reading, Recognized,
+    json::{Json, check},
+};
+use octelium_translate::{
+    Provider, Stream, Target, Translated, Unsupported, request, to_stream, to_whole, without_signatures,
+};
+
+pub const CHAT: &str = "/v1/chat/completions";
+pub const RESPONSES: &str = "/v1/responses";
+pub const MESSAGES: &str = "/v1/messages";
+pub const COUNT: &str = "/v1/messages/count_tokens";
+pub const EMBEDDINGS: &str = "/v1/embeddings";
+pub const PROTOCOLS: [Protocol; 4] = [Protocol::OpenAi, Protocol::Anthropic, Protocol::Gemini, Protocol::Bedrock];
+
+pub fn route(path: &str) -> Recognized {
+    Recognized::of("POST", path, Protocol::OpenAi).expect("it is a route")
+}
+
+pub fn target(protocol: Protocol) -> Target<'static> {
+    Target {
+        provider: Provider { protocol, is_chat_only: true, is_vertex: false },
+        model: if protocol == Protocol::Bedrock { "anthropic.claude-x:0" } else { "m" },
+        base: "",
+        anthropic_version: None,
+        output_max: None,
+        default_output_max: None,
+        caller_id: None,
+        unsupported: Unsupported::Auto,
+        now: 1,
+        id: "d1",
+    }
+}
+
+/// The smallest request of a route, if it is translated for this protocol.
+pub fn greeting(path: &str, protocol: Protocol) -> Option<Translated> {
+    let body = match path {
+        RESPONSES | EMBEDDINGS => r#"{"input":"hi"}"#,
+        _ => r#"{"messages":[{"role":"user","content":"hi"}],"stream_options":{"include_usage":true}}"#,
+    };
+    request(&route(path), body.as_bytes(), &target(protocol)).ok()
+}
+
+/// A stream with an event for each line. For Bedrock, the name of a line's member is its type.
+pub fn framed(protocol: Protocol, lines: &[u8]) -> Vec<u8> {
+    let event = |line: &[u8]| {
+        if protocol != Protocol::Bedrock {
+            return [b"data: ", line, b"\n\n"].concat();
+        }
+        let Some(member) = Json::new(line).members().next() else { return Vec::new() };
+        let headers = [b"\x0b:event-type\x07", &(member.key.len() as u16).to_be_bytes()[..], &member.key].concat();
+        let lengths = [16 + headers.len() + member.value.raw().len(), headers.len()];
+        let sealed = |bytes: &[u8]| [bytes, &crc32fast::hash(bytes).to_be_bytes()].concat();
+        let prelude = sealed(lengths.map(|length| (length as u32).to_be_bytes()).as_flattened());
+        sealed(&[&prelude, &headers, member.value.raw()].concat())
+    };
+    lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).flat_map(event).collect()
+}
+
+/// What the caller gets of a stream that arrives in pieces of this size.
+pub fn relay(translated: &Translated, bytes: &[u8], size: usize) -> (Vec<u8>, Stream) {
+    let framing = if translated.route.protocol == Protocol::Bedrock { Framing::EventStream } else { Framing::Sse };
+    let mut stream = translated.back.clone().expect("it is translated").stream(framing);
+    let mut sent: Vec<u8> = bytes.chunks(size).flat_map(|piece| stream.push(piece, 1 << 20)).collect();
+    sent.extend(stream.end());
+    (sent, stream)
+}
+
+/// The JSON of each event.
+pub fn data(sse: &[u8]) -> impl Iterator<Item = &[u8]> {
+    sse.split(|byte| *byte == b'\n').filter_map(|line| line.strip_prefix(b"data: ")).filter(|data| *data != b"[DONE]")
+}
+
+fn assert_json(bytes: &[u8]) {
+    assert_eq!(check(bytes), Ok(()), "{}", String::from_utf8_lossy(bytes));
+}
+
+pub fn all(bytes: &[u8]) {
+    for path in [CHAT, RESPONSES, MESSAGES, COUNT, EMBEDDINGS] {
+        let route = route(path);
+        if Prompt::read(&route, bytes).is_ok() {
+            requests(&route, bytes);
+        }
+        for translated in PROTOCOLS.into_iter().filter_map(|protocol| greeting(path, protocol)) {
+            responses(route.endpoint, &translated, bytes);
+        }
+        replays(route.endpoint, bytes);
+    }
+}
+
+/// A provider gets JSON, and no more output than the gateway allows.
+fn requests(route: &Recognized, body: &[u8]) {
+    without_signatures(route, body).inspect(|cleaned| assert_json(cleaned));
+    for (protocol, is_vertex) in PROTOCOLS.into_iter().flat_map(|protocol| [(protocol, false), (protocol, true)]) {
+        let mut target = Target { unsupported: Unsupported::Drop, output_max: Some(1500), ..target(protocol) };
+        target.provider.is_vertex = is_vertex;
+        let Ok(translated) = request(route, body, &target) else { continue };
+        assert_json(&translated.body);
+        assert!(translated.dropped.concat().bytes().all(|byte| byte.is_ascii_graphic()));
+        let [own, chat, gemini, converse] = Json::new(&translated.body).pick([
+            "max_tokens",
+            "max_completion_tokens",
+            "generationConfig",
+            "inferenceConfig",
+        ]);
+        let maximum =
+            [own, chat, gemini.get("maxOutputTokens"), converse.get("maxTokens")].into_iter().find_map(Json::count);
+        assert!(!route.endpoint.has_output() || maximum.is_some_and(|maximum| maximum <= 1500));
+    }
+}
+
+/// The caller gets JSON, the same wherever the network cuts a stream, and an orderly end only if the provider has sent one.
+fn responses(caller: Endpoint, translated: &Translated, bytes: &[u8]) {
+    let back = translated.back.as_ref().expect("it is translated");
+    assert_json(&back.error(400, bytes));
+    if let Ok(whole) = back.whole(bytes, &Reading::of_whole(translated.route.endpoint, bytes)) {
+        assert_json(&whole);
+    }
+    for bytes in [bytes, &framed(translated.route.protocol, bytes)].into_iter().filter(|_| caller.has_output()) {
+        let (sent, stream) = relay(translated, bytes, usize::MAX);
+        assert_eq!(sent, relay(translated, bytes, 7).0);
+        data(&sent).for_each(assert_json);
+        assert_eq!(data(&sent).count() as u64, stream.events);
+        let mut read = Reading::default();
+        data(&sent).for_each(|event| _ = read.add(caller, b"", Json::new(event)));
+        assert_eq!(read.failure.is_some(), stream.reading.failure.is_some());
+        assert_eq!(read.is_complete, stream.reading.is_complete && stream.reading.failure.is_none());
+    }
+}
+
+fn replays(endpoint: Endpoint, bytes: &[u8]) {
+    if let Ok(sse) = to_stream(endpoint, bytes, true) {
+        data(&sse).for_each(assert_json);
+        to_whole(endpoint, &sse).iter().for_each(|whole| assert_json(whole));
+    }
+    to_whole(endpoint, &framed(Protocol::OpenAi, bytes)).iter().for_each(|whole| assert_json(whole));
+}
