@@ -27,11 +27,12 @@ spec:
     inlinePolicies:
     - spec:
         rules:
-        - {name: small-ones, effect: ALLOW, condition: {match: '"dev" in ctx.user.spec.groups && ctx.request.llm.model in ["fast", "embed"]'}}
+        - {name: small-ones, effect: ALLOW, condition: {match: '"dev" in ctx.user.spec.groups && ctx.request.llm.model in ["fast", "translated"]'}}
   config:
     llm:
       models:
       - {name: fast, targets: [{config: provider, model: small, price: {input: "1", output: "2"}}]}
+      - {name: translated, targets: [{config: anthropic, model: small, price: {input: "1", output: "2"}}]}
       plugins:
       - name: key-day
         condition: {matchAny: true}
@@ -39,3 +40,6 @@ spec:
   dynamicConfig:
     configs:
     - {name: provider, upstream: {url: "http://UPSTREAM"}, llm: {auth: {bearer: {fromSecret: provider-key}}}}
+    - name: anthropic
+      upstream: {url: "http://UPSTREAM"}
+      llm: {auth: {custom: {header: x-api-key, value: {fromSecret: provider-key}}}, translation: {upstreamProtocol: ANTHROPIC}}

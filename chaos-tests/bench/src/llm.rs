@@ -41,6 +41,8 @@ const AFTERMATH: Duration = Duration::from_millis(100);
 pub enum Part {
     /// CPU time and memory, beside the plain Service and both peers
     Cpu,
+    /// CPU time for a chat that is translated to Anthropic's Messages, beside TensorZero
+    Translation,
     /// p99 at half load, and the time to the first token
     Latency,
     /// Time and memory for a prompt of 2 MiB
@@ -65,6 +67,7 @@ pub async fn run(parts: &[Part], options: &Options) -> Result<()> {
     for part in Part::value_variants().iter().filter(|part| parts.is_empty() || parts.contains(part)) {
         let result = match part {
             Part::Cpu => Box::pin(run.cpu()).await,
+            Part::Translation => Box::pin(run.translation()).await,
             Part::Latency => Box::pin(run.latency()).await,
             Part::Prompt => Box::pin(run.prompt()).await,
             Part::Streams => Box::pin(run.streams()).await,
@@ -86,14 +89,7 @@ impl Run<'_> {
         let all = self.start(&[Program::Llm, Program::Plain, Program::TensorZero, Program::LiteLlm]).await?;
         let mut rows = Vec::new();
         for (title, pace) in [("CPU: a chat of 1 KiB", Pace::Whole), ("CPU: the same, streamed", Pace::Streamed)] {
-            let figures = self.rounds(&all, async |one, window| {
-                let before = one.process.cpu()?;
-                let (_, responses) =
-                    one.run(Chat::small(pace), CONNECTIONS, Pattern::KeepAlive, Expected::Chat, window).await?;
-                sleep(AFTERMATH).await;
-                Ok(micros(one.process.cpu()? - before) / responses as f64)
-            });
-            rows.push((title, figures.await?));
+            rows.push((title, self.cpu_times(&all, Chat::small(pace)).await?));
         }
         let memory =
             all.iter().map(|one| Ok(vec![one.process.memory_kib("VmRSS")? / 1024.0])).collect::<Result<Vec<_>>>()?;
@@ -105,6 +101,30 @@ impl Run<'_> {
         let versions = all[2..].iter().map(Contender::version).collect::<Result<Vec<_>>>()?;
         self.notes.push(format!("Versions: {}, {}.", all[0].version()?, versions.join(", ")));
         Ok(())
+    }
+
+    async fn translation(&mut self) -> Result<()> {
+        let all = self.start(&[Program::Llm, Program::TensorZero]).await?;
+        let mut rows = Vec::new();
+        for (title, pace) in [
+            ("CPU: a translated chat of 1 KiB", Pace::Whole),
+            ("CPU: the same, translated and streamed", Pace::Streamed),
+        ] {
+            rows.push((title, self.cpu_times(&all, Chat { is_translated: true, ..Chat::small(pace) }).await?));
+        }
+        all[0].check_usage().await?;
+        rows.into_iter().try_for_each(|(title, figures)| self.compare(title, "µs", &all, &figures))
+    }
+
+    /// For each response.
+    async fn cpu_times(&self, all: &[Contender], chat: Chat) -> Result<Vec<Vec<f64>>> {
+        self.rounds(all, async |one, window| {
+            let before = one.process.cpu()?;
+            let (_, responses) = one.run(chat, CONNECTIONS, Pattern::KeepAlive, Expected::Chat, window).await?;
+            sleep(AFTERMATH).await;
+            Ok(micros(one.process.cpu()? - before) / responses as f64)
+        })
+        .await
     }
 
     async fn latency(&mut self) -> Result<()> {
@@ -132,11 +152,13 @@ impl Run<'_> {
         let mut memory = Vec::new();
         for one in &all {
             let before = one.process.memory_kib("VmRSS")?;
-            let chat = Chat { bytes: LARGE_BYTES, pace: Pace::Late };
+            let chat = Chat { bytes: LARGE_BYTES, ..Chat::small(Pace::Late) };
             let held = streams::hold(one, chat, Protocol::Http1, LARGE_AT_ONCE, Duration::from_secs(1)).await?;
             memory.push(vec![(held.peak_kib - before) / 1024.0 / LARGE_AT_ONCE as f64]);
         }
-        let times = self.median_latencies(&all, Chat { bytes: LARGE_BYTES, pace: Pace::Whole }, Expected::Chat).await?;
+        let times = self
+            .median_latencies(&all, Chat { bytes: LARGE_BYTES, ..Chat::small(Pace::Whole) }, Expected::Chat)
+            .await?;
         all[0].check_usage().await?;
         self.compare("Latency: median for a prompt of 2 MiB", "µs", &all, &times)?;
         self.compare("Memory: each prompt of 2 MiB in flight", "MiB", &all, &memory)

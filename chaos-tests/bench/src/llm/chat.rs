@@ -40,11 +40,13 @@ pub struct Chat {
     /// The size of the request's body.
     pub bytes: usize,
     pub pace: Pace,
+    /// Whether its model speaks Anthropic's Messages.
+    pub is_translated: bool,
 }
 
 impl Chat {
     pub fn small(pace: Pace) -> Self {
-        Self { bytes: 1024, pace }
+        Self { bytes: 1024, pace, is_translated: false }
     }
 
     pub fn body(self, model: &str) -> String {

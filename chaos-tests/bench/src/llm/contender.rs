@@ -57,8 +57,9 @@ impl Program {
         ["mode LLM", "plain HTTP", "TensorZero", "LiteLLM"][self as usize]
     }
 
-    pub fn model(self) -> &'static str {
-        if self == Self::TensorZero { "tensorzero::model_name::fast" } else { "fast" }
+    pub fn model(self, chat: Chat) -> String {
+        let prefix = if self == Self::TensorZero { "tensorzero::model_name::" } else { "" };
+        format!("{prefix}{}", if chat.is_translated { "translated" } else { "fast" })
     }
 }
 
@@ -95,7 +96,7 @@ impl Contender {
     }
 
     pub fn request(&self, chat: Chat) -> String {
-        self.request_with(&self.key, &chat.body(self.program.model()))
+        self.request_with(&self.key, &chat.body(&self.program.model(chat)))
     }
 
     fn request_with(&self, key: &str, body: &str) -> String {
@@ -234,6 +235,7 @@ pub async fn start_peer(
     let (mut command, output) = (pinned(&python), File::create(&log)?);
     command.current_dir(directory).stdout(output.try_clone()?).stderr(output);
     command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", directory).env("OPENAI_API_KEY", provider::KEY);
+    command.env("ANTHROPIC_API_KEY", provider::KEY);
     let mut address = None;
     if program == Program::TensorZero {
         configure("tensorzero.toml", directory, "config.toml", provider)?;

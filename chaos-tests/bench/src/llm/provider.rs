@@ -1,4 +1,4 @@
-//! A mock of OpenAI's Chat Completions. It wants its own key, and reports the same usage for each response.
+//! A mock of OpenAI's Chat Completions and Anthropic's Messages. It wants its own key, and reports the same usage for each response.
 
 use std::{
     net::SocketAddr,
@@ -70,10 +70,7 @@ static RESPONSES: LazyLock<Responses> = LazyLock::new(|| {
         r#"{{{COMMON},"object":"chat.completion","choices":[{{"index":0,{message},"finish_reason":"stop"}}],{usage}}}"#
     );
     Responses {
-        whole: format!(
-            "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        ),
+        whole: whole(&body),
         opening: STREAM_HEAD.to_owned() + &delta(r#""role":"assistant","content":"""#, "null"),
         pieces: PIECES.iter().map(|piece| content(piece)).collect(),
         stop: delta("", "\"stop\""),
@@ -81,6 +78,31 @@ static RESPONSES: LazyLock<Responses> = LazyLock::new(|| {
         end: chunk(END) + &chunk(""),
     }
 });
+
+static MESSAGES: LazyLock<Responses> = LazyLock::new(|| {
+    let event =
+        |kind: &str, members: &str| chunk(&format!("event: {kind}\ndata: {{\"type\":\"{kind}\"{members}}}\n\n"));
+    let usage = format!(r#""usage":{{"input_tokens":{INPUT_TOKENS},"output_tokens":{OUTPUT_TOKENS}}}"#);
+    let head =
+        format!(r#""id":"msg_0123456789abcdefghijklmn","type":"message","role":"assistant","model":"small",{usage}"#);
+    let stop = r#""stop_reason":"end_turn","stop_sequence":null"#;
+    let piece =
+        |text| event("content_block_delta", &format!(r#","index":0,"delta":{{"type":"text_delta","text":"{text}"}}"#));
+    Responses {
+        whole: whole(&format!(r#"{{{head},"content":[{{"type":"text","text":"{}"}}],{stop}}}"#, PIECES.concat())),
+        opening: STREAM_HEAD.to_owned()
+            + &event("message_start", &format!(r#","message":{{{head},"content":[],"stop_reason":null}}"#))
+            + &event("content_block_start", r#","index":0,"content_block":{"type":"text","text":""}"#),
+        pieces: PIECES.iter().map(piece).collect(),
+        stop: event("content_block_stop", r#","index":0"#),
+        usage: event("message_delta", &format!(r#","delta":{{{stop}}},{usage}"#)),
+        end: event("message_stop", "") + &chunk(""),
+    }
+});
+
+fn whole(body: &str) -> String {
+    format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
 
 fn chunk(text: &str) -> String {
     format!("{:x}\r\n{text}\r\n", text.len())
@@ -107,34 +129,39 @@ pub fn start() -> Result<SocketAddr> {
 async fn serve(mut stream: TcpStream) -> Result<()> {
     let (mut received, authorization) = (Vec::with_capacity(2048), format!("Bearer {KEY}"));
     while stream.read_buf(&mut received).await? > 0 {
-        let Some(body) = body(&received, &authorization)? else { continue };
-        let pace = Pace::ALL.into_iter().find(|pace| body.get(..200).unwrap_or(body).contains(pace.word()));
+        let Some((body, is_messages)) = body(&received, &authorization)? else { continue };
+        let responses = if is_messages { &*MESSAGES } else { &*RESPONSES };
+        // A translation may put the system prompt last.
+        let start = body.get(..200).filter(|_| !is_messages).unwrap_or(body);
+        let pace = Pace::ALL.into_iter().find(|pace| start.contains(pace.word()));
         let pace = pace.context("the prompt names no pace")?;
         ACCEPTED.fetch_add(1, Relaxed);
         if pace == Pace::Whole {
-            stream.write_all(RESPONSES.whole.as_bytes()).await?;
+            stream.write_all(responses.whole.as_bytes()).await?;
         } else {
-            send_events(&mut stream, pace, body.contains("\"include_usage\"")).await?;
+            send_events(&mut stream, responses, pace, is_messages || body.contains("\"include_usage\"")).await?;
         }
         received.clear();
     }
     Ok(())
 }
 
-/// The request's body, once it is complete.
-fn body<'a>(received: &'a [u8], authorization: &str) -> Result<Option<&'a str>> {
+/// The request's body, once it is complete, and whether it is for Messages.
+fn body<'a>(received: &'a [u8], authorization: &str) -> Result<Option<(&'a str, bool)>> {
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut request = httparse::Request::new(&mut headers);
     let httparse::Status::Complete(head) = request.parse(received)? else { return Ok(None) };
-    let has_key = request.headers.iter().any(|header| header.value == authorization.as_bytes());
-    ensure!(has_key && request.path == Some(PATH), "a wrong key or path");
+    let is_messages = request.path == Some("/v1/messages");
+    let key = if is_messages { KEY } else { authorization };
+    let has_key = request.headers.iter().any(|header| header.value == key.as_bytes());
+    ensure!(has_key && (is_messages || request.path == Some(PATH)), "a wrong key or path");
     let length = content_length(request.headers).context("no length")?;
-    Ok(received.get(head..head + length).map(str::from_utf8).transpose()?)
+    Ok(received.get(head..head + length).map(str::from_utf8).transpose()?.map(|body| (body, is_messages)))
 }
 
 /// Each event is a write of its own.
-async fn send_events(stream: &mut TcpStream, pace: Pace, has_usage: bool) -> Result<()> {
-    let Responses { opening, pieces, stop, usage, end, .. } = &*RESPONSES;
+async fn send_events(stream: &mut TcpStream, responses: &Responses, pace: Pace, has_usage: bool) -> Result<()> {
+    let Responses { opening, pieces, stop, usage, end, .. } = responses;
     stream.write_all(opening.as_bytes()).await?;
     while pace == Pace::Late && IS_HOLDING.load(Relaxed) {
         sleep(Duration::from_millis(100)).await;

@@ -83,7 +83,7 @@ impl Events {
 
 /// Opens `count` streams, keeps all open for `length`, and checks each to its end.
 pub async fn hold(one: &Contender, chat: Chat, protocol: Protocol, count: usize, length: Duration) -> Result<Held> {
-    let (request, body): (Arc<str>, _) = (one.request(chat).into(), Bytes::from(chat.body(one.program.model())));
+    let (request, body): (Arc<str>, _) = (one.request(chat).into(), Bytes::from(chat.body(&one.program.model(chat))));
     let (mut streams, mut connections, mut sender) = (JoinSet::new(), JoinSet::new(), None);
     let (start, before) = (Instant::now(), ACCEPTED.load(Relaxed));
     one.process.reset_peak_memory()?;
