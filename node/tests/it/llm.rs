@@ -13,6 +13,7 @@ mod jobs;
 mod manifests;
 mod nodes;
 mod passing;
+mod providers;
 mod streams;
 mod translated;
 mod usage;

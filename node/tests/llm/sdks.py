@@ -14,9 +14,12 @@ SETUP = json.loads(os.environ["SETUP"])
 TEXT = "Hello from the café."
 ARGUMENTS = {"a": 1, "b": 2}
 SCHEMA = {"type": "object", "properties": {"a": {"type": "integer"}, "b": {"type": "integer"}}}
+ADD = {"name": "add", "parameters": SCHEMA}
 MESSAGES: Any = [{"role": "user", "content": "hi"}]
 # Silent for long enough to get a keep-alive comment.
 SLOW = "slow-1500-ok"
+
+FAMILIES = ["gpt-", "claude-", "gemini-", "anthropic."]
 
 resolve = socket.getaddrinfo
 
@@ -95,6 +98,50 @@ class OpenAiGateway(OpenAi):
         chunks = self.client.chat.completions.create(model=f"gpt-{SLOW}", messages=MESSAGES, stream=True)
         self.assertEqual("".join(chunk.choices[0].delta.content or "" for chunk in chunks), TEXT)
 
+    def test_translated_chat(self) -> None:
+        from openai.types.chat import ChatCompletion
+
+        for family in FAMILIES[1:]:
+            request: Any = {"model": family + "tools", "messages": MESSAGES, "tools": [{"type": "function", "function": ADD}]}
+            whole = self.client.chat.completions.create(**request)
+            ChatCompletion.model_validate(whole.to_dict())
+            with self.client.chat.completions.stream(**request, stream_options={"include_usage": True}) as stream:
+                streamed = stream.get_final_completion()
+            for answer in whole, streamed:
+                with self.subTest(family):
+                    message = answer.choices[0].message
+                    self.assertEqual((message.content, answer.choices[0].finish_reason), (TEXT, "tool_calls"))
+                    self.assertEqual((json.loads(message.tool_calls[0].function.arguments), answer.usage.total_tokens), (ARGUMENTS, 42))
+                    result = {"role": "tool", "tool_call_id": message.tool_calls[0].id, "content": "3"}
+                    self.client.chat.completions.create(**request | {"messages": [*MESSAGES, message, result]})
+
+    def test_translated_responses(self) -> None:
+        for family in ["chat-", *FAMILIES[1:]]:
+            request: Any = {"model": family + "tools", "input": MESSAGES, "tools": [{"type": "function", **ADD}]}
+            for event in self.client.responses.create(**request, stream=True):
+                type(event).model_validate(event.to_dict())
+            with self.client.responses.stream(**request) as stream:
+                deltas = "".join(event.delta for event in stream if event.type == "response.output_text.delta")
+                streamed = stream.get_final_response()
+            for answer in self.client.responses.create(**request), streamed:
+                with self.subTest(family):
+                    call = answer.output[1]
+                    self.assertEqual((answer.output_text, deltas), (TEXT, TEXT))
+                    self.assertEqual((json.loads(call.arguments), answer.usage.total_tokens), (ARGUMENTS, 42))
+                    result = {"type": "function_call_output", "call_id": call.call_id, "output": "3"}
+                    self.client.responses.create(**request | {"input": [*MESSAGES, *answer.output, result]})
+
+    def test_translated_embeddings(self) -> None:
+        vectors = self.client.embeddings.create(model="gemini-ok", input=["a", "b"])
+        self.assertEqual([item.embedding for item in vectors.data], [[0.5, -0.25]] * 2)
+
+    def test_translated_errors(self) -> None:
+        for model in "claude-late-error", "gemini-cut", "anthropic.unfinished":
+            with self.subTest(model), self.assertRaises(self.sdk.APIError):
+                list(self.client.chat.completions.create(model=model, messages=MESSAGES, stream=True))
+            with self.subTest(model), self.assertRaises(self.sdk.APIError):
+                list(self.client.responses.create(model=model, input="hi", stream=True))
+
     def test_alias(self) -> None:
         self.assertEqual(self.client.models.retrieve("fast").id, "fast")
 
@@ -143,9 +190,24 @@ class AnthropicGateway(Anthropic):
                 self.assertEqual((caught.exception.body["error"]["type"], len(self.requests)), (kind, 1))
 
     def test_broken_streams(self) -> None:
-        for model in "claude-cut", "claude-unfinished":
+        for model in "claude-cut", "claude-unfinished", "gpt-unfinished", "gemini-late-error", "anthropic.cut":
             with self.subTest(model), self.assertRaises(self.sdk.APIStatusError):
                 self.stream(model)
+
+    def test_translated(self) -> None:
+        tools = [{"name": "add", "input_schema": SCHEMA}]
+        for family in FAMILIES[0], *FAMILIES[2:]:
+            request: Any = {"model": family + "tools", "messages": MESSAGES, "max_tokens": 100, "tools": tools}
+            for event in self.client.messages.create(**request, stream=True):
+                type(event).model_validate(event.to_dict())
+            for answer in self.client.messages.create(**request), self.stream(family + "tools"):
+                with self.subTest(family):
+                    text, call = answer.content
+                    self.assertEqual((text.text, call.input, answer.stop_reason), (TEXT, ARGUMENTS, "tool_use"))
+                    self.assertEqual((answer.usage.cache_read_input_tokens, answer.usage.output_tokens), (20, 7))
+                    result = {"role": "user", "content": [{"type": "tool_result", "tool_use_id": call.id, "content": "3"}]}
+                    history = [*MESSAGES, {"role": "assistant", "content": answer.content}, result]
+                    self.client.messages.create(**request | {"messages": history})
 
     def test_comments(self) -> None:
         self.assertEqual(self.stream(f"claude-{SLOW}").content[0].text, TEXT)

@@ -8,7 +8,7 @@ use tokio::process::Command;
 
 use crate::support::{
     cluster::DOMAIN,
-    llm::{Gateway, budget, model},
+    llm::{Gateway, budget, model, with},
     manifest::{merge, only, rule},
     provider::{Provider, Vendor},
     tool,
@@ -48,10 +48,13 @@ async fn through_the_gateway(python: &str, classes: &[&str]) {
     let families = [("gpt-*", "oai"), ("claude-*", "ant"), ("gemini-*", "gem"), ("anthropic.*", "aws")];
     let mut models = families.map(|(name, config)| model(name, &[config])).to_vec();
     models.push(model("fast", &["oai/ok", "ant/ok", "gem/ok", "aws/ok"]));
+    models.push(model("chat-tools", &["chat/tools"]));
     let mut spent = budget("spent", json!({ "limit": 1 }));
     spent["condition"] = json!({ "match": "ctx.request.llm.model.endsWith('spent')" });
     let mut ai = gateway.service("ai", json!({ "models": models, "plugins": [spent], "keepAlive": { "seconds": 1 } }));
     merge(&mut ai["spec"], only(&[rule("ALLOW", "!ctx.request.llm.model.endsWith('forbidden')")]));
+    let configs = ai["spec"]["dynamicConfig"]["configs"].as_array_mut().unwrap();
+    configs.push(with(configs[0].clone(), json!({ "name": "chat", "llm": { "translation": { "chatOnly": true } } })));
     gateway.apply(&[ai]).await;
 
     let process = gateway.nodes[0].process();

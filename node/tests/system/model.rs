@@ -52,9 +52,9 @@ async fn serve() -> Option<(Child, String)> {
 }
 
 fn service(url: &str) -> Value {
-    let config = |name: &str, protocol: &str| {
+    let config = |name: &str, translation: Value| {
         let auth = json!({ "bearer": { "fromSecret": "server-key" } });
-        json!({ "name": name, "upstream": { "url": url }, "llm": { "auth": auth, "translation": { "upstreamProtocol": protocol } } })
+        json!({ "name": name, "upstream": { "url": url }, "llm": { "auth": auth, "translation": translation } })
     };
     let limit = |name: &str, scope: &str| {
         let limit = json!({
@@ -67,9 +67,14 @@ fn service(url: &str) -> Value {
         });
         json!({ "name": name, "condition": { "matchAny": true }, "tokenRateLimit": limit })
     };
-    let targets = ["openai", "anthropic"].map(|config| json!({ "config": config, "model": "smol" }));
+    let model = |name: &str, config: &str| json!({ "name": name, "targets": [{ "config": config, "model": "smol" }] });
+    let configs = [
+        config("openai", json!({})),
+        config("anthropic", json!({ "upstreamProtocol": "ANTHROPIC" })),
+        config("chat", json!({ "chatOnly": true })),
+    ];
     let llm = json!({
-        "models": [{ "name": "case-*", "targets": targets }],
+        "models": [model("openai-*", "openai"), model("anthropic-*", "anthropic"), model("chat-*", "chat")],
         "plugins": [limit("input", "INPUT"), limit("output", "OUTPUT")],
     });
     let spec = json!({
@@ -77,7 +82,7 @@ fn service(url: &str) -> Value {
         "isPublic": true,
         "authorization": { "policies": ["allow-all"] },
         "config": { "llm": llm },
-        "dynamicConfig": { "configs": [config("openai", "OPENAI"), config("anthropic", "ANTHROPIC")] },
+        "dynamicConfig": { "configs": configs },
     });
     resource("Service", "ai", spec)
 }
@@ -134,7 +139,7 @@ async fn token_counts_equal_those_of_a_real_server_and_stay_within_the_reservati
     let cases = PROMPTS.into_iter().flat_map(requests).flat_map(|request| [(request.clone(), false), (request, true)]);
     for (index, ((path, mut body, output_max), is_streamed)) in cases.enumerate() {
         // The name identifies the request's record.
-        let model = format!("case-{index}");
+        let model = format!("{}-{index}", if path == "/v1/messages" { "anthropic" } else { "openai" });
         merge(&mut body, json!({ "model": model, "stream": is_streamed }));
         let call = post("ai", path, body.to_string()).token(&token).header("content-type", "application/json");
         let answer = cluster.call(&call).await;
@@ -155,5 +160,36 @@ async fn token_counts_equal_those_of_a_real_server_and_stay_within_the_reservati
             assert_eq!(number(&budget["charged"]), used, "{path} {body}: {llm}");
             assert!(number(&budget["reserved"]) >= used, "{path} {body}: {llm}");
         }
+    }
+    translated_requests_get_the_same_text(&cluster, &token).await;
+}
+
+/// At temperature 0, the server says the same whichever of its APIs is asked, in whichever format.
+async fn translated_requests_get_the_same_text(cluster: &Cluster, token: &str) {
+    let [chat, _, responses, _, messages] = requests(PROMPTS[0]);
+    let pairings =
+        [(&chat, "openai"), (&chat, "anthropic"), (&responses, "anthropic"), (&responses, "chat"), (&messages, "chat")];
+    let mut first = None;
+    for (((path, body, _), config), is_streamed) in pairings.into_iter().flat_map(|one| [(one, false), (one, true)]) {
+        let mut body = body.clone();
+        merge(&mut body, json!({ "model": format!("{config}-same"), "stream": is_streamed, "temperature": 0 }));
+        let call = post("ai", path, body.to_string()).token(token).header("content-type", "application/json");
+        let text = cluster.call(&call).await.text();
+        let places = [
+            "/choices/0/message/content",
+            "/choices/0/delta/content",
+            "/output/0/content/0/text",
+            "/delta",
+            "/content/0/text",
+            "/delta/text",
+        ];
+        let parts =
+            text.lines().filter_map(|line| serde_json::from_str::<Value>(line.trim_start_matches("data: ")).ok());
+        let piece = |part: Value| places.iter().find_map(|place| part.pointer(place)?.as_str().map(str::to_owned));
+        let said: String = parts.filter_map(piece).collect();
+        let is_cut =
+            ["\"length\"", "\"max_output_tokens\"", "\"max_tokens\""].iter().any(|reason| text.contains(reason));
+        assert!(!said.is_empty() && is_cut, "{path} to {config}: {text}");
+        assert_eq!(*first.get_or_insert_with(|| said.clone()), said, "{path} to {config}: {text}");
     }
 }
