@@ -19,6 +19,7 @@ pub mod share;
 pub mod table;
 pub mod upstream_auth;
 mod upstreams;
+pub mod user_token;
 pub mod visibility;
 
 use std::sync::{Arc, OnceLock};
@@ -53,6 +54,8 @@ pub struct Routes {
     pub secrets: imbl::HashMap<Arc<str>, Arc<Stored>>,
     /// The keys under which tokens are authenticated, by name, sealed.
     pub keys: Arc<[(String, Arc<[u8]>)]>,
+    /// People's tokens for upstreams by the names of their keys, sealed.
+    pub connections: imbl::OrdMap<Arc<str>, Arc<[u8]>>,
     /// The Service that stands for the control API, whose policies decide who may call it.
     pub api: Option<Arc<Route>>,
     /// Whether people can log in with a browser.
@@ -72,6 +75,7 @@ impl Routes {
             hosts: Hosts::default(),
             secrets: imbl::HashMap::new(),
             keys: Arc::new([]),
+            connections: imbl::OrdMap::new(),
             api: None,
             offers_login: false,
             signs_identities: false,
@@ -82,6 +86,11 @@ impl Routes {
     /// The Service at `host`, which is lower case and has no port.
     pub fn route(&self, host: &str) -> Option<&Arc<Route>> {
         self.hosts.get(host)
+    }
+
+    /// The connections whose names begin with `prefix`, the oldest version first.
+    pub fn connections_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<[u8]>)> {
+        self.connections.range::<_, Arc<str>>(Arc::from(prefix)..).take_while(move |(name, _)| name.starts_with(prefix))
     }
 
     /// The Services as tunnels need them.

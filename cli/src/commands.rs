@@ -8,6 +8,7 @@ mod check;
 mod cluster;
 mod clusters;
 mod completion;
+mod connection;
 mod create;
 mod delete;
 mod describe;
@@ -173,6 +174,8 @@ enum Command {
     Price(price::Arguments),
     /// Show how the providers of a Service's models are doing
     Upstream(upstream::Arguments),
+    /// List or end the tokens that people have given the gateway for upstreams
+    Connection(connection::Arguments),
     /// List the tools of an MCP Service, or serve an MCP server that speaks stdio over HTTP
     Mcp(mcp::Arguments),
     /// Purge cached responses, or show cache statistics
@@ -307,6 +310,7 @@ async fn command(
         Command::RateLimit(arguments) => Box::pin(rate_limit::run(cluster, arguments)).await?,
         Command::Price(arguments) => Box::pin(price::run(cluster, arguments)).await?,
         Command::Upstream(arguments) => Box::pin(upstream::run(cluster, arguments)).await?,
+        Command::Connection(arguments) => Box::pin(connection::run(cluster, arguments)).await?,
         Command::Usage(arguments) => Box::pin(usage::run(cluster, arguments)).await?,
         Command::Cache(arguments) => Box::pin(cache::run(cluster, arguments)).await?,
         Command::Mcp(arguments) => Box::pin(mcp::run(cluster, arguments)).await?,

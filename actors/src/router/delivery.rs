@@ -87,7 +87,9 @@ pub(super) fn compile(
     });
     let kubernetes = config::kubernetes_service(config);
     let has_user = endpoints.iter().any(|(upstream, _)| upstream.user.is_some());
-    if endpoints.len() < 2 && retry.is_none() && kubernetes.is_none() && !has_user {
+    // A request is sent again with a person's renewed token.
+    let may_repeat = retry.is_some() || super::user_token::UserClient::of(config).is_some();
+    if endpoints.len() < 2 && !may_repeat && kubernetes.is_none() && !has_user {
         return None;
     }
     let share = |(index, (one, weight)): (usize, &(Arc<Upstream>, u32))| {

@@ -18,6 +18,7 @@ use super::{
     retry::Retry,
     share::Share,
     upstream_auth::{SecretName, UpstreamAuth},
+    user_token::UserClient,
     visibility::Visibility,
 };
 use crate::subject::Resource;
@@ -182,9 +183,20 @@ impl EffectiveConfig {
         }
     }
 
-    /// Whether expressions make its headers or choose its credential, so that its upstream may tell callers apart.
+    /// The client by which it gets the caller's own token, if that is its credential.
+    #[inline]
+    pub fn user_token(&self) -> Option<&Arc<UserClient>> {
+        if let UpstreamAuth::UserToken(client) = self.auth.as_deref()? { Some(client) } else { None }
+    }
+
+    /// Whether its credential differs between callers.
+    pub fn has_personal_credential(&self) -> bool {
+        self.secret_eval().is_some() || self.user_token().is_some()
+    }
+
+    /// Whether its headers or its credential depend on the request, so that its upstream may tell callers apart.
     pub fn has_evals(&self) -> bool {
-        self.headers.as_ref().is_some_and(|rules| rules.has_evals) || self.secret_eval().is_some()
+        self.headers.as_ref().is_some_and(|rules| rules.has_evals) || self.has_personal_credential()
     }
 }
 

@@ -6,9 +6,9 @@ use std::{
 };
 
 use octelium_api::{Kind, Object, core::Service, login::has_identity_token, long_form, name::API_SERVICE};
-use octelium_consensus::{State, Stored, state::TOKEN_KEY_PREFIX};
+use octelium_consensus::{Change, State, Stored, state::TOKEN_KEY_PREFIX};
 
-use super::{Routes, compile, route::Route};
+use super::{Routes, compile, route::Route, user_token};
 use crate::{login, policies::PolicyCache, sessions::table::before_and_after};
 
 /// The Service that stands for the control API, as it would be at `state`.
@@ -37,6 +37,10 @@ impl Table {
         for secret in state.list(Kind::Secret) {
             table.view.secrets.insert(secret.object.name().into(), secret.clone());
         }
+        table
+            .view
+            .connections
+            .extend(state.keys_with(user_token::PREFIX).map(|(name, sealed)| (Arc::<str>::from(name), sealed.clone())));
         table.set_keys(state);
         table.view.offers_login = login::is_offered(state);
         table.view.index = state.index();
@@ -59,7 +63,15 @@ impl Table {
         for change in old.changes(new) {
             let (before, after) = before_and_after(&change);
             let Some(any) = after.or(before) else {
-                self.set_keys(new);
+                match change {
+                    Change::KeyPut { name, sealed } if name.starts_with(user_token::PREFIX) => {
+                        self.view.connections.insert(name.into(), sealed.clone());
+                    }
+                    Change::KeyDeleted { name } if name.starts_with(user_token::PREFIX) => {
+                        self.view.connections.remove(name);
+                    }
+                    _ => self.set_keys(new),
+                }
                 continue;
             };
             match &any.object {

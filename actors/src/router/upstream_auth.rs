@@ -14,7 +14,7 @@ use octelium_api::core::service::spec::{
 use octelium_api::validate::Violation;
 use octelium_policy::Expression;
 
-use super::{compile, route::Upstream};
+use super::{compile, route::Upstream, user_token::UserClient};
 
 const AZURE_SCOPE: &str = "https://cognitiveservices.azure.com/.default";
 const GOOGLE_SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
@@ -44,6 +44,8 @@ pub enum UpstreamAuth {
     Token(Arc<TokenClient>),
     /// A signature over the request.
     SigV4(SigningKey),
+    /// `Authorization: Bearer`, with the caller's own token.
+    UserToken(Arc<UserClient>),
     /// Why the block can't be used. Nothing is sent without the credential.
     Invalid(String),
 }
@@ -218,7 +220,12 @@ impl UpstreamAuth {
                 scope: scope(&account.scopes, GOOGLE_SCOPE),
             })),
             Some(Type::WorkloadIdentity(identity)) => Self::of_workload(identity, config)?,
-            Some(_) => return Err("this kind of credential isn't served".into()),
+            // A parent may leave the upstream to its children.
+            Some(Type::UserToken(_)) if config.upstream.is_none() => return Ok(None),
+            Some(Type::UserToken(_)) => {
+                check_host(config, "userToken")?;
+                Self::UserToken(Arc::new(UserClient::of(config).ok_or("userToken needs `upstream.url`")?))
+            }
         }))
     }
 }

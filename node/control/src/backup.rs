@@ -201,5 +201,6 @@ fn is_kept_key(name: &str) -> bool {
         && !name.starts_with(crate::certificates::PROGRESS_PREFIX)
         && ![IMPORTED_AT, crate::containers::DIGEST_KEY].contains(&name)
         && !name.starts_with(crate::login::KEY_PREFIX)
+        && !name.starts_with(crate::user_tokens::KEY_PREFIX)
         && !nodes::is_of_nodes(name)
 }

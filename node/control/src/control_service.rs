@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     Inner, access_log, apply, backup, cache, certificates, grpc::actor, lock, login::Logins, models, nodes,
-    rate_limits, rejection::Rejection, serve::serve, tools, usage, wait,
+    rate_limits, rejection::Rejection, serve::serve, tools, usage, user_tokens, wait,
 };
 
 const SERVICE: &str = "octelium.control.v1.ControlService";
@@ -77,12 +77,22 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(api::UnlinkUserResponse {}))
     }
 
-    async fn list_connections(&self, _: Request<api::ListConnectionsRequest>) -> Result<Response<api::ListConnectionsResponse>, Status> {
-        Err(Status::unimplemented("ListConnections"))
+    async fn list_connections(
+        &self,
+        request: Request<api::ListConnectionsRequest>,
+    ) -> Result<Response<api::ListConnectionsResponse>, Status> {
+        actor(&request, SERVICE, "ListConnections")?;
+        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        Ok(Response::new(user_tokens::list(&self.0, request.into_inner()).await?))
     }
 
-    async fn delete_connections(&self, _: Request<api::DeleteConnectionsRequest>) -> Result<Response<api::DeleteConnectionsResponse>, Status> {
-        Err(Status::unimplemented("DeleteConnections"))
+    async fn delete_connections(
+        &self,
+        request: Request<api::DeleteConnectionsRequest>,
+    ) -> Result<Response<api::DeleteConnectionsResponse>, Status> {
+        let actor = actor(&request, SERVICE, "DeleteConnections")?;
+        let count = user_tokens::delete(&self.0, &actor, request.get_ref()).await?;
+        Ok(Response::new(api::DeleteConnectionsResponse { count }))
     }
 
     async fn get_cluster(&self, request: Request<GetClusterRequest>) -> Result<Response<api::Cluster>, Status> {

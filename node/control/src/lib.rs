@@ -47,6 +47,7 @@ mod upgrade;
 mod upstreams;
 mod usage;
 mod user_service;
+pub mod user_tokens;
 mod wait;
 
 use std::sync::{Arc, OnceLock};
@@ -127,6 +128,7 @@ pub(crate) struct Inner {
     linter: OnceLock<Arc<dyn lint::Linter>>,
     certificates: OnceLock<certificates::Lister>,
     login: login::Memory,
+    user_tokens: user_tokens::Memory,
     scim_calls: scim::Calls,
 }
 
@@ -201,6 +203,7 @@ impl Control {
                 linter: OnceLock::new(),
                 certificates: OnceLock::new(),
                 login: login::Memory::default(),
+                user_tokens: user_tokens::Memory::default(),
                 scim_calls: scim::Calls::default(),
             }),
         }

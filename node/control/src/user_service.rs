@@ -102,7 +102,7 @@ impl CallerView {
     }
 }
 
-fn route<'a>(routes: &'a Routes, service: &str) -> Option<&'a Route> {
+pub(crate) fn route<'a>(routes: &'a Routes, service: &str) -> Option<&'a Route> {
     let hosts = name::hosts(service, &routes.domain);
     let mut all = hosts.public.iter().chain([&hosts.private_fqdn]);
     let found = all.find_map(|host| routes.route(host))?;

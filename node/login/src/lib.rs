@@ -6,6 +6,7 @@
 
 pub mod claims;
 pub mod codes;
+pub mod connect;
 pub mod github;
 pub mod issuer;
 pub mod jwt;

@@ -17,7 +17,7 @@ use url::{Url, form_urlencoded};
 
 use crate::jwt::{self, Claims, JwtError, KeysError};
 
-const LIMITS: Limits =
+pub(crate) const LIMITS: Limits =
     Limits { timeout: Duration::from_secs(5), body_bytes_max: 256 << 10, redirects_max: 0, destinations: None };
 
 /// Why a provider vouches for nobody. No variant holds a token or secret.
@@ -41,6 +41,8 @@ pub enum ProviderError {
     Refused(String),
     #[error("{0}")]
     Unread(String),
+    #[error("the upstream {0}; set `issuerURL`")]
+    Unnamed(&'static str),
     #[error(transparent)]
     Token(#[from] JwtError),
 }
@@ -115,16 +117,24 @@ impl Client<'_> {
         grant: Grant<'_>,
         is_basic: bool,
     ) -> Result<Tokens, ProviderError> {
-        let mut headers = Headers::new();
+        let document = self.tokens(endpoint, grant, None, (is_basic, LIMITS.timeout)).await?;
+        let text = |name: &str| document.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let [access, id, refresh] = ["access_token", "id_token", "refresh_token"].map(text);
+        Ok(Tokens { access, id, refresh })
+    }
+
+    /// Posts a form as this client, which is a public one if its secret is empty.
+    pub(crate) async fn post(
+        &self,
+        endpoint: &Url,
+        form: Vec<(&str, &str)>,
+        (is_basic, timeout): (bool, Duration),
+    ) -> Result<Fetched, ProviderError> {
+        let (mut headers, mut form) = (Headers::new(), form);
         headers.append(header::CONTENT_TYPE, &HeaderValue::from_static("application/x-www-form-urlencoded"));
-        let (shown_secret, mut form) = match grant {
-            Grant::Code { code, verifier } => {
-                let proofs = [("code", code), ("redirect_uri", self.redirect_uri), ("code_verifier", verifier)];
-                (code, [&[("grant_type", "authorization_code")][..], &proofs].concat())
-            }
-            Grant::Refresh(token) => (token, vec![("grant_type", "refresh_token"), ("refresh_token", token)]),
-        };
-        if is_basic {
+        if self.secret.is_empty() {
+            form.push(("client_id", self.id));
+        } else if is_basic {
             let [id, secret] =
                 [self.id, self.secret].map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>());
             let value = format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")));
@@ -134,7 +144,28 @@ impl Client<'_> {
         }
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish().into();
         let fetch = Fetch { method: Method::POST, url: endpoint.clone(), headers, body };
-        let Fetched { status, body, .. } = send(self.http, fetch, LIMITS).await?;
+        send(self.http, fetch, Limits { timeout, ..LIMITS }).await
+    }
+
+    /// The whole response of the token endpoint, which has an access token. `more` is another field of the form.
+    pub(crate) async fn tokens(
+        &self,
+        endpoint: &Url,
+        grant: Grant<'_>,
+        more: Option<(&str, &str)>,
+        how: (bool, Duration),
+    ) -> Result<Claims, ProviderError> {
+        let (shown_secret, mut form) = match grant {
+            Grant::Code { code, verifier } => {
+                let proofs = [("code", code), ("redirect_uri", self.redirect_uri), ("code_verifier", verifier)];
+                (code, [&[("grant_type", "authorization_code")][..], &proofs].concat())
+            }
+            Grant::Refresh(token) => (token, vec![("grant_type", "refresh_token"), ("refresh_token", token)]),
+        };
+        if let Some(field) = more {
+            form.push(field);
+        }
+        let Fetched { status, body, .. } = self.post(endpoint, form, how).await?;
         let document = jwt::object(&body).unwrap_or_default();
         let text = |name: &str| document.get(name).and_then(Value::as_str).unwrap_or_default();
         // Descriptions may repeat what was sent.
@@ -151,11 +182,7 @@ impl Client<'_> {
             error if !error.is_empty() && !status.is_server_error() => Err(ProviderError::Refused(told)),
             _ if !status.is_success() => Err(ProviderError::Status { url: shown(endpoint), status }),
             _ if text("access_token").is_empty() => Err(ProviderError::malformed(endpoint, "without an access token")),
-            _ => {
-                let [access, id, refresh] =
-                    ["access_token", "id_token", "refresh_token"].map(|name| text(name).to_owned());
-                Ok(Tokens { access, id, refresh })
-            }
+            _ => Ok(document),
         }
     }
 }
@@ -185,7 +212,7 @@ pub(crate) async fn get_object(http: &dyn HttpClient, url: &Url, token: &str) ->
     jwt::object(&body).ok_or_else(|| ProviderError::malformed(url, "not with a JSON object"))
 }
 
-async fn send(http: &dyn HttpClient, mut fetch: Fetch, limits: Limits) -> Result<Fetched, ProviderError> {
+pub(crate) async fn send(http: &dyn HttpClient, mut fetch: Fetch, limits: Limits) -> Result<Fetched, ProviderError> {
     fetch.headers.append(header::ACCEPT, &HeaderValue::from_static("application/json"));
     fetch.headers.append(header::USER_AGENT, &HeaderValue::from_static("octelium"));
     let url = shown(&fetch.url);

@@ -24,7 +24,7 @@ use octelium_control::{
 pub use pages::notice::{denied, refused};
 
 use self::{
-    pages::{account, approve, consent, factors, invite, keys, login, logout, notice},
+    pages::{account, approve, connect, consent, factors, invite, keys, login, logout, notice},
     visit::Visit,
 };
 
@@ -71,9 +71,15 @@ async fn route(visit: &mut Visit) -> Outcome {
         let provider = provider.to_owned();
         return Ok(Box::pin(logout::by_provider(visit, provider)).await);
     }
+    let path = match visit.request.path.strip_prefix(connect::PATH) {
+        Some(service) if octelium_api::name::is_service(service) && service != "callback" => {
+            "/connect/SERVICE".to_owned()
+        }
+        _ => visit.request.path.clone(),
+    };
     macro_rules! routes {
         ($($method:ident $path:literal => $step:literal $page:path,)*) => {
-            match (&visit.request.method, visit.request.path.as_str()) {
+            match (&visit.request.method, path.as_str()) {
                 $((&Method::$method, $path) => {
                     visit.step = $step;
                     visit.admit().await?;
@@ -87,6 +93,10 @@ async fn route(visit: &mut Visit) -> Outcome {
         GET "/" => "portal" account::services,
         GET "/sessions" => "portal" account::sessions,
         POST "/sessions" => "logout" account::end_sessions,
+        GET "/connections" => "portal" connect::list,
+        POST "/connections" => "connection" connect::end,
+        GET "/connect/callback" => "connection" connect::callback,
+        GET "/connect/SERVICE" => "connection" connect::show,
         GET "/usage" => "portal" account::usage,
         GET "/keys" => "portal" keys::list,
         POST "/keys" => "key" keys::create,

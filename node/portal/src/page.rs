@@ -22,6 +22,7 @@ pub struct Frame {
     /// The path of the tab that is open.
     pub tab: &'static str,
     pub has_keys: bool,
+    pub has_connections: bool,
 }
 
 impl Frame {
@@ -36,6 +37,7 @@ impl Frame {
             error: "",
             tab: "",
             has_keys: false,
+            has_connections: false,
         }
     }
 
@@ -51,7 +53,14 @@ impl Frame {
     /// For a page with the tabs.
     pub fn tab(visit: &Visit, title: &str, tab: &'static str) -> Self {
         let has_any = || visit.browser.session.as_ref().is_some_and(|session| !visit.logins.keys(session).is_empty());
-        Self { tab, has_keys: visit.logins.personal_key_life().is_some() || has_any(), ..Self::of(visit, title) }
+        let has_connections = tab == "/connections"
+            || visit.browser.session.as_ref().is_some_and(|session| !visit.logins.connections(session).is_empty());
+        Self {
+            tab,
+            has_connections,
+            has_keys: visit.logins.personal_key_life().is_some() || has_any(),
+            ..Self::of(visit, title)
+        }
     }
 
     /// Paths and labels.
@@ -61,9 +70,14 @@ impl Frame {
             ("/sessions", "Sessions"),
             ("/authenticators", "Security"),
             ("/keys", "Keys"),
+            ("/connections", "Connections"),
             ("/usage", "Usage"),
         ];
-        all.into_iter().filter(|(path, _)| self.has_keys || *path != "/keys").collect()
+        all.into_iter()
+            .filter(|(path, _)| {
+                (self.has_keys || *path != "/keys") && (self.has_connections || *path != "/connections")
+            })
+            .collect()
     }
 }
 

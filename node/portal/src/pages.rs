@@ -2,6 +2,7 @@
 
 pub mod account;
 pub mod approve;
+pub mod connect;
 pub mod consent;
 pub mod factors;
 pub mod invite;

@@ -216,6 +216,10 @@ pub(crate) fn adapt_refusal(proxy: &Proxy, exchange: &mut Exchange, routes: &Rou
             let url = format!("{origin}{}", request.target.as_str());
             page(Notice::Denied { session, url: &url, is_blocked })
         }
+        Code::ConnectionRequired if is_navigation(request) && is_person() => {
+            let back: String = byte_serialize(format!("{origin}{}", request.target.as_str()).as_bytes()).collect();
+            redirect(&format!("{}&redirect={back}", crate::user_token::link(rejection).unwrap_or_default()))
+        }
         Code::LoginFailed if outcome.login.as_ref().is_some_and(|login| login.reason == handshake::COOKIES_BLOCKED) => {
             page(Notice::CookiesBlocked)
         }

@@ -55,7 +55,7 @@ use super::{
     upstream_addresses,
     upstream_tokens::UpstreamTokens,
 };
-use crate::identity_token::IdentityTokens;
+use crate::{identity_token::IdentityTokens, user_token::UserTokens};
 
 /// `CDN-Loop` lists the gateways that a request went through (RFC 8586). `Via` isn't used: nginx and others don't
 /// compress responses to whoever sends it.
@@ -85,6 +85,8 @@ pub struct Forwarder {
     pub identity_tokens: IdentityTokens,
     /// Tokens of OAuth2 servers for upstreams.
     pub upstream_tokens: UpstreamTokens,
+    /// People's own tokens for upstreams.
+    pub user_tokens: UserTokens,
     /// Load and failures of upstreams, where requests are balanced.
     pub endpoints: Endpoints,
     /// The pods of Kubernetes Services.
@@ -146,7 +148,7 @@ impl Forwarder {
                 interims::release_body(&expectation, &mut response).await?;
             }
             if let Some(client) = config.auth.as_deref().and_then(UpstreamAuth::client)
-                && (response.status == StatusCode::UNAUTHORIZED || grpc::status::is_unauthenticated(&response.headers))
+                && refuses_credential(&response)
             {
                 self.upstream_tokens.mark_rejected(client);
             }
@@ -201,6 +203,10 @@ impl Forwarder {
             SendOptions { is_https: upstream.scheme == Scheme::Https, is_call: upstream.is_grpc, replay: Some(replay) };
         self.http2.forward(key, connector, request, options)
     }
+}
+
+fn refuses_credential(response: &Response) -> bool {
+    response.status == StatusCode::UNAUTHORIZED || grpc::status::is_unauthenticated(&response.headers)
 }
 
 /// Takes a streamed body out of a request. Only over HTTP/2 can an upstream say that it never began one, so only then is its

@@ -29,7 +29,7 @@ pub struct EvaluatedHeaders {
     request: Vec<HeaderValue>,
     response: Vec<HeaderValue>,
     host: Option<HeaderValue>,
-    /// The name of the Secret with the upstream's credential.
+    /// The name of the Secret with the upstream's credential, or for the cache that of the caller's connection.
     pub secret: Option<Arc<str>>,
     /// The uid of the User whom the identity token names, for the cache.
     user: Option<Arc<str>>,
@@ -68,6 +68,10 @@ pub fn evaluate(config: &EffectiveConfig, context: &Context<'_>) -> Result<Evalu
         let name = text(expression, context, &mut budget);
         evaluated.secret =
             Some(name.map_err(|cause| Rejection::new(Code::SecretUnavailable, format!("fromSecretEval: {cause}")))?);
+    }
+    if let Some(client) = config.user_token().filter(|_| !config.plugins.is_empty()) {
+        let user = context.user.and_then(|user| uid(user.value())).unwrap_or_default();
+        evaluated.secret = Some(client.prefix(&user, "").into());
     }
     if let Some(expression) = config.sticky_to() {
         evaluated.sticky = sticky_key(expression, context);
@@ -182,7 +186,7 @@ pub(crate) fn may_have(route: &Route, is_it: impl Fn(&HeaderRules) -> bool) -> b
         Choice::Generated(_) => None,
     });
     let mut rules = route.config.iter().chain(of_rules).filter_map(|config| config.headers.as_ref());
-    rules.any(|rules| is_it(rules))
+    rules.any(is_it)
 }
 
 /// Edits a request that was scrubbed.

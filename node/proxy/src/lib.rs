@@ -50,6 +50,7 @@ pub mod telemetry;
 pub mod trace;
 mod upstream_addresses;
 pub mod upstream_tokens;
+pub mod user_token;
 pub mod view_age;
 
 use std::{

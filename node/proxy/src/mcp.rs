@@ -7,6 +7,7 @@
 
 pub(crate) mod admit;
 mod client;
+mod connect;
 mod letters;
 mod link;
 mod listen;
@@ -178,9 +179,13 @@ pub(crate) async fn send(
     if !exchange.outcome.effects.edits.is_empty() {
         Box::pin(target::find_again(&client, exchange)).await?;
     }
+    let message = message.map(|message| connect::without_answer(&client, message));
     let own = client.clone();
     let (job, timeout): (stream::Job, _) = match message {
         None if exchange.request.method == http::Method::GET => (Box::pin(listen::legacy(own)), None),
+        Some(message) if connect::is_tool_call(&client, &message) => {
+            (Box::pin(connect::call_tool(own)), Some(CALL_TIMEOUT))
+        }
         Some(message) if message.method == Method::Listen => (Box::pin(listen::modern(own, message)), None),
         Some(message) if message.kind == Kind::Request && !is_answered_here(&client, &message) => {
             (Box::pin(relay::call(own, message)), config.total_timeout.is_none().then_some(CALL_TIMEOUT))

@@ -11,6 +11,7 @@ use super::{
     grpc::connect,
     hex, llm, mcp, plugins,
     protocol::Protocol,
+    user_token,
 };
 
 /// Identifies the decision; also in the access log.
@@ -120,6 +121,10 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
         headers.append(&header::WWW_AUTHENTICATE, &challenge(&exchange.request, rejection.code));
     }
     headers.append(&header::CACHE_CONTROL, &HeaderValue::from_static("no-store"));
+    let link = user_token::link(rejection);
+    if let Some(link) = link {
+        headers.try_append(&user_token::CONNECT, link.as_bytes());
+    }
     let is_told = rejection.response.as_ref().is_some_and(|configured| plugins::refusal(configured, &mut response));
     if is_told {
         return response;
@@ -127,6 +132,11 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     match &exchange.request.protocol {
         Protocol::Llm(call) => llm::refusal::explain(call, rejection, exchange.request.id, &mut response),
         Protocol::Mcp(call) => mcp::refusal::explain(call, exchange, rejection, &mut response),
+        Protocol::Http
+            if let Some(link) = link.filter(|_| !matches!(exchange.request.error_format, ErrorFormat::Connect(_))) =>
+        {
+            user_token::explain(rejection, link, exchange.request.error_format, &mut response)
+        }
         Protocol::Http | Protocol::Grpc(_) => explain(
             &mut response,
             rejection.code,

@@ -59,6 +59,19 @@ impl ControlEndpoints {
         self.logins.clone().acquire_owned().await.ok()
     }
 
+    /// A worker's access to people's tokens for upstreams.
+    pub fn user_tokens(&self, sealing: Arc<octelium_consensus::SealingKey>) -> octelium_proxy::user_token::UserTokens {
+        let endpoints = self.clone();
+        let renew: octelium_proxy::user_token::Renew = Box::new(move |wanted| {
+            let endpoints = endpoints.clone();
+            Box::pin(async move {
+                let getting = endpoints.control.clone().user_token(wanted);
+                endpoints.run(false, getting).await.map_err(|error| error.to_string())?
+            })
+        });
+        octelium_proxy::user_token::UserTokens::new(sealing, self.control.public_url(), renew)
+    }
+
     /// The control plane itself.
     pub fn control(&self) -> &Control {
         &self.control

@@ -180,6 +180,7 @@ async fn run(
             secrets: Secrets::new(parts.sealing.clone()),
             identity_tokens: IdentityTokens::new(parts.sealing.clone(), parts.control.public_url().into()),
             upstream_tokens: UpstreamTokens::new(parts.upstream_tokens.clone(), pool.clone(), dialer.clone()),
+            user_tokens: control.user_tokens(parts.sealing.clone()),
             pool,
             dialer,
             tunnels: Box::new(dial::Dialer(parts.tunnels.clone())),

@@ -82,6 +82,8 @@ pub async fn start(
     control.set_linter(Arc::new(CertificateLinter { certificates: given.clone(), feed: control.watch() }));
     let listed = given.clone();
     let (resolve, pool) = (config.resolve.clone(), config.pool.clone());
+    control.reach_token_providers_by(Arc::new(SharedClient::new(resolve.clone(), pool.clone())));
+    tasks.spawn(control.clone().end_connections());
     control.reach_providers_by(move |control, tls| {
         let client = SharedClient::new(resolve.clone(), pool.clone());
         Ok(Arc::new(certificates::client::with_settings(client, control, tls)?))

@@ -7,6 +7,7 @@
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
 pub mod browser;
+pub mod connection;
 pub mod identity;
 pub mod seal;
 pub mod sealer;

@@ -95,6 +95,8 @@ reasons! {
     LevelUnreachable = "LEVEL_UNREACHABLE", FORBIDDEN,
     /// The gateway can't accept the request of the program that sent you here. Check its settings, or ask your administrator.
     ClientInvalid = "CLIENT_INVALID", BAD_REQUEST,
+    /// This link was made for another user, or in another browser. Use your own link, or log in as that user.
+    OtherUser = "OTHER_USER", FORBIDDEN,
     /// There were too many attempts. Wait a while and try again.
     TooManyAttempts = "TOO_MANY_ATTEMPTS", TOO_MANY_REQUESTS,
     /// The gateway can't do this right now. Try again in a moment.

@@ -45,6 +45,9 @@ pub(crate) fn refusal(visit: &mut Visit, refusal: Refusal) -> Response {
     let links = match (reason, visit.browser.session.is_some()) {
         (Reason::HttpsNeeded, _) => Vec::new(),
         (Reason::NotFound, _) => vec![("Go to the portal", "/".to_owned())],
+        (Reason::OtherUser, _) => {
+            vec![("Go to the portal", "/".to_owned()), ("Use another account", switch.at("/logout"))]
+        }
         (Reason::Blocked | Reason::LevelUnreachable, true) => {
             vec![("Try again", again.at("/login")), ("Use another account", switch.at("/logout"))]
         }

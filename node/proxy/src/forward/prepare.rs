@@ -65,7 +65,8 @@ impl Forwarder {
         // Some upstreams refuse a request without `Content-Length: 0` (411).
         let says_empty = exchange.request.body.is_end() && headers.contains_key(header::CONTENT_LENGTH);
         // With retries, the gateway reads the body itself before it asks any upstream.
-        let retries = config.delivery.as_ref().is_some_and(|delivery| delivery.retry.is_some());
+        let retries =
+            config.delivery.as_ref().is_some_and(|delivery| delivery.retry.is_some() || config.user_token().is_some());
         let expects_continue = headers.contains_key(header::EXPECT)
             && exchange.request.version != Version::HTTP_10
             && !upstream.is_grpc

@@ -16,6 +16,9 @@ use super::{
 };
 use crate::{Now, body, exchange::Exchange, in_flight, respond::Rejection};
 
+/// The largest body that is buffered only so that it can be sent again with a person's renewed token.
+const RENEWAL_BODY_BYTES_MAX: u64 = 1 << 20;
+
 impl Forwarder {
     /// Sends `request` until an outcome needs no retry, or no further attempt is allowed. Returns the outcome of the
     /// last attempt.
@@ -26,7 +29,9 @@ impl Forwarder {
         delivery: &Delivery,
         mut request: Request,
     ) -> Result<Result<Response, SendError>, Rejection> {
-        if delivery.retry.is_some() {
+        let (personal, mut is_renewed) = (attempt.config.user_token(), false);
+        let is_small = || request.body.length().is_some_and(|length| length <= RENEWAL_BODY_BYTES_MAX);
+        if delivery.retry.is_some() || personal.is_some() && is_small() {
             request.body = body::buffer_for_retry(exchange, attempt.route, request.body).await?;
         }
         let mut replayable = ReplayableRequest::new(exchange, request, delivery);
@@ -34,6 +39,19 @@ impl Forwarder {
         let (mut attempts, mut pause) = (0, Duration::ZERO);
         loop {
             let sent = self.balance(exchange, attempt, delivery, &replayable).await?;
+            if let Some(client) = personal.filter(|_| sent.as_ref().is_ok_and(super::refuses_credential)) {
+                if std::mem::replace(&mut is_renewed, true) {
+                    return Err(self.user_tokens.missing(client, exchange, attempt.route));
+                }
+                let refused = replayable.head.headers.get(header::AUTHORIZATION);
+                let token = self.user_tokens.get(client, exchange, (attempt.route, attempt.routes), refused).await?;
+                if !replayable.is_whole() {
+                    return Ok(sent);
+                }
+                exchange.outcome.endpoint = None;
+                replayable.head.headers.insert(&header::AUTHORIZATION, &token);
+                continue;
+            }
             let Some(retry) = delivery.retry.as_ref().filter(|retry| should_retry(retry, &replayable, &sent)) else {
                 return Ok(sent);
             };

@@ -200,8 +200,8 @@ impl Attempts {
                 Ending::Failed(failed.cause)
             });
             // The account of one User says nothing about those of others.
-            let is_personal =
-                target.config.secret_eval().is_some() && matches!(failed.cause, Cause::Credential | Cause::RateLimited);
+            let is_personal = target.config.has_personal_credential()
+                && matches!(failed.cause, Cause::Credential | Cause::RateLimited);
             if failed.cause.is_of_provider() && !is_personal {
                 target.health.failed(failed.cause, began.elapsed(), failed.asked);
             }

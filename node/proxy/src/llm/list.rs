@@ -117,7 +117,7 @@ async fn provider_list(
     let expires = Instant::now() + if models.is_some() { KEPT_FOR } else { FAILURE_KEPT_FOR };
     let list = Arc::new(List { models: models.unwrap_or_default(), expires });
     // What one User's credential has fetched is for nobody else.
-    if target.config.secret_eval().is_none() {
+    if !target.config.has_personal_credential() {
         target.health.list.store(Some(list.clone()));
     }
     list

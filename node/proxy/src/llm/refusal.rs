@@ -31,6 +31,7 @@ fn describe(code: Code) -> (&'static str, bool) {
         Code::Unbounded => ("octelium_unbounded", true),
         Code::Unpriced => ("octelium_unpriced", true),
         Code::TranslationUnsupported => ("octelium_translation_unsupported", true),
+        Code::ConnectionRequired => ("octelium_connection_required", true),
         Code::UpstreamAuth => ("octelium_upstream_auth", false),
         Code::UpstreamOverloaded => ("overloaded", false),
         Code::UpstreamTimeout | Code::RequestTimeout => ("timeout", false),

@@ -71,6 +71,14 @@ impl List {
         self.places.get(name).map(|place| &self.entries[*place])
     }
 
+    /// That of a server at which the caller has yet to connect their account.
+    fn unconnected(listing: Listing, server: &Server, is_federated: bool, missing: &Rejection) -> Self {
+        let (tool, prefix) = (super::connect::tool(&server.name, missing), is_federated.then_some(&*server.prefix));
+        let item = Item::read(Listing::Tools, Json::new(tool.as_bytes()), prefix).filter(|_| listing == Listing::Tools);
+        let entry = item.map(|item| Arc::new(Entry { annotations: view::annotations(&item.hints), item }));
+        Self { entries: entry.into_iter().collect(), ..Self::default() }
+    }
+
     fn age(&self) -> Duration {
         self.fetched.map(|fetched| fetched.elapsed()).unwrap_or_default()
     }
@@ -214,6 +222,13 @@ impl<'a> Lists<'a> {
                 Ok(list) => {
                     list.cut.iter().for_each(|cause| client.call.warn(&server.name, cause));
                     lists.push((server, list));
+                }
+                Err(missing) if missing.code == Code::ConnectionRequired => {
+                    client.call.warn_of(&server.name, &missing);
+                    lists.push((
+                        server,
+                        Arc::new(List::unconnected(listing, server, client.servers.is_federated, &missing)),
+                    ));
                 }
                 Err(failure) => {
                     client.call.warn_of(&server.name, &failure);

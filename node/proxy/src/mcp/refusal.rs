@@ -73,6 +73,7 @@ fn fault_of(call: &Call, rejection: &Rejection, id: Id) -> Fault {
             | Code::NotFound
             | Code::MethodNotAllowed
             | Code::BodyTooLarge
+            | Code::ConnectionRequired
             | Code::TranslationUnsupported,
             _,
         ) => return Fault::new(rpc_code(&report, rejection.code), &rejection.cause),
@@ -111,6 +112,11 @@ pub(crate) fn explain(call: &Call, exchange: &Exchange, rejection: &Rejection, r
                 &format!(r#"{{{kind}"content":[{{"type":"text","text":{text}}}],"isError":true}}"#),
             );
             (response.status, call.report.borrow_mut().is_tool_error) = (StatusCode::OK, true);
+        }
+        Code::ConnectionRequired => {
+            if let Some(asking) = super::connect::ask(call, rejection, &exchange.request.id.to_string()) {
+                (response.status, body) = (StatusCode::OK, asking);
+            }
         }
         // As servers say it. A 404 would tell a legacy client that its session has ended.
         Code::McpNameUnknown => response.status = StatusCode::OK,

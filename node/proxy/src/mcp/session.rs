@@ -27,18 +27,28 @@ async fn greet_all(
 ) -> Result<(Greetings<'_>, String), Rejection> {
     let servers = client.usable();
     let greeted = join_all(servers.iter().map(|server| greet(server))).await;
-    let (mut greetings, mut failures) = (Vec::new(), Vec::new());
+    let (mut greetings, mut failures, mut unconnected) = (Vec::new(), Vec::new(), Vec::new());
     for (server, greeted) in servers.into_iter().zip(greeted) {
         match greeted.inspect_err(|failure| client.call.warn_of(&server.name, failure)) {
             Ok(greeting) => greetings.push((server, greeting)),
+            Err(missing) if missing.code == Code::ConnectionRequired => {
+                unconnected.push((server, super::connect::hello(&missing)))
+            }
             Err(failure) => failures.push(failure),
         }
     }
     let served = client.route.mcp.as_ref().map_or(&[][..], |service| &service.versions);
-    let hellos: Vec<_> = greetings.iter().map(|(server, greeting)| greeting.hello(server)).collect();
+    let mut hellos: Vec<_> = greetings.iter().map(|(server, greeting)| greeting.hello(server)).collect();
+    hellos.extend(unconnected.iter().map(|(server, result)| hello::Hello {
+        server: &server.name,
+        version: client.version(),
+        result: octelium_mcp::Json::new(result.as_bytes()),
+    }));
     let result = match (&hellos[..], failures.first()) {
         ([], Some(failure)) => return Err(failure.clone()),
-        ([only], _) if !client.servers.is_federated => hello::single(*only, client.version(), served),
+        ([only], _) if !client.servers.is_federated && unconnected.is_empty() => {
+            hello::single(*only, client.version(), served)
+        }
         _ => hello::joined(&client.route.reference.name, &hellos, failures.is_empty(), client.version(), served),
     };
     Ok((greetings, result))

@@ -90,6 +90,7 @@ pub(crate) async fn find(
         return Ok(());
     };
     let client = Client::new(proxy, exchange, (route, routes), call.clone(), servers);
+    in_flight::or_revoked(exchange, std::pin::pin!(super::connect::wait_for_person(&client, message))).await?;
     // A whole `ctx.request` counts as its body. What scripts read isn't known.
     let reads_annotations = reads.annotations || reads.body_map;
     let needs_list = reads_annotations || reads.arguments || !config.plugins.is_empty();

@@ -53,6 +53,11 @@ fn forwarder(sealing: SealingKey) -> Forwarder {
         dialer,
         tunnels: Box::new(NoTunnels),
         sessions: Arc::default(),
+        user_tokens: crate::user_token::UserTokens::new(
+            sealing.clone(),
+            "",
+            Box::new(|_| Box::pin(async { Ok(None) })),
+        ),
         identity_tokens: IdentityTokens::new(sealing.clone(), "https://example.com".into()),
         secrets: Secrets::new(sealing),
         endpoints: Default::default(),

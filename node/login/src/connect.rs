@@ -1,0 +1,244 @@
+//! The gateway as the client of a provider that gives it a person's token for an upstream.
+
+use std::time::Duration;
+
+use http::{Method, StatusCode, header};
+use octelium_api::{core::service::spec::config::http::auth::UserToken, validate::url::protected};
+use octelium_http::{
+    Headers,
+    client::{Fetch, HttpClient},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use url::Url;
+
+use crate::{
+    jwt,
+    oauth::{self, Attempt, Client, Grant, ProviderError},
+};
+
+/// Longer than at a log-in: a response that is given up may hold the only refresh token that is still valid.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// A token has to fit into the head of a request.
+const TOKEN_BYTES_MAX: usize = 16 << 10;
+
+/// A provider. All its URLs are [`protected`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Server {
+    /// Empty if the endpoints are written in the Service.
+    pub issuer: String,
+    pub authorization: String,
+    pub token: String,
+    /// Empty if it has none.
+    pub revocation: String,
+    /// What the upstream calls itself, which tokens are asked for (RFC 8707). Empty if it doesn't say.
+    pub resource: String,
+    /// Whether the client's secret goes into the `Authorization` header.
+    pub is_basic: bool,
+    /// Whether it names itself in each authorization response (RFC 9207).
+    pub sends_issuer: bool,
+}
+
+/// What a provider has issued.
+pub struct Issued {
+    pub access: String,
+    /// Empty if there is none, or no new one.
+    pub refresh: String,
+    pub life_seconds: Option<i64>,
+}
+
+/// A URL that the document at `source` names. No server out there may lead the gateway to a port of its own machine.
+fn named(source: &Url, text: &str) -> Option<Url> {
+    protected(text).ok().filter(|url| url.scheme() == "https" || source.scheme() == "http")
+}
+
+fn parse(text: &str) -> Result<Url, ProviderError> {
+    protected(text).map_err(|_| ProviderError::Malformed { url: jwt::short(text), fault: "it is no https URL" })
+}
+
+/// The well-known URL with the path of `url` behind it (RFC 8414 §3.1, RFC 9728 §3.1).
+fn well_known(url: &Url, name: &str) -> String {
+    format!("/.well-known/{name}{}", url.path().trim_end_matches('/'))
+}
+
+/// The first JSON object at one of these paths. Some sites answer any path with a page.
+async fn first(http: &dyn HttpClient, base: &Url, mut paths: Vec<String>) -> Result<(Url, Value), ProviderError> {
+    paths.dedup();
+    let mut failure = ProviderError::malformed(base, "has no metadata");
+    for path in paths {
+        let mut url = base.clone();
+        url.set_path(&path);
+        failure = match oauth::get(http, &url, None, None).await.map(|fetched| jwt::object(&fetched.body)) {
+            Ok(Some(document)) => return Ok((url, document.into())),
+            Ok(None) => ProviderError::malformed(&url, "not with a JSON object"),
+            Err(error @ ProviderError::Status { .. }) => error,
+            Err(error) => return Err(error),
+        };
+    }
+    Err(failure)
+}
+
+/// The `resource_metadata` of a `WWW-Authenticate` header (RFC 9728 §5.1).
+pub fn metadata_url(upstream: &Url, challenge: &[u8]) -> Option<Url> {
+    let (_, rest) = str::from_utf8(challenge).ok()?.split_once("resource_metadata=\"")?;
+    named(upstream, rest.split_once('"')?.0)
+}
+
+/// What an upstream calls itself in its metadata, and the issuers that it names. `None` if that is about another resource.
+pub fn read_resource(upstream: &Url, document: &Value) -> Option<(String, Vec<String>)> {
+    let resource = document["resource"].as_str()?;
+    let url = protected(resource).ok().filter(|url| url.origin() == upstream.origin())?;
+    let rest = upstream.path().strip_prefix(url.path().trim_end_matches('/'))?;
+    let issuers = document["authorization_servers"].as_array()?.iter().filter_map(Value::as_str);
+    let issuers = issuers.filter(|issuer| named(upstream, issuer).is_some()).map(str::to_owned);
+    (rest.is_empty() || rest.starts_with('/')).then(|| (resource.to_owned(), issuers.collect()))
+}
+
+async fn ask_upstream(http: &dyn HttpClient, upstream: &Url) -> Result<(String, Vec<String>), ProviderError> {
+    const NAME: &str = "oauth-protected-resource";
+    let found = match first(http, upstream, vec![well_known(upstream, NAME), format!("/.well-known/{NAME}")]).await {
+        Err(ProviderError::Status { .. } | ProviderError::Malformed { .. }) => {
+            let fetch =
+                Fetch { method: Method::GET, url: upstream.clone(), headers: Headers::new(), body: Default::default() };
+            let refusal = oauth::send(http, fetch, oauth::LIMITS).await?;
+            let url = refusal
+                .headers
+                .get_all(header::WWW_AUTHENTICATE.as_str())
+                .find_map(|line| metadata_url(upstream, line));
+            let url = url.ok_or(ProviderError::Unnamed("has no metadata that names its provider"))?;
+            first(http, &url, vec![url.path().to_owned()]).await
+        }
+        found => found,
+    };
+    let (url, document) = found?;
+    read_resource(upstream, &document)
+        .ok_or_else(|| ProviderError::malformed(&url, "not with this upstream's metadata"))
+}
+
+impl Server {
+    /// The provider of `block`. `upstream` is `None` where the gateway can't ask it over TLS.
+    pub async fn find(http: &dyn HttpClient, block: &UserToken, upstream: Option<&Url>) -> Result<Self, ProviderError> {
+        if !block.token_url.is_empty() {
+            return Ok(Self {
+                authorization: block.authorization_url.clone(),
+                token: block.token_url.clone(),
+                revocation: block.revocation_url.clone(),
+                is_basic: true,
+                ..Self::default()
+            });
+        }
+        let told = match upstream {
+            Some(upstream) => ask_upstream(http, upstream).await,
+            None => Err(ProviderError::Unnamed("can't be asked for its provider over TLS")),
+        };
+        let (resource, issuer) = match (told, block.issuer_url.trim_end_matches('/')) {
+            (told, "") => told.map(|(resource, issuers)| (resource, issuers.into_iter().next()))?,
+            (told, written) => {
+                let agrees = |(_, issuers): &(String, Vec<String>)| {
+                    issuers.iter().any(|one| one.trim_end_matches('/') == written)
+                };
+                (told.ok().filter(agrees).unwrap_or_default().0, Some(written.to_owned()))
+            }
+        };
+        let issuer = parse(&issuer.ok_or(ProviderError::Unnamed("names no provider with https"))?)?;
+        let behind = format!("{}/.well-known/openid-configuration", issuer.path().trim_end_matches('/'));
+        let paths = vec![
+            well_known(&issuer, "oauth-authorization-server"),
+            well_known(&issuer, "openid-configuration"),
+            behind,
+        ];
+        let (url, document) = first(http, &issuer, paths).await?;
+        let server = Self::read(&issuer, &document).map_err(|fault| ProviderError::malformed(&url, fault))?;
+        Ok(Self { resource, ..server })
+    }
+
+    /// Reads the metadata of `issuer` (RFC 8414 §2). The error completes "it answers, but".
+    pub fn read(issuer: &Url, document: &Value) -> Result<Self, &'static str> {
+        let is_same = |text: &&str| {
+            protected(text).is_ok_and(|url| url.as_str().trim_end_matches('/') == issuer.as_str().trim_end_matches('/'))
+        };
+        let endpoint = |name: &str| match document[name].as_str().unwrap_or_default() {
+            "" if name == "revocation_endpoint" => Ok(String::new()),
+            text => named(issuer, text).map(String::from).ok_or("lacks an endpoint, or names one that isn't HTTPS"),
+        };
+        let lists = |name: &str, value: &str| document[name].as_array().map(|all| all.iter().any(|one| one == value));
+        if lists("code_challenge_methods_supported", "S256") == Some(false) {
+            return Err("has no PKCE with S256");
+        }
+        Ok(Self {
+            issuer: document["issuer"].as_str().filter(is_same).ok_or("names another issuer")?.to_owned(),
+            authorization: endpoint("authorization_endpoint")?,
+            token: endpoint("token_endpoint")?,
+            revocation: endpoint("revocation_endpoint")?,
+            resource: String::new(),
+            is_basic: lists("token_endpoint_auth_methods_supported", "client_secret_basic") != Some(false),
+            sends_issuer: document["authorization_response_iss_parameter_supported"] == true,
+        })
+    }
+
+    /// Where the browser goes.
+    pub fn authorization(
+        &self,
+        client: &Client<'_>,
+        scopes: &[String],
+        (state, verifier): (&str, &str),
+    ) -> Result<Url, ProviderError> {
+        let attempt = Attempt { state, verifier, nonce: "", age_max: None, is_switch: false };
+        let mut url = client.authorization(&parse(&self.authorization)?, &scopes.join(" "), &attempt);
+        // Without it, an OpenID provider ignores that scope (OpenID Connect Core §11).
+        let asks_consent = !self.issuer.is_empty() && scopes.iter().any(|scope| scope == "offline_access");
+        let mut pairs: Vec<_> = url.query_pairs().into_owned().collect();
+        pairs.push(("resource".to_owned(), self.resource.clone()));
+        pairs.extend(asks_consent.then(|| ("prompt".to_owned(), "consent".to_owned())));
+        url.query_pairs_mut().clear().extend_pairs(pairs.iter().filter(|(_, value)| !value.is_empty()));
+        Ok(url)
+    }
+
+    /// Whether a response with this `iss` is its own. All providers share one redirect URI, and none may get another's code.
+    pub fn has_sent(&self, issuer: Option<&str>) -> bool {
+        let origin = |text: &str| Url::parse(text).ok().map(|url| url.origin());
+        match issuer {
+            None => !self.sends_issuer,
+            Some(issuer) if self.issuer.is_empty() => origin(issuer) == origin(&self.authorization),
+            Some(issuer) => issuer == self.issuer,
+        }
+    }
+
+    /// Asks for tokens.
+    pub async fn redeem(&self, client: &Client<'_>, grant: Grant<'_>) -> Result<Issued, ProviderError> {
+        let endpoint = parse(&self.token)?;
+        let resource = Some(("resource", self.resource.as_str())).filter(|_| !self.resource.is_empty());
+        let document = client.tokens(&endpoint, grant, resource, (self.is_basic, TIMEOUT)).await?;
+        Issued::read(&Value::Object(document)).map_err(|fault| ProviderError::malformed(&endpoint, fault))
+    }
+
+    /// RFC 7009. Revoking a refresh token ends its access tokens too.
+    pub async fn revoke(&self, client: &Client<'_>, access: &str, refresh: &str) -> Result<(), ProviderError> {
+        let endpoint = parse(&self.revocation)?;
+        let (token, hint) = if refresh.is_empty() { (access, "access_token") } else { (refresh, "refresh_token") };
+        let form = vec![("token", token), ("token_type_hint", hint)];
+        match client.post(&endpoint, form, (self.is_basic, TIMEOUT)).await?.status {
+            // Google says 400 of a token that has ended already. Nothing would change by asking again.
+            status if status.is_success() || status == StatusCode::BAD_REQUEST => Ok(()),
+            status => Err(ProviderError::Status { url: self.revocation.clone(), status }),
+        }
+    }
+}
+
+impl Issued {
+    /// Reads a successful response (RFC 6749 §5.1). The error completes "it answers, but".
+    pub fn read(document: &Value) -> Result<Self, &'static str> {
+        let [access, refresh] =
+            ["access_token", "refresh_token"].map(|name| document[name].as_str().unwrap_or_default());
+        if !(1..=TOKEN_BYTES_MAX).contains(&access.len())
+            || !access.bytes().all(|byte| byte.is_ascii_graphic())
+            || refresh.len() > TOKEN_BYTES_MAX
+        {
+            return Err("with a token that can't stand in a header");
+        }
+        let life = &document["expires_in"];
+        let life = life.as_f64().or_else(|| life.as_str()?.parse().ok()).filter(|seconds| *seconds >= 1.0);
+        let life_seconds = life.map(|seconds| i64::from(seconds as u32));
+        Ok(Self { access: access.to_owned(), refresh: refresh.to_owned(), life_seconds })
+    }
+}
