@@ -33,6 +33,7 @@ mod hostnames;
 mod http2;
 mod identity;
 mod interims;
+mod issuers;
 mod keys;
 mod listeners;
 mod lists;

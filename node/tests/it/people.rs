@@ -13,5 +13,5 @@ mod oauth_clients;
 mod parsers;
 mod providers;
 mod sessions;
-mod support;
+pub mod support;
 mod tools;

@@ -5,3 +5,4 @@ mod endpoints;
 mod gitops;
 mod members;
 mod server;
+mod service_accounts;

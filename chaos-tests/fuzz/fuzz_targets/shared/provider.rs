@@ -7,7 +7,8 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use octelium_api::core::identity_provider::{Spec, spec::Type};
 use octelium_login::{
     claims::Person,
-    jwt::{Claims, Expected, Keys, SKEW_SECONDS},
+    issuer::Signer,
+    jwt::{Claims, Expected, Keys, SKEW_SECONDS, Unverified},
     logout::{AGE_SECONDS_MAX, EVENT, Logout},
     oidc::Metadata,
 };
@@ -22,9 +23,10 @@ const CLAIMS: &[u8] = br#"{"iss":"https://sso.example.com","aud":"gateway","sub"
 /// The same key in every run, so that findings are found again.
 static KEY: LazyLock<Ed25519KeyPair> =
     LazyLock::new(|| Ed25519KeyPair::from_seed_unchecked(&[7; 32]).expect("any 32 bytes are a seed"));
-static KEYS: LazyLock<Keys> = LazyLock::new(|| {
+static KEYS: LazyLock<&Keys> = LazyLock::new(|| &SIGNER.keys);
+static SIGNER: LazyLock<Signer> = LazyLock::new(|| {
     let key = json!({ "kty": "OKP", "crv": "Ed25519", "kid": "one", "x": BASE64.encode(KEY.public_key()) });
-    Keys::parse(json!({ "keys": [key] }).to_string().as_bytes()).expect("it is a JWKS")
+    Signer::read(EXPECTED.issuer, json!({ "keys": [key] }).to_string().as_bytes()).expect("it is a JWKS")
 });
 static GENUINE: LazyLock<String> = LazyLock::new(|| signed(HEADER, CLAIMS));
 
@@ -44,6 +46,9 @@ pub fn all(bytes: &[u8]) {
     assert!(Logout::verify(&KEYS, &GENUINE, &EXPECTED).is_err(), "an ID token is no log-out");
     if let Ok(logout) = Logout::verify(&KEYS, &signed(HEADER, bytes), &EXPECTED) {
         check_logout(&logout, &read());
+    }
+    for token in [signed(HEADER, bytes), signed(bytes, CLAIMS), String::from_utf8_lossy(bytes).into_owned()] {
+        check_kind(&token);
     }
     if let Ok(keys) = Keys::parse(bytes) {
         assert!((1..=100).contains(&keys.count()));
@@ -87,6 +92,15 @@ fn check_claims(claims: &Claims, read: &Value) {
     }
     assert!(person.identifier().is_none() || is_verified, "only a verified address identifies anyone");
     assert!(!person.is_in("staff") || read["groups"].to_string().contains("\"staff\""));
+}
+
+/// A program's token meets all that any token must, and shows no other purpose.
+fn check_kind(text: &str) {
+    let Ok(token) = Unverified::parse(text) else { return };
+    let Ok(claims) = SIGNER.verify(&token, ("aud", EXPECTED.audience), EXPECTED.now_unix) else { return };
+    assert_eq!(KEYS.verify(text, &EXPECTED).as_ref(), Ok(claims));
+    assert!(Logout::verify(&KEYS, text, &EXPECTED).is_err() && !claims.contains_key("cnf"));
+    assert!(!claims.contains_key("nonce") || claims.contains_key("typ") || claims.contains_key("token_use"));
 }
 
 fn check_logout(logout: &Logout, read: &Value) {
