@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Counts the instructions that a node runs for one request, under valgrind's callgrind.
 
-    instructions.py [SCENARIO…]      h1 tls h2 h2up grpc jwt hosts, the default; as in compare/start.py, but HTTP/2 without TLS
+    instructions.py [SCENARIO…]      h1 tls h2 h2up grpc token hosts, the default; as in compare/start.py, but HTTP/2 without TLS
 
 The count hardly varies from run to run, so that it shows a change of a per cent, which no time on a shared machine does. It leaves out the kernel.
 Needs valgrind and, for h2, h2up and grpc, h2load. octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release); a build without
@@ -51,12 +51,12 @@ def ask(port, tls_port, scenario, directory, count):
         stream = context.wrap_socket(stream, server_hostname="bench.local")
     stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     extra = ""
-    if scenario == "jwt":
+    if scenario == "token":
         extra = "Authorization: Bearer " + json.load(open(os.path.join(directory, "tokens.json")))["good"] + "\r\n"
     reader = stream.makefile("rb")
     for number in range(count):
         host = f"h{number % 1000}.bench.local" if scenario == "hosts" else "bench.local"
-        path = "/api/b/1024" if scenario == "jwt" else "/b/1024"
+        path = "/api/b/1024" if scenario == "token" else "/b/1024"
         stream.sendall(f"GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: instructions\r\nAccept: */*\r\n{extra}\r\n".encode())
         status, length = reader.readline(), 0
         while (line := reader.readline()) != b"\r\n":
@@ -100,5 +100,5 @@ def measure(scenario):
             node.wait()
 
 
-for name in sys.argv[1:] or ["h1", "tls", "h2", "h2up", "grpc", "jwt", "hosts"]:
+for name in sys.argv[1:] or ["h1", "tls", "h2", "h2up", "grpc", "token", "hosts"]:
     print(f"{name:8} {measure(name):10.0f} instructions for each request", flush=True)

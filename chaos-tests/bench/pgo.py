@@ -62,7 +62,7 @@ COMPARED = {
     "HTTP/1.1": Load("h1"),
     "HTTP/1.1 over TLS": Load("h1", is_tls=True),
     "HTTP/2 over TLS, 10 streams": Load("h1", 4, 10, True),
-    "HTTP/1.1, a token and three rules": Load("jwt", path="/api/b/1024"),
+    "HTTP/1.1, a token and three rules": Load("token", path="/api/b/1024"),
     "HTTP/2 over TLS to HTTP/2": Load("h2up", 4, 64, True),
     "gRPC": Load("grpc", 4, 64, path="/bench.Echo/Call", body=MESSAGE, headers=GRPC),
 }
@@ -77,8 +77,8 @@ TRAINED = [
     Load("h1", is_tls=True, headers=("connection: close",), share=0.02),
     Load("h1", 4, path="/large", share=0.01),
     Load("h1", 2, 2, True, path="/large", share=0.01),
-    Load("jwt", is_tls=True, path="/api/items?page=2", headers=BROWSER, share=0.5),
-    Load("jwt", 4, 10, True, path="/api/items?page=2", headers=BROWSER),
+    Load("token", is_tls=True, path="/api/items?page=2", headers=BROWSER, share=0.5),
+    Load("token", 4, 10, True, path="/api/items?page=2", headers=BROWSER),
     Load("h2up", share=0.5),
     Load("grpc", 4, 10, True, path="/bench.Echo/Call", body=MESSAGE, headers=GRPC, share=0.5),
     Load("hdr", headers=("x-drop-me: 1",), share=0.5),
@@ -97,7 +97,7 @@ TRAINED = [
     mcp("many", "tools/list", 0.05),
 ]
 # These nodes write access records while they are trained.
-LOGGED = {"jwt", "hdr", "rl", "llm", "mcp"}
+LOGGED = {"token", "hdr", "rl", "llm", "mcp"}
 
 
 def free_ports():
@@ -124,7 +124,7 @@ class Node(NamedTuple):
         headers = list(load.headers)
         if not any(header.startswith(":authority") for header in headers):
             headers.append(":authority: bench.local")
-        if load.scenario in ("jwt", "llm", "mcp"):
+        if load.scenario in ("token", "llm", "mcp"):
             headers.append("authorization: Bearer " + json.loads((self.directory / "tokens.json").read_text())["good"])
         command += [f"--header={header}" for header in headers]
         if load.body:

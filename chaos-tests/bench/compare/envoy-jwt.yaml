@@ -5,7 +5,6 @@
       bench:
         issuer: https://issuer.bench.local
         audiences: [bench]
-        forward: true
         payload_in_metadata: jwt
         local_jwks: {filename: "%KEYS%/jwks.json"}
         jwt_cache_config: {jwt_cache_size: 4000}

@@ -53,6 +53,17 @@ def identities(names):
     return out
 
 
+def bearer(upstream):
+    """The same rules over the claims of the JWTs that Envoy gets."""
+    with open(os.environ["JWKS"]) as file:
+        issuer = {"issuer": "https://issuer.bench.local", "jwksContent": file.read(), "audience": "bench", "isBearerOnly": True}
+    rules = json.dumps(THREE_RULES).replace(json.dumps('"dev" in ctx.user.spec.groups')[1:-1], "ctx.claims.role == 'dev'")
+    return [*identities([("caller", [])]),
+            {"kind": "IdentityProvider", "metadata": {"name": "bench"},
+             "spec": {"oidcIdentityToken": issuer, "userRules": [{"user": "caller", "condition": {"matchAny": True}}]}},
+            service("default", upstream, isAnonymous=False, authorization=json.loads(rules), authentication={"bearerProviders": ["bench"]})]
+
+
 LUA_HEADER = """function onRequest(ctx)
   octelium.req.setRequestHeader("x-lua", ctx.request.http.path)
 end"""
@@ -89,7 +100,9 @@ def resources(scenario, upstream):
         return [service("default", upstream, mode="GRPC")]
     if scenario == "h2up":
         return [service("default", upstream, config={"upstream": {"url": f"h2c://{upstream}"}})]
-    if scenario == "jwt":
+    if scenario == "bearer":
+        return bearer(upstream)
+    if scenario == "token":
         return identities([("good", ["dev"]), ("other", [])]) + [
             service("default", upstream, isAnonymous=False, authorization=THREE_RULES)]
     if scenario in ("llm", "mcp"):
@@ -178,7 +191,7 @@ def main():
         wait(spare, first)
         documents = "\n---\n".join(one if isinstance(one, str) else json.dumps(one) for one in resources(scenario, upstream))
         ctl(directory, data, spare_tls, "apply", "-", stdin=documents)
-        if scenario in ("jwt", "llm", "mcp"):
+        if scenario in ("token", "llm", "mcp"):
             tokens(directory, data, spare, spare_tls)
     finally:
         first.terminate()

@@ -29,8 +29,11 @@ pub async fn check(row: &Row, contender: &Contender) -> Result<()> {
             }
             ensure!(!target.fetch(&get("/elsewhere", "")).await?.starts_with(OK), "an unknown route was served");
         }
-        "jwt" => {
-            expect(&requests[0], &[OK, "x-upstream: bench"]).await?;
+        "token" | "bearer" => {
+            // This also fills the gateway's cache.
+            for request in &requests {
+                expect(request, &[OK, "x-upstream: bench"]).await?;
+            }
             expect(&get("/api/items", ""), &["http/1.1 401"]).await?;
             expect(&get("/api/items", &bearer(&tokens.forged)), &["http/1.1 401"]).await?;
             expect(&get("/api/items", &bearer(&tokens.denied)), &["http/1.1 403"]).await?;

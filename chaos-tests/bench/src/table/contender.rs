@@ -83,6 +83,7 @@ impl Program {
                 command.args([site.plain.port().to_string(), site.tls.port().to_string(), site.upstream.to_string()]);
                 command.args([site.directory, &site.keys.join("tls.pem"), &site.keys.join("tls.pem.key")]);
                 command.env("OCTELIUM_BIN", binaries).env("PROCESSOR", site.processor.to_string());
+                command.env("JWKS", site.keys.join("jwks.json"));
                 Ok(command)
             }
         }
@@ -131,7 +132,8 @@ impl Contender {
             sleep(Duration::from_millis(20)).await;
         }
         let is_node = matches!(program, Program::Node(_));
-        let tokens = if is_node && row.scenario == "jwt" { access_tokens(site.directory)? } else { setup.jwts.clone() };
+        let tokens =
+            if is_node && row.scenario == "token" { access_tokens(site.directory)? } else { setup.jwts.clone() };
         Ok(Self { process, target, tokens, is_node, directory })
     }
 }
@@ -140,5 +142,5 @@ impl Contender {
 fn access_tokens(directory: &Path) -> Result<Tokens> {
     let tokens: serde_json::Value = serde_json::from_slice(&fs::read(directory.join("tokens.json"))?)?;
     let token = |name: &str| tokens[name].as_str().map(str::to_owned).with_context(|| format!("no token `{name}`"));
-    Ok(Tokens { allowed: token("good")?, denied: token("other")?, forged: token("forged")? })
+    Ok(Tokens { allowed: vec![token("good")?], denied: token("other")?, forged: token("forged")? })
 }

@@ -1,4 +1,4 @@
-//! Throwaway keys: the certificate of all gateways, and the JWTs for Envoy.
+//! Throwaway keys: the certificate of all gateways, and the JWTs that they check.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -14,10 +14,14 @@ use tokio_rustls::TlsConnector;
 
 use crate::client::SERVER_NAME;
 
+/// The number of callers whose JWTs come in turn.
+const CALLERS: usize = 2000;
+
 /// The bearer tokens of one gateway.
 #[derive(Clone, Default)]
 pub struct Tokens {
-    pub allowed: String,
+    /// One for each caller.
+    pub allowed: Vec<String>,
     /// Valid, but the rules refuse its owner.
     pub denied: String,
     pub forged: String,
@@ -45,7 +49,8 @@ pub fn jwts(directory: &Path) -> Result<Tokens> {
     let generate = || EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING);
     let key = generate()?;
     fs::write(directory.join("jwks.json"), jwks(&key).to_string())?;
-    Ok(Tokens { allowed: jwt(&key, "dev")?, denied: jwt(&key, "guest")?, forged: jwt(&generate()?, "dev")? })
+    let allowed = (0..CALLERS).map(|caller| jwt(&key, caller, "dev")).collect::<Result<_>>()?;
+    Ok(Tokens { allowed, denied: jwt(&key, 0, "guest")?, forged: jwt(&generate()?, 0, "dev")? })
 }
 
 pub fn jwks(key: &EcdsaKeyPair) -> Value {
@@ -54,9 +59,10 @@ pub fn jwks(key: &EcdsaKeyPair) -> Value {
     json!({ "keys": [jwk] })
 }
 
-fn jwt(key: &EcdsaKeyPair, role: &str) -> Result<String> {
+fn jwt(key: &EcdsaKeyPair, caller: usize, role: &str) -> Result<String> {
+    let subject = format!("caller-{caller}");
     let claims =
-        json!({ "iss": "https://issuer.bench.local", "aud": "bench", "sub": "caller", "exp": u32::MAX, "role": role });
+        json!({ "iss": "https://issuer.bench.local", "aud": "bench", "sub": subject, "exp": u32::MAX, "role": role });
     sign(key, &claims)
 }
 

@@ -130,7 +130,7 @@ async fn memory(row: &Row, contender: &Contender) -> Result<f64> {
     if row.kind == Kind::IdleMemory {
         return Ok(contender.process.memory_kib("VmRSS")? / 1024.0);
     }
-    let (before, request) = (contender.process.memory_kib("RssAnon")?, &row.requests("")[0]);
+    let (before, request) = (contender.process.memory_kib("RssAnon")?, &row.requests(&[])[0]);
     let expected = (200, row.body_bytes);
     let mut connections = Vec::new();
     for _ in 0..row.connections {

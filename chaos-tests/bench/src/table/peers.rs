@@ -120,7 +120,7 @@ fn haproxy(site: &Site<'_>) -> Result<String> {
 
 fn envoy(scenario: &str) -> String {
     let filters = match scenario {
-        "jwt" => include_str!("../../compare/envoy-jwt.yaml"),
+        "token" | "bearer" => include_str!("../../compare/envoy-jwt.yaml"),
         "extproc" => include_str!("../../compare/envoy-extproc.yaml"),
         _ => "",
     };

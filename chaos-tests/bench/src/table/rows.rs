@@ -64,7 +64,9 @@ pub const ROWS: &[Row] = &[
     Row { kind: Kind::Http1(WebSocket), ..row("ws", HaProxy, "A WebSocket message of 64 bytes and its echo") },
     row("hosts", HaProxy, "1,000 hosts"),
     row("paths", HaProxy, "1,000 path rules"),
-    row("jwt", Envoy, "An access token and three rules"),
+    row("token", Envoy, "An access token and three rules"),
+    Row { scenario: "bearer", ..row("jwt", Envoy, "Another issuer's JWT and three rules") },
+    Row { scenario: "bearer", ..row("jwtmany", Envoy, "The same with 2,000 JWTs in turn") },
     row("hdr", Nginx, "Six header rules"),
     row("luahdr", Nginx, "Lua sets a header"),
     row("luajson", Nginx, "Lua edits 1 KiB of JSON"),
@@ -83,14 +85,17 @@ pub const ROWS: &[Row] = &[
 
 impl Row {
     /// The requests that the load sends in turn.
-    pub fn requests(&self, token: &str) -> Vec<String> {
+    pub fn requests(&self, tokens: &[String]) -> Vec<String> {
         let many = |request: fn(usize) -> String| (0..MANY).map(request).collect();
         match self.scenario {
             "hosts" => many(|index| get("/api/items", "").replace(SERVER_NAME, &format!("h{index}.{SERVER_NAME}"))),
             "paths" => many(|index| get(&format!("/svc{index}/items"), "")),
             "rl" | "rllocal" | "smooth" => many(|index| get("/api/items", &format!("X-Api-Key: client-{index}\r\n"))),
             "smoothdeny" => vec![get("/api/items", "X-Api-Key: client-0\r\n")],
-            "jwt" => vec![get("/api/items", &bearer(token))],
+            "token" | "bearer" => {
+                let count = if self.name == "jwtmany" { tokens.len() } else { 1 };
+                tokens[..count].iter().map(|token| get("/api/items", &bearer(token))).collect()
+            }
             "hdr" => vec![get("/api/items", "X-Drop-Me: 1\r\n")],
             "big" => vec![get(&format!("/bytes/{}", self.body_bytes), "")],
             "cache" => vec![get("/cacheable", "")],
