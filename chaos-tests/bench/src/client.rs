@@ -72,7 +72,7 @@ impl Connection {
             let mut response = httparse::Response::new(&mut headers);
             let httparse::Status::Complete(head) = response.parse(&self.received)? else { continue };
             let status = response.code.context("no status")?;
-            let length = content_length(response.headers).or((status == 101).then_some(0));
+            let length = content_length(response.headers).or(matches!(status, 101 | 204).then_some(0));
             ensure!(length.is_some() || response.headers.iter().any(|header| header.value == b"chunked"), "no length");
             break (status, head, length);
         };
@@ -106,6 +106,11 @@ impl Connection {
         self.fill(bytes.len()).await?;
         ensure!(self.received == bytes, "the echo differs");
         Ok(())
+    }
+
+    /// Waits until the other side closes it.
+    pub async fn end(&mut self) {
+        while self.read().await.is_ok() {}
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<()> {

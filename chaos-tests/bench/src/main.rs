@@ -14,6 +14,7 @@ mod login;
 mod mcp;
 mod names;
 mod process;
+mod scim;
 mod soak;
 mod statistics;
 mod table;
@@ -36,7 +37,7 @@ struct Options {
     #[arg(long, group = "mode", value_delimiter = ',', value_parser = table::row_names())]
     rows: Vec<String>,
     /// Compare with the octelium-node and octeliumctl in this directory instead of the peers
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "llm", "mcp", "login", "names"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "llm", "mcp", "login", "scim", "names"])]
     baseline: Option<PathBuf>,
     /// Rounds; each has one window for each gateway
     #[arg(long, default_value_t = 12, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
@@ -65,6 +66,9 @@ struct Options {
     /// Instead of the table: a person's cookie and the identity token, beside a token and oauth2-proxy
     #[arg(long, group = "mode")]
     login: bool,
+    /// Instead of the table: an import of 10,000 people by SCIM, requests meanwhile, and deactivations
+    #[arg(long, group = "mode")]
+    scim: bool,
     /// Instead of the table: a node with so many host names and certificates, beside one with a single name
     #[arg(long, group = "mode", value_name = "N", num_args = 0..=1, default_missing_value = "10000")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
@@ -116,6 +120,7 @@ async fn run(options: &Options) -> Result<()> {
         _ if options.mcp => mcp::run(options).await,
         _ if options.login => login::run(options).await,
         _ if let Some(names) = options.names => names::run(names, options).await,
+        _ if options.scim => scim::run().await,
         _ if options.telemetry => telemetry::run(options).await,
         _ if options.tunnel => tunnel::run(options).await,
         _ => table::run(options).await,
