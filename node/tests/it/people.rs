@@ -12,6 +12,7 @@ mod leaving;
 mod oauth_clients;
 mod parsers;
 mod providers;
+mod scim;
 mod sessions;
 pub mod support;
 mod tools;

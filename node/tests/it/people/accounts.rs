@@ -9,23 +9,23 @@ use crate::support::{
     manifest::{merge, only, resource, rule, text},
 };
 
-fn with(name: &str, more: Value) -> Value {
+pub fn with(name: &str, more: Value) -> Value {
     let mut claims = person(name);
     merge(&mut claims, more);
     claims
 }
 
-fn human(name: &str, email: &str) -> Value {
+pub fn human(name: &str, email: &str) -> Value {
     resource("User", name, json!({ "type": "HUMAN", "email": email }))
 }
 
 /// The User's name, `DENIED`, or the reason why they can't log in.
-async fn outcome(office: &Office, claims: Value) -> String {
+pub async fn outcome(office: &Office, claims: Value) -> String {
     let (browser, page) = office.visit_as(claims).await;
     if page.status == 200 { who(&browser).await } else { page.reason() }
 }
 
-async fn only_for_staff(office: &Office) {
+pub async fn only_for_staff(office: &Office) {
     let staff = only(&[rule("ALLOW", r#""staff" in ctx.user.spec.groups"#)]);
     office.cluster.api.apply(&[web("wiki", &office.upstream, staff)]).await;
 }

@@ -9,6 +9,8 @@ mod factors;
 mod oauth_client;
 #[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/provider.rs"]
 mod provider;
+#[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/scim.rs"]
+mod scim;
 
 use std::fs;
 
@@ -51,6 +53,11 @@ fn only_a_providers_valid_word_is_accepted() {
 #[test]
 fn an_oauth_client_is_what_the_consent_page_shows() {
     check("oauth_client", oauth_client::all);
+}
+
+#[test]
+fn scim_reads_filters_and_paths_as_written_and_keeps_people_valid() {
+    check("scim", scim::all);
 }
 
 #[test]

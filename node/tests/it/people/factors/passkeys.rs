@@ -13,7 +13,10 @@ use super::{
     portal, sessions_of, type_code,
 };
 use crate::{
-    people::support::{application, manifests, provider::Provider},
+    people::{
+        scim::client::{Scim, account},
+        support::{application, manifests, provider::Provider},
+    },
     support::{api::Api, llm::Gateway, manifest::resource},
 };
 
@@ -131,6 +134,23 @@ async fn a_passkey_logs_in_only_if_every_check_holds() {
     let page = elsewhere.open(WIKI).await;
     let end = elsewhere.submit(&page, LOG_IN, &[("response", &key.sign(&page, &json!({ "counter": 9 })))]).await;
     assert_eq!(end.reason(), "BLOCKED");
+}
+
+#[tokio::test]
+async fn a_deactivation_by_scim_refuses_a_passkey() {
+    let office = with_passkeys().await;
+    let (key, browser, mut scim) =
+        (joined(&office, "dana").await, office.browser(), Scim::of(&office, json!({})).await);
+    office
+        .cluster
+        .api
+        .apply(&[resource("User", "dana", json!({ "type": "HUMAN", "email": "dana@example.com" }))])
+        .await;
+    let id = scim.create("Users", &account("dana")).await;
+    scim.set_active(&id, false).await;
+    assert_eq!(key.show(&browser, &browser.open(WIKI).await, LOG_IN).await.reason(), "BLOCKED");
+    scim.set_active(&id, true).await;
+    assert_arrived(&key.show(&browser, &browser.open(WIKI).await, LOG_IN).await);
 }
 
 #[tokio::test]
