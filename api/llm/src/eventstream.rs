@@ -28,10 +28,17 @@ pub fn read(message: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// A message that makes SDKs raise the exception of this type.
 pub fn exception(kind: &str, payload: &[u8]) -> Vec<u8> {
+    write("exception", (":exception-type", kind), payload)
+}
+
+/// A message with an event of this type.
+pub fn event(kind: &str, payload: &[u8]) -> Vec<u8> {
+    write("event", (":event-type", kind), payload)
+}
+
+fn write(message_type: &str, kind: (&str, &str), payload: &[u8]) -> Vec<u8> {
     let mut headers = Vec::new();
-    for (name, value) in
-        [(":message-type", "exception"), (":exception-type", kind), (":content-type", "application/json")]
-    {
+    for (name, value) in [(":message-type", message_type), kind, (":content-type", "application/json")] {
         headers.push(name.len() as u8);
         headers.extend(name.bytes().chain([STRING]).chain((value.len() as u16).to_be_bytes()).chain(value.bytes()));
     }

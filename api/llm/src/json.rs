@@ -194,7 +194,7 @@ fn closing_quote(bytes: &[u8], mut at: usize) -> Option<usize> {
 }
 
 /// The position after the value that begins at `start`.
-fn value_end(bytes: &[u8], start: usize) -> Option<usize> {
+pub fn value_end(bytes: &[u8], start: usize) -> Option<usize> {
     match *bytes.get(start)? {
         b'"' => string_end(bytes, start),
         b'{' | b'[' => {

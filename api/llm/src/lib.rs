@@ -5,7 +5,7 @@
 
 pub mod edit;
 mod endpoint;
-mod eventstream;
+pub mod eventstream;
 mod failure;
 pub mod form;
 mod framing;

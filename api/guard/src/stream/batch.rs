@@ -1,0 +1,92 @@
+//! Collects the events of a model's stream for a moderation service.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Event, WAITING_BYTES_MAX,
+    pieces::{Lane, Pieces},
+};
+use crate::{Error, Question, texts::Form};
+
+/// Holds events until there is a verdict on their texts.
+#[derive(Default)]
+pub struct Batch {
+    waiting: Vec<Event>,
+    waiting_bytes: usize,
+    /// The pieces in them, joined.
+    lanes: BTreeMap<Lane, String>,
+    characters: usize,
+}
+
+impl Batch {
+    /// The bytes that it holds.
+    pub fn held_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
+    /// Takes the next event. Returns it if it needs no verdict, and waits for none.
+    ///
+    /// # Errors
+    /// If it can't be read.
+    pub fn push(&mut self, event: Event) -> Result<Option<Event>, Error> {
+        let Pieces { texts, .. } = Pieces::of(&event)?;
+        if event.is_filler || texts.is_empty() && self.waiting.is_empty() {
+            return Ok(Some(event));
+        }
+        for (text, lane) in texts.into_iter().filter_map(|(text, lane)| Some((text.decoded(), lane?))) {
+            self.characters += text.chars().count();
+            self.lanes.entry(lane).or_default().push_str(&text);
+        }
+        self.waiting_bytes += event.size();
+        self.waiting.push(event);
+        Ok(None)
+    }
+
+    /// Whether it has so many characters in pieces, or can't hold more.
+    pub fn is_full(&self, characters: usize) -> bool {
+        self.characters >= characters || self.waiting_bytes >= WAITING_BYTES_MAX / 4
+    }
+
+    /// The texts of the waiting events.
+    ///
+    /// # Errors
+    /// If they are too many.
+    pub fn question(&self) -> Result<Question, Error> {
+        let mut question = Question::default();
+        self.lanes.values().try_for_each(|text| question.add(text))?;
+        for event in &self.waiting {
+            let mut whole = Pieces::of(event)?.texts.into_iter().filter(|(_, lane)| lane.is_none());
+            whole.try_for_each(|(text, _)| question.add(&text.decoded()))?;
+        }
+        Ok(question)
+    }
+
+    /// The waiting events, with the texts that replace those of `question`, if there are any.
+    ///
+    /// # Errors
+    /// If that would break the arguments of a call.
+    pub fn release(&mut self, question: &Question, new: &[String]) -> Result<Vec<Event>, Error> {
+        let Self { waiting, lanes, .. } = std::mem::take(self);
+        if new.is_empty() {
+            return Ok(waiting);
+        }
+        let mut changed = BTreeMap::new();
+        for (lane, text) in lanes {
+            let form = if lane.is_json { Form::Arguments } else { Form::String };
+            changed.extend(question.replacement(&text, form, new)?.map(|text| (lane, text)));
+        }
+        let mut change = |event: Event| {
+            let mut changes = Vec::new();
+            for (text, lane) in Pieces::of(&event)?.texts {
+                let replacement = match lane {
+                    // The first piece gets all of it.
+                    Some(lane) => changed.get_mut(&lane).map(std::mem::take),
+                    None => question.replacement(&text.decoded(), text.form, new)?,
+                };
+                changes.extend(replacement.map(|replacement| (text.range.clone(), text.encode(replacement))));
+            }
+            Ok(event.with(changes.into_iter()))
+        };
+        waiting.into_iter().map(&mut change).collect()
+    }
+}

@@ -1,0 +1,194 @@
+//! The events of a stream. They are written anew from what was read, so that nothing unread reaches the caller.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use octelium_llm::{Framing, Position, eventstream};
+
+use super::ending::Ending;
+use crate::Error;
+
+/// One event.
+#[derive(Debug, Clone, Default)]
+pub struct Event {
+    /// The lines `event`, `id` and `retry` of a server-sent event, or the type of a Bedrock message.
+    pub(super) head: String,
+    /// Its JSON, if it has any.
+    pub data: Bytes,
+    /// Whether it only keeps the stream alive, and may overtake others.
+    pub(super) is_filler: bool,
+}
+
+/// Finds the events of a stream, wherever the network has cut it.
+pub struct Splitter {
+    framing: Framing,
+    position: Position,
+    bytes_max: usize,
+    /// The beginning of an event.
+    held: Vec<u8>,
+    /// Whether the last event ended with a CR, whose LF may still come.
+    is_after_return: bool,
+}
+
+impl Event {
+    /// Whether it has JSON.
+    pub fn has_json(&self) -> bool {
+        !matches!(&*self.data, b"" | b"[DONE]")
+    }
+
+    /// It with these parts of its JSON, which are in order, written in another way.
+    pub(super) fn with(self, changes: impl Iterator<Item = (Range<usize>, String)>) -> Self {
+        let (mut data, mut copied) = (Vec::new(), 0);
+        for (range, text) in changes {
+            data.extend(self.data[copied..range.start].iter().chain(text.as_bytes()));
+            copied = range.end;
+        }
+        if copied == 0 {
+            return self;
+        }
+        data.extend_from_slice(&self.data[copied..]);
+        Self { data: data.into(), ..self }
+    }
+
+    /// About how much memory it takes.
+    pub(super) fn size(&self) -> usize {
+        self.head.len() + self.data.len() + 256
+    }
+}
+
+impl Splitter {
+    /// For events of at most `bytes_max`.
+    pub fn new(framing: Framing, bytes_max: usize) -> Self {
+        Self { framing, position: Position::start(framing), bytes_max, held: Vec::new(), is_after_return: false }
+    }
+
+    /// The bytes that it holds.
+    pub fn held_bytes(&self) -> usize {
+        self.held.len()
+    }
+
+    /// Takes the next event from `piece`, or else all of it.
+    ///
+    /// # Errors
+    /// If that is too large, or has an unknown form.
+    pub fn next(&mut self, piece: &mut Bytes) -> Result<Option<Event>, Error> {
+        while !piece.is_empty() {
+            let length = self.position.advance(piece);
+            let part = piece.split_to(length.unwrap_or(piece.len()));
+            if self.held.len() + part.len() > self.bytes_max {
+                return Err(Error::Unreadable("an event is too large"));
+            }
+            self.held.extend_from_slice(&part);
+            if length.is_some() {
+                let is_second_half =
+                    std::mem::replace(&mut self.is_after_return, part.ends_with(b"\r")) && self.held == b"\n";
+                let bytes = std::mem::take(&mut self.held);
+                if !is_second_half {
+                    return self.read(&bytes).map(Some);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// The last event of a stream that has ended, if its server has left out the empty line.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub fn end(&mut self) -> Result<Option<Event>, Error> {
+        let rest = std::mem::take(&mut self.held);
+        (!rest.trim_ascii().is_empty()).then(|| self.read(&rest)).transpose()
+    }
+
+    fn read(&self, bytes: &[u8]) -> Result<Event, Error> {
+        const UNKNOWN: Error = Error::Unreadable("an event has an unknown form");
+        let (kind, data) = self.framing.data(bytes);
+        let mut event = Event { data: Bytes::copy_from_slice(data.trim_ascii()), ..Event::default() };
+        match self.framing {
+            Framing::Array => {}
+            // The payload of InvokeModel's `chunk` is base64 of whatever the model's own format is.
+            Framing::EventStream if matches!(kind, b"" | b"chunk") => return Err(UNKNOWN),
+            Framing::EventStream => event.head = str::from_utf8(kind).map_err(|_| UNKNOWN)?.to_owned(),
+            Framing::Sse => {
+                let text = str::from_utf8(bytes).map_err(|_| UNKNOWN)?.trim_start_matches('\u{feff}');
+                for line in text.split(['\n', '\r']).filter(|line| !line.is_empty()) {
+                    match line.split_once(':').map(|(name, _)| name) {
+                        Some("event" | "id" | "retry") => event.head.extend([line, "\n"]),
+                        Some("data" | "") => {}
+                        _ => return Err(UNKNOWN),
+                    }
+                }
+                event.is_filler = event.head.is_empty() && event.data.is_empty();
+                if event.is_filler && text.starts_with(':') {
+                    event.head.push_str(": keep-alive\n");
+                }
+            }
+        }
+        Ok(event)
+    }
+}
+
+/// Writes the events that the caller gets.
+pub struct Writer {
+    framing: Framing,
+    has_begun: bool,
+    ending: Option<Ending>,
+}
+
+impl Writer {
+    /// Only that of a model's stream can [cut it off](Self::cut_off).
+    pub fn new(framing: Framing, is_of_model: bool) -> Self {
+        Self { framing, has_begun: false, ending: is_of_model.then(Ending::default) }
+    }
+
+    /// The bytes that it holds.
+    pub fn held_bytes(&self) -> usize {
+        self.ending.as_ref().map_or(0, Ending::held_bytes)
+    }
+
+    /// Writes an event.
+    pub fn write(&mut self, event: &Event, out: &mut Vec<u8>) {
+        self.ending.iter_mut().for_each(|ending| ending.note(event));
+        let Event { head, data, is_filler } = event;
+        match self.framing {
+            Framing::Sse => {
+                out.extend_from_slice(head.as_bytes());
+                if !is_filler {
+                    out.extend_from_slice(b"data: ");
+                    let start = out.len();
+                    out.extend_from_slice(data);
+                    if memchr::memchr2(b'\n', b'\r', data).is_some() {
+                        out[start..]
+                            .iter_mut()
+                            .filter(|byte| matches!(byte, b'\n' | b'\r'))
+                            .for_each(|byte| *byte = b' ');
+                    }
+                    out.push(b'\n');
+                }
+                out.push(b'\n');
+            }
+            Framing::Array => {
+                let is_first = !std::mem::replace(&mut self.has_begun, true);
+                let sign = match (is_first, data.is_empty()) {
+                    (true, true) => "[]",
+                    (true, false) => "[",
+                    (false, true) => "]",
+                    (false, false) => ",\r\n",
+                };
+                out.extend(sign.as_bytes().iter().chain(data));
+            }
+            Framing::EventStream if head.ends_with("Exception") => out.extend(eventstream::exception(head, data)),
+            Framing::EventStream => out.extend(eventstream::event(head, data)),
+        }
+    }
+
+    /// Ends the stream as its provider would after its own filter. Returns whether the events so far allow that.
+    pub fn cut_off(&mut self, out: &mut Vec<u8>) -> bool {
+        let mut events = self.ending.take().map(Ending::events).unwrap_or_default();
+        if self.framing == Framing::Array && !events.is_empty() {
+            events.push(Event::default());
+        }
+        events.iter().for_each(|event| self.write(event, out));
+        !events.is_empty()
+    }
+}

@@ -1,0 +1,169 @@
+//! Says which texts of a model's event are pieces of a longer one. It goes by the event's own shape, so a provider that answers
+//! in another format than it was asked for is guarded all the same.
+
+use std::ops::Range;
+
+use octelium_llm::json::Json;
+
+use super::Event;
+use crate::{
+    Error, Shape,
+    texts::{self, Form, Text},
+};
+
+pub(super) const SHAPE: Shape = Shape::Answer { may_be_text: false };
+const PARTS_MAX: usize = 256;
+
+/// One long text: the content, the reasoning, or the arguments of a call.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lane {
+    /// The choice, block or item that it ends with.
+    pub group: u64,
+    name: String,
+    pub is_json: bool,
+}
+
+/// What an event means for the lanes.
+#[derive(Default)]
+pub(super) struct Pieces<'a> {
+    /// Its texts, each with the lane that it continues.
+    pub texts: Vec<(Text<'a>, Option<Lane>)>,
+    /// The groups that end with it.
+    closed: Vec<u64>,
+    /// Whether all do.
+    is_end: bool,
+    /// Whether its format says the end of a text only by going on with another.
+    has_no_blocks: bool,
+}
+
+/// A part of an event whose texts are pieces.
+struct Part {
+    range: Range<usize>,
+    group: u64,
+    name: String,
+    is_json: bool,
+}
+
+fn number(value: Json<'_>) -> u64 {
+    value.count().unwrap_or_default()
+}
+
+impl<'a> Pieces<'a> {
+    pub fn of(event: &'a Event) -> Result<Self, Error> {
+        let mut pieces =
+            Self { is_end: !event.has_json() && !event.is_filler && event.head.is_empty(), ..Self::default() };
+        if !event.has_json() {
+            return Ok(pieces);
+        }
+        let mut texts = Vec::new();
+        texts::each(&event.data, SHAPE, &mut |text| {
+            texts.push(text);
+            if texts.len() > 1 << 16 { Err(Error::Unreadable("an event has too many texts")) } else { Ok(()) }
+        })?;
+        let Some(parts) = pieces.parts(event) else {
+            return if texts.is_empty() {
+                Ok(pieces)
+            } else {
+                Err(Error::Unreadable("an event is of no known format"))
+            };
+        };
+        if parts.len() > PARTS_MAX {
+            return Err(Error::Unreadable("an event has too many parts"));
+        }
+        for mut text in texts {
+            // These come whole, between the pieces of others.
+            let is_whole = text.form == Form::Json
+                || matches!(text.key, "name" | "title" | "url" | "uri" | "cited_text" | "document_title" | "jsonPath");
+            let part = parts.iter().find(|part| !is_whole && part.range.contains(&text.range.start));
+            if part.is_some_and(|part| part.name.starts_with("response.audio.delta")) {
+                continue;
+            }
+            text.form = if part.is_some_and(|part| part.is_json) { Form::Arguments } else { text.form };
+            let is_json = text.form == Form::Arguments;
+            let lane =
+                part.map(|part| Lane { group: part.group, name: format!("{} {}", part.name, text.key), is_json });
+            pieces.texts.push((text, lane));
+        }
+        Ok(pieces)
+    }
+
+    /// Whether no more of this lane is expected.
+    pub fn pauses(&self, lane: &Lane) -> bool {
+        let mut others =
+            self.texts.iter().filter_map(|(_, other)| other.as_ref()).filter(|other| other.group == lane.group);
+        let is_left =
+            self.has_no_blocks && !lane.is_json && others.clone().next().is_some() && others.all(|other| other != lane);
+        self.is_end || is_left || self.closed.contains(&lane.group)
+    }
+
+    /// The parts with pieces, inner ones first; `None` for an unknown format.
+    fn parts(&mut self, event: &Event) -> Option<Vec<Part>> {
+        let mut parts = Vec::new();
+        let mut add = |value: Json<'_>, group, name: String, is_json| {
+            if value.is_set() && parts.len() <= PARTS_MAX {
+                let start = value.raw().as_ptr().addr() - event.data.as_ptr().addr();
+                parts.push(Part { range: start..start + value.raw().len(), group, name, is_json });
+            }
+        };
+        let json = Json::new(&event.data);
+        let [choices, candidates, kind, delta, block] =
+            json.pick(["choices", "candidates", "type", "delta", "content_block"]);
+        self.has_no_blocks = choices.is_array() || candidates.is_array();
+        for choice in choices.items().take(PARTS_MAX + 1) {
+            let [index, delta, text, reason] = choice.pick(["index", "delta", "text", "finish_reason"]);
+            for call in delta.get("tool_calls").items() {
+                add(call, number(index), format!("call {}", number(call.get("index"))), false);
+            }
+            [delta, text].into_iter().for_each(|value| add(value, number(index), String::new(), false));
+            self.closed.extend(reason.escaped().filter(|reason| !reason.is_empty()).map(|_| number(index)));
+        }
+        for candidate in candidates.items().take(PARTS_MAX + 1) {
+            let [index, content, reason] = candidate.pick(["index", "content", "finishReason"]);
+            for part in content.get("parts").items() {
+                add(part, number(index), (part.get("thought").raw() == b"true").to_string(), false);
+            }
+            self.closed.extend(reason.is_set().then(|| number(index)));
+        }
+        if self.has_no_blocks {
+            return (choices.items().chain(candidates.items()).count() <= PARTS_MAX).then_some(parts);
+        }
+        // Only the head of a Bedrock event is a bare name.
+        let of_bedrock = Some(&*event.head).filter(|head| !head.is_empty() && !head.ends_with('\n'));
+        let Some(kind) = of_bedrock.map(Into::into).or_else(|| kind.text()).filter(|kind| kind.len() <= 128) else {
+            return json
+                .pick(["error", "promptFeedback", "usageMetadata"])
+                .iter()
+                .any(|one| one.is_set())
+                .then_some(parts);
+        };
+        let [index, item, of_block, content, summary, command] = json.pick([
+            "index",
+            "output_index",
+            "contentBlockIndex",
+            "content_index",
+            "summary_index",
+            "command_index",
+        ]);
+        let group = number(index) | number(item) | number(of_block);
+        match &*kind {
+            "content_block_stop" | "contentBlockStop" => self.closed.push(group),
+            "message_delta"
+            | "message_stop"
+            | "messageStop"
+            | "error"
+            | "response.completed"
+            | "response.incomplete"
+            | "response.failed" => self.is_end = true,
+            kind if kind.ends_with(".done") => self.closed.push(group),
+            kind if kind.contains('.') => {
+                let name = format!("{kind} {} {} {}", number(content), number(summary), number(command));
+                add(delta, group, name, kind.ends_with("arguments.delta"));
+            }
+            _ => {
+                add(delta.get("toolUse"), group, String::new(), true);
+                [delta, block].into_iter().for_each(|value| add(value, group, String::new(), false));
+            }
+        }
+        Some(parts)
+    }
+}

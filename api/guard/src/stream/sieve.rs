@@ -1,0 +1,189 @@
+//! Applies patterns to a model's stream.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+};
+
+use super::{
+    Event, WAITING_BYTES_MAX,
+    pieces::{Lane, Pieces, SHAPE},
+};
+use crate::{
+    Error, Scanner, escapes,
+    nested::Nested,
+    scanner::Edit,
+    window::{End, Window},
+};
+
+const LANES_MAX: usize = 1024;
+
+/// Holds each event until no later one can change its texts.
+pub struct Sieve {
+    scanner: Scanner,
+    places: BTreeMap<Lane, usize>,
+    lanes: Vec<Reader>,
+    /// The places of those with undecided text.
+    open: Vec<usize>,
+    waiting: VecDeque<(Event, Vec<Slot>)>,
+    waiting_bytes: usize,
+}
+
+/// Reads a lane.
+struct Reader {
+    lane: Lane,
+    text: Kind,
+    length: usize,
+    decided: usize,
+    /// Those that waiting events still need.
+    edits: VecDeque<Edit>,
+}
+
+enum Kind {
+    Plain(Window),
+    Json(Nested),
+}
+
+/// A text of a waiting event that may change, with where it is written.
+enum Slot {
+    Changed(Range<usize>, String),
+    /// It is `text` from `start` on of the lane at this place.
+    Piece {
+        written: Range<usize>,
+        place: usize,
+        start: usize,
+        text: String,
+    },
+}
+
+impl Reader {
+    fn push(&mut self, scanner: &mut Scanner, piece: &str, end: End) -> Result<(), Error> {
+        let mut edits = Vec::new();
+        self.length += piece.len();
+        self.decided = match &mut self.text {
+            Kind::Plain(window) => window.push(scanner, piece, end, &mut edits)?,
+            Kind::Json(nested) => nested.push(scanner, piece, end, &mut edits)?,
+        };
+        self.edits.extend(edits);
+        Ok(())
+    }
+
+    /// The piece that begins at `start`, with its edits; `None` if it has none.
+    fn take(&mut self, start: usize, piece: &str) -> Option<String> {
+        let (end, mut out, mut copied) = (start + piece.len(), None::<String>, 0);
+        while let Some(Edit { range, text }) = self.edits.front_mut().filter(|edit| edit.range.start < end) {
+            out.get_or_insert_default()
+                .extend([&piece[copied..range.start.saturating_sub(start)], &std::mem::take(text)]);
+            copied = range.end.min(end) - start;
+            if range.end > end {
+                break;
+            }
+            self.edits.pop_front();
+        }
+        out.map(|out| out + &piece[copied..])
+    }
+}
+
+impl Sieve {
+    /// For one stream.
+    pub fn new(scanner: Scanner) -> Self {
+        Self {
+            scanner,
+            places: BTreeMap::new(),
+            lanes: Vec::new(),
+            open: Vec::new(),
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+        }
+    }
+
+    /// Whether it has replaced anything.
+    pub fn has_changed(&self) -> bool {
+        self.scanner.has_changed()
+    }
+
+    /// About how much memory it holds.
+    pub fn held_bytes(&self) -> usize {
+        self.waiting_bytes + self.lanes.len() * size_of::<Reader>()
+    }
+
+    /// Takes the next event, or `None` at the stream's end, and adds those that are decided now to `out`.
+    ///
+    /// # Errors
+    /// If a text is denied or can't be read. The stream ends then, without the waiting events.
+    pub fn push(&mut self, event: Option<Event>, out: &mut Vec<Event>) -> Result<(), Error> {
+        match event {
+            Some(event) if event.is_filler => out.push(event),
+            Some(_) if self.waiting_bytes > WAITING_BYTES_MAX => {
+                return Err(Error::Unreadable("more than 8 MiB of events wait for the end of a possible match"));
+            }
+            Some(event) => {
+                let slots = self.read(&event)?;
+                self.waiting_bytes += event.size();
+                self.waiting.push_back((event, slots));
+            }
+            None => self.pause(|_| true)?,
+        }
+        let is_decided = |lanes: &[Reader], slot: &Slot| match slot {
+            Slot::Piece { place, start, text, .. } => start + text.len() <= lanes[*place].decided,
+            Slot::Changed(..) => true,
+        };
+        while let Some((event, slots)) =
+            self.waiting.pop_front_if(|(_, slots)| slots.iter().all(|slot| is_decided(&self.lanes, slot)))
+        {
+            self.waiting_bytes -= event.size();
+            let changes = slots.into_iter().filter_map(|slot| match slot {
+                Slot::Changed(written, text) => Some((written, text)),
+                Slot::Piece { written, place, start, text } => {
+                    Some((written, escapes::encode(&self.lanes[place].take(start, &text)?)))
+                }
+            });
+            out.push(event.with(changes));
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, event: &Event) -> Result<Vec<Slot>, Error> {
+        let (pieces, mut slots) = (Pieces::of(event)?, Vec::new());
+        for (text, lane) in &pieces.texts {
+            let Some(lane) = lane else {
+                let changed = self.scanner.whole(text, SHAPE)?;
+                slots.extend(changed.map(|changed| Slot::Changed(text.range.clone(), text.encode(changed))));
+                continue;
+            };
+            let (place, piece) = (self.place(lane)?, text.decoded().into_owned());
+            let start = self.lanes[place].length;
+            self.lanes[place].push(&mut self.scanner, &piece, End::Open)?;
+            if !self.open.contains(&place) {
+                self.open.push(place);
+            }
+            slots.push(Slot::Piece { written: text.range.clone(), place, start, text: piece });
+        }
+        self.pause(|lane| pieces.pauses(lane))?;
+        Ok(slots)
+    }
+
+    fn place(&mut self, lane: &Lane) -> Result<usize, Error> {
+        if let Some(place) = self.places.get(lane) {
+            return Ok(*place);
+        }
+        if self.lanes.len() == LANES_MAX {
+            return Err(Error::Unreadable("it has more than 1024 blocks"));
+        }
+        let text = if lane.is_json { Kind::Json(Nested::default()) } else { Kind::Plain(Window::default()) };
+        self.places.insert(lane.clone(), self.lanes.len());
+        self.lanes.push(Reader { lane: lane.clone(), text, length: 0, decided: 0, edits: VecDeque::new() });
+        Ok(self.lanes.len() - 1)
+    }
+
+    fn pause(&mut self, is_over: impl Fn(&Lane) -> bool) -> Result<(), Error> {
+        for place in &self.open {
+            let reader = &mut self.lanes[*place];
+            if reader.decided < reader.length && is_over(&reader.lane) {
+                reader.push(&mut self.scanner, "", End::Pause)?;
+            }
+        }
+        self.open.retain(|place| self.lanes[*place].decided < self.lanes[*place].length);
+        Ok(())
+    }
+}

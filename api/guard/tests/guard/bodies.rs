@@ -1,0 +1,157 @@
+//! Whole bodies.
+
+use octelium_guard::{Action, Error, Matcher, Patterns, Personal, Question, Scopes, Shape, Verdict};
+use serde_json::{Value, json};
+
+use super::{CARD, aws_key, built_in, redactor, scanner};
+
+const ANSWER: Shape = Shape::Answer { may_be_text: false };
+const ALL: Shape = Shape::Request(Scopes::ALL);
+
+fn redact(body: &str, shape: Shape) -> String {
+    redactor()
+        .body(body.as_bytes(), shape)
+        .unwrap()
+        .map_or_else(|| body.to_owned(), |new| String::from_utf8(new).unwrap())
+}
+
+#[test]
+fn each_scope_is_its_part_of_a_request_in_all_formats() {
+    let (content, system, tools, result) = ("c@x.io", "i@x.io", "d@x.io", "r@x.io");
+    let requests = [
+        json!({ "messages": [{ "content": system, "role": "developer" }, { "role": "user", "content": [{ "type": "text", "text": content }] },
+            { "content": result, "role": "tool" }], "tools": [{ "function": { "description": tools } }] }),
+        json!({ "instructions": system, "tools": [{ "description": tools }],
+            "input": [{ "type": "message", "role": "user", "content": content }, { "output": result, "type": "function_call_output" }] }),
+        json!({ "system": [{ "type": "text", "text": system }], "tools": [{ "input_schema": { "properties": { "id": { "default": tools } } } }],
+            "messages": [{ "role": "user", "content": [{ "content": [{ "type": "text", "text": result }], "type": "tool_result" },
+                { "type": "tool_use", "input": { "id": content } }] }] }),
+        json!({ "system_instruction": { "parts": [{ "text": system }] }, "tools": [{ "functionDeclarations": [{ "description": tools }] }],
+            "contents": [{ "role": "user", "parts": [{ "text": content }, { "functionResponse": { "response": { "type": result } } }] }] }),
+        json!({ "system": [{ "text": system }], "toolConfig": { "tools": [{ "toolSpec": { "description": tools } }] },
+            "messages": [{ "role": "user", "content": [{ "text": content }, { "toolResult": { "content": [{ "json": { "role": result } }] } }] }] }),
+    ];
+    for request in requests.map(|request| request.to_string()) {
+        for (scope, text) in [
+            (Scopes::CONTENT, content),
+            (Scopes::INSTRUCTIONS, system),
+            (Scopes::TOOL_DEFINITIONS, tools),
+            (Scopes::TOOL_RESULTS, result),
+        ] {
+            assert_eq!(redact(&request, Shape::Request(scope)), request.replace(text, "[REDACTED:email]"), "{scope:?}");
+        }
+        assert!(!redact(&request, ALL).contains('@'));
+    }
+}
+
+#[test]
+fn escapes_hide_nothing_and_arguments_stay_json() {
+    let hidden = aws_key().replace('K', "\\u004b");
+    assert_eq!(
+        redact(&format!(r#"{{ "new" : "a\n{hidden}" ,"n":1e400}}"#), ALL),
+        r#"{ "new" : "a\n[REDACTED:aws-access-key]" ,"n":1e400}"#
+    );
+    let arguments =
+        format!(r#"{{"key": "\ud83d\ude00 {hidden}\"", "card": 4111111111111111 , "a@b.io": [true, 0.5]}}"#);
+    let expected = r#"{"key": "\ud83d\ude00 [REDACTED:aws-access-key]\"", "card": "[REDACTED:credit-card]" , "[REDACTED:email]": [true, 0.5]}"#;
+    for (key, shape) in [("arguments", ALL), ("arguments", ANSWER), ("output", ALL), ("text", Shape::McpServer)] {
+        assert_eq!(redact(&json!({ key: arguments }).to_string(), shape), json!({ key: expected }).to_string());
+    }
+    let own = scanner(&[(Matcher::Regex("b.?c"), Action::Replace)])
+        .body(br#"{"arguments":"[\"ab\\\"c\",\"b\",\"c\"]"}"#, ANSWER);
+    let own: Value = serde_json::from_slice(&own.unwrap().unwrap()).unwrap();
+    assert_eq!(own["arguments"], r#"["a<\"own\">","b","c"]"#);
+    assert_eq!(
+        redact(&json!({ "arguments": format!("no JSON: {CARD}") }).to_string(), ALL),
+        r#"{"arguments":"no JSON: [REDACTED:credit-card]"}"#
+    );
+}
+
+#[test]
+fn overlapping_matches_get_the_greatest_action_once() {
+    let email = Matcher::Personal(Personal::Email);
+    let text = |patterns: &[_]| scanner(patterns).text("to ann@x.io now, abab");
+    let (own, to) = (Matcher::Regex("ab"), Matcher::Regex("to a"));
+    assert_eq!(
+        text(&[(email, Action::Redact), (own, Action::Redact)]).unwrap().unwrap(),
+        "to [REDACTED:email] now, [REDACTED][REDACTED]"
+    );
+    assert_eq!(text(&[(email, Action::Redact), (to, Action::Replace)]).unwrap().unwrap(), "<\"own\"> now, abab");
+    assert_eq!(text(&[(email, Action::Strip), (to, Action::Replace)]).unwrap().unwrap(), " now, abab");
+    assert_eq!(text(&[(email, Action::Strip), (email, Action::Deny)]), Err(Error::Denied("email")));
+    assert_eq!(scanner(&[(Matcher::Secrets(&["AWS-Access-Key".to_owned()]), Action::Deny)]).text(&aws_key()), Ok(None));
+    assert!(
+        Patterns::new(&[(email, Action::Deny), (Matcher::Regex("a*"), Action::Deny)])
+            .is_err_and(|(place, _)| place == 1)
+    );
+}
+
+#[test]
+fn names_and_media_stay_and_forms_are_read() {
+    let body = json!({ "id": "call_123456", "signature": "123456", "data": "123456".repeat(100), "text": "123456" })
+        .to_string();
+    let redacted = scanner(&[(Matcher::Regex("[0-9]{6}"), Action::Strip)]).body(body.as_bytes(), ALL).unwrap().unwrap();
+    assert_eq!(redacted, body.replace(r#""text":"123456""#, r#""text":"""#).as_bytes());
+    let part = |head: &str| format!("--b\r\nContent-Disposition: form-data; {head}\r\n\r\n\"{CARD}\"\r\n");
+    let form = part("name=\"prompt\"") + &part("name=\"file\"; filename=\"a\"") + "--b--\r\n";
+    assert_eq!(redact(&form, ALL), form.replacen(CARD, "[REDACTED:credit-card]", 1));
+    assert_eq!(redact(CARD, Shape::Answer { may_be_text: true }), "[REDACTED:credit-card]");
+    let call = json!({ "id": "a@x.io", "params": { "name": "b@x.io", "arguments": { "id": "c@x.io" } } }).to_string();
+    assert_eq!(redact(&call, Shape::McpClient), call.replace("c@x.io", "[REDACTED:email]"));
+}
+
+#[test]
+fn what_cannot_be_read_is_refused() {
+    let is_refused = |body: &[u8], shape| matches!(redactor().body(body, shape), Err(Error::Unreadable(_)));
+    assert!(is_refused(br#"{"input":[[9906,1917]]}"#, ALL));
+    assert!(is_refused(br#"{"\u0061rguments":"x"}"#, ALL));
+    assert!(is_refused(br#"{"choices":[{"logprobs":{"content":[{"token":"41","top_logprobs":[]}]}}]}"#, ANSWER));
+    assert!(!is_refused(br#"{"logprobs":[],"choices":[{"logprobs":null}]}"#, ANSWER));
+    assert!(is_refused(br#"{"text":"a","text":"b"}"#, ANSWER) && is_refused(b"text", ANSWER));
+    assert!(is_refused(b"\x1f\x8b\x08", Shape::Answer { may_be_text: true }));
+    assert!(is_refused(json!({ "input": "a@b.io ".repeat(100_001) }).to_string().as_bytes(), ALL));
+    // Each match of this expression reads to the end of the text.
+    let costly = scanner(&[(Matcher::Regex(".*[^A]|A"), Action::Strip)]).text(&"A".repeat(1 << 20));
+    assert!(matches!(costly, Err(Error::Unreadable(_))));
+}
+
+/// If a rule read such a run again from each of its prefixes, this would take hours.
+#[test]
+fn runs_of_prefixes_are_read_in_linear_time() {
+    for unit in
+        ["eyJ-", "sk-", "ghp_", "AQ-", "4444 ", "DE00 ", "a@", "a@a-a.1", "://a:", "-----BEGIN PRIVATE KEY-----", "\\"]
+    {
+        let body = json!({ "arguments": json!([unit.repeat((256 << 10) / unit.len())]).to_string() }).to_string();
+        assert_eq!(scanner(&built_in(Action::Deny)).body(body.as_bytes(), ALL), Ok(None), "{unit}");
+    }
+}
+
+#[test]
+fn a_service_gets_each_text_once_and_may_replace_it() {
+    let body = br#"{"model":"m","a":"one\n","b":["two","one\n"," "],"args":{"n":1}}"#;
+    let question = Question::of(body, ALL).unwrap();
+    assert_eq!(
+        question.request("texts", &[("leg", "REQUEST".to_owned())]),
+        br#"{"leg":"REQUEST","texts":["one\n","two","{\"n\":1}"]}"#
+    );
+    let new = ["\"1\"", "two", "{}"].map(str::to_owned);
+    assert_eq!(
+        question.webhook(json!({ "action": "REPLACE", "texts": new }).to_string().as_bytes()),
+        Some(Verdict::Replace(new.to_vec()))
+    );
+    assert_eq!(
+        question.replace(body, ALL, &new).unwrap().unwrap(),
+        br#"{"model":"m","a":"\"1\"","b":["two","\"1\""," "],"args":{}}"#
+    );
+    assert!(question.replace(body, ALL, &["a", "b", "c"].map(str::to_owned)).is_err());
+    assert_eq!(question.webhook(br#"{"action":"REPLACE","texts":["too few"]}"#), Some(Verdict::Deny));
+    assert_eq!(question.webhook(br#"{"action":"allow"}"#), None);
+    let verdict = |flags: &[Value]| {
+        let results: Vec<_> = flags.iter().map(|flag| json!({ "flagged": flag })).collect();
+        question.moderation(json!({ "results": results }).to_string().as_bytes())
+    };
+    let (no, yes) = (json!(false), json!(true));
+    assert_eq!(verdict(&[no.clone(), no.clone(), no.clone()]), Some(Verdict::Allow));
+    assert_eq!(verdict(&[no.clone(), yes]), Some(Verdict::Deny));
+    assert_eq!([verdict(&[]), verdict(&[no.clone(), no]), verdict(&[Value::Null])], [None, None, None]);
+}
