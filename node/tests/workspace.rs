@@ -15,17 +15,18 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 24] = [
-    ("actors", &["api", "consensus", "http", "llm", "mcp", "plugins", "policy"]),
+const ROOMS: [(&str, &[&str]); 25] = [
+    ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "plugins", "policy"]),
     ("api", &[]),
+    ("api/guard", &["llm"]),
     ("api/http", &[]),
     ("api/llm", &[]),
     ("api/mcp", &["llm"]),
     ("api/translate", &["llm"]),
     ("api/tunnel", &[]),
     ("chaos-tests", &["actors", "api", "consensus"]),
-    // Runs whole processes and links none of them.
-    ("chaos-tests/bench", &[]),
+    // Runs whole processes and links none of them. The guards alone are also measured by themselves.
+    ("chaos-tests/bench", &["guard"]),
     (
         "chaos-tests/fuzz",
         &[
@@ -33,6 +34,7 @@ const ROOMS: [(&str, &[&str]); 24] = [
             "api",
             "consensus",
             "control",
+            "guard",
             "http",
             "http1",
             "http2",
@@ -82,6 +84,7 @@ const ROOMS: [(&str, &[&str]); 24] = [
             "actors",
             "api",
             "consensus",
+            "guard",
             "http",
             "http1",
             "http2",

@@ -8,6 +8,7 @@
 mod client;
 mod floods;
 mod gateways;
+mod guards;
 mod llm;
 mod load;
 mod login;
@@ -37,7 +38,7 @@ struct Options {
     #[arg(long, group = "mode", value_delimiter = ',', value_parser = table::row_names())]
     rows: Vec<String>,
     /// Compare with the octelium-node and octeliumctl in this directory instead of the peers
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "llm", "mcp", "login", "scim", "names"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "llm", "mcp", "guards", "login", "scim", "names"])]
     baseline: Option<PathBuf>,
     /// Rounds; each has one window for each gateway
     #[arg(long, default_value_t = 12, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
@@ -63,6 +64,9 @@ struct Options {
     /// Instead of the table: mode MCP beside a plain Service and LiteLLM
     #[arg(long, group = "mode")]
     mcp: bool,
+    /// Instead of the table: how fast the built-in guards read prompts of up to 30 MiB
+    #[arg(long, group = "mode")]
+    guards: bool,
     /// Instead of the table: a person's cookie and the identity token, beside a token and oauth2-proxy
     #[arg(long, group = "mode")]
     login: bool,
@@ -118,6 +122,7 @@ async fn run(options: &Options) -> Result<()> {
         (_, Some(minutes), _) => soak::run(Duration::from_secs_f64(minutes * 60.0)).await,
         (.., Some(parts)) => llm::run(parts, options).await,
         _ if options.mcp => mcp::run(options).await,
+        _ if options.guards => guards::run(),
         _ if options.login => login::run(options).await,
         _ if let Some(names) = options.names => names::run(names, options).await,
         _ if options.scim => scim::run().await,
