@@ -342,11 +342,12 @@ pub fn generated(service: &Service, value: &serde_json::Value) -> Result<Effecti
     let mut own = config.clone();
     long_form::expand(written.mode(), &mut own);
     if llm::block(&own).is_some_and(|block| !llm::may_be_generated(block)) {
-        return Err("an expression can't set `models`, `protocol`, `limits`, `prices`, `passThrough` or a budget; name a `parent` that has them".into());
+        return Err("an expression can't set `models`, `protocol`, `limits`, `prices`, `passThrough`, a budget or a guard; name a `parent` that has them".into());
     }
     if octelium_api::mcp::block(&own).is_some_and(|block| !octelium_api::mcp::may_be_generated(block)) {
         return Err(
-            "an expression can't set `servers`, or what only `spec.config` can; name a `parent` that has them".into()
+            "an expression can't set `servers`, a guard, or what only `spec.config` can; name a `parent` that has them"
+                .into(),
         );
     }
     if let Some(http) = http_of(&own)
@@ -373,8 +374,8 @@ pub fn generated(service: &Service, value: &serde_json::Value) -> Result<Effecti
     }
     let name = std::mem::take(&mut config.name);
     let parent = std::mem::take(&mut config.parent);
-    // Inherited models and servers were checked where their targets are.
-    spec.config = Some(octelium_api::mcp::without_servers(llm::without_models(config.clone())));
+    // Inherited models, servers and guards were checked where the configurations are that they name.
+    spec.config = Some(super::guards::without(octelium_api::mcp::without_servers(llm::without_models(config.clone()))));
     let object = Object::Service(parsed);
     let mut violations = octelium_api::validate::check(&object, std::time::UNIX_EPOCH);
     violations.extend(octelium_api::validate::unsupported(&object));

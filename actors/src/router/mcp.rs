@@ -17,7 +17,7 @@ use octelium_api::{
             },
         },
     },
-    mcp,
+    guard, mcp,
     validate::Violation,
 };
 use octelium_mcp::Version;
@@ -27,6 +27,7 @@ use prost::Message;
 use super::{
     EffectiveConfig,
     compile::{Upstreams, effective},
+    guards::{self, Guard},
     sending,
 };
 
@@ -59,7 +60,9 @@ pub struct Servers {
     pub all: Box<[Arc<Server>]>,
     /// Whether they are written as `servers`. Otherwise there is one, which gets all that the gateway doesn't know.
     pub is_federated: bool,
-    /// What the expressions of their configurations read.
+    /// The guards of their configuration.
+    pub guards: Box<[Arc<Guard>]>,
+    /// What the expressions of their configurations and of the guards read.
     pub reads: Reads,
 }
 
@@ -156,7 +159,9 @@ impl<'a> Compiler<'a> {
             named.map(|(_, one)| self.server(&sending::named(self.service, self.spec, &one.config, config), Some(one)));
         let all: Box<[_]> = named.chain(written.is_empty().then(|| self.server(&sending::own(config), None))).collect();
         let reads = all.iter().fold(Reads::default(), |reads, server| reads | server.config.reads());
-        Some(Arc::new(Servers { all, is_federated: !written.is_empty(), reads }))
+        let guards = guards::compile(guard::of_tools(config), (self.service, self.spec, self.upstreams), path, found);
+        let reads = guards.iter().fold(reads, |reads, guard| reads | guard.reads());
+        Some(Arc::new(Servers { all, is_federated: !written.is_empty(), guards, reads }))
     }
 
     fn server(&self, config: &Config, written: Option<&block::Server>) -> Arc<Server> {

@@ -19,7 +19,7 @@ pub use self::{
     prices::{PriceConfig, Source},
     token_limit::{OUTPUT_DEFAULT, TokenLimit},
 };
-use super::{Choice, EffectiveConfig, Route};
+use super::{Choice, EffectiveConfig, Route, guards::Guard};
 
 /// What holds for all requests to models at a Service, before a configuration is chosen.
 pub struct LlmService {
@@ -51,6 +51,8 @@ pub struct Models {
     pub caches: Box<[Arc<Cache>]>,
     /// What happens to parameters that a translation can't carry.
     pub unsupported: Unsupported,
+    /// Its guards.
+    pub guards: Box<[Arc<Guard>]>,
     /// How long a stream may be silent before it gets a comment.
     pub keep_alive: Option<Duration>,
     /// Whether providers get a pseudonym of the User.

@@ -26,17 +26,27 @@ struct Known {
 impl Upstreams {
     /// The value that a route in use has under this key, or else a new one.
     pub(super) fn lasting<T: Any + Send + Sync>(&self, key: String, new: impl FnOnce() -> T) -> Arc<T> {
+        let Ok(value) = self.try_lasting(key, || Ok::<T, std::convert::Infallible>(new()));
+        value
+    }
+
+    /// The same for a value that may not come about.
+    pub(super) fn try_lasting<T: Any + Send + Sync, E>(
+        &self,
+        key: String,
+        new: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
         let mut known = self.0.lock();
         if let Some(value) = known.lasting.get(&key).and_then(|value| value.upgrade()?.downcast().ok()) {
-            return value;
+            return Ok(value);
         }
         if known.lasting.len() >= known.tidy_lasting_at {
             known.lasting.retain(|_, value| value.strong_count() > 0);
             known.tidy_lasting_at = 2 * known.lasting.len() + 64;
         }
-        let value = Arc::new(new());
+        let value = Arc::new(new()?);
         known.lasting.insert(key, Arc::<T>::downgrade(&value));
-        value
+        Ok(value)
     }
 
     pub(super) fn share(&self, upstream: Upstream) -> Arc<Upstream> {

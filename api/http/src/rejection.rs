@@ -77,6 +77,12 @@ codes! {
     Unbounded = "UNBOUNDED", BAD_REQUEST,
     /// A budget needs the price of the model, and there is none.
     Unpriced = "UNPRICED", BAD_REQUEST,
+    /// A guard has refused the request.
+    GuardDenied = "GUARD_DENIED", BAD_REQUEST,
+    /// A guard has withheld the response.
+    GuardBlocked = "GUARD_BLOCKED", BAD_GATEWAY,
+    /// A guard has no verdict, because its moderation service or an expression has failed.
+    GuardFailed = "GUARD_FAILED", BAD_GATEWAY,
     /// The Service has no such model.
     ModelUnknown = "MODEL_UNKNOWN", NOT_FOUND,
     /// The request to a model is invalid.

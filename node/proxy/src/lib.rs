@@ -24,6 +24,7 @@ pub mod exchange;
 pub mod forward;
 mod forwarded;
 pub mod grpc;
+mod guard;
 mod header_rules;
 mod hex;
 pub mod identity_token;

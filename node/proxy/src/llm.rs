@@ -41,6 +41,7 @@ use self::{attempts::Attempts, meter::Meter, plan::Plan, relay::Relay};
 use crate::{
     Proxy,
     exchange::Exchange,
+    guard::{self, Guards},
     in_flight,
     respond::{Code, Rejection},
     response_guard::{self, ResponseGuard},
@@ -68,6 +69,7 @@ pub struct Call {
     texts: RefCell<Option<Value>>,
     pub(crate) started: Instant,
     pub(crate) meter: RefCell<Meter>,
+    pub(crate) guards: guard::Record,
 }
 
 /// Answers an allowed request.
@@ -88,7 +90,13 @@ pub(crate) async fn send(
         return Box::pin(list::respond(proxy, exchange, (route, routes), models, recognized)).await;
     }
     let read = admit::after_plugins(&call, recognized, exchange, route).await?;
-    answer(&call, proxy, exchange, (route, routes), (models, recognized), read, reads).await
+    let answer = async |exchange: &mut Exchange, read: (Bytes, Rc<Prompt>)| {
+        answer(&call, proxy, exchange, (route, routes), (models, recognized), read, reads).await
+    };
+    match Guards::select(proxy, exchange, (route, routes), &models.guards)? {
+        Some(guards) => Box::pin(guard::models::around(guards, (&call, recognized), exchange, read, answer)).await,
+        None => answer(exchange, read).await,
+    }
 }
 
 /// The response in the caller's format: from the cache, or from a target.

@@ -35,7 +35,7 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
-use octelium_actors::router::{EffectiveConfig, Route, Routes};
+use octelium_actors::router::{EffectiveConfig, Route, Routes, mcp::Servers};
 use octelium_http::{Body, Response};
 use octelium_mcp::{Fault, Kind, Listing, Message, Method, Session, Version};
 use octelium_policy::Value;
@@ -46,6 +46,7 @@ pub use self::{memory::Memory, preview::preview};
 use crate::{
     Proxy, body,
     exchange::Exchange,
+    guard::{self, Guards},
     in_flight,
     respond::{Code, Rejection},
     response_guard::{self, ResponseGuard},
@@ -76,6 +77,7 @@ pub struct Call {
     /// The client that found the target. It refers back to this call, so it is taken at the latest by [`finish`].
     client: Cell<Option<Rc<Client>>>,
     pub(crate) report: RefCell<Report>,
+    pub(crate) guards: guard::Record,
 }
 
 /// What became of a request, for its response and its record.
@@ -84,7 +86,7 @@ pub(crate) struct Report {
     /// Why it is [invalid](Code::McpInvalid).
     fault: Option<Fault>,
     /// Why its stream has ended early.
-    failure: Option<Rejection>,
+    pub failure: Option<Rejection>,
     /// Servers that failed or whose lists were cut, and why.
     pub warnings: Vec<(Arc<str>, String)>,
     /// The code of the error that the caller got.
@@ -172,8 +174,27 @@ pub(crate) async fn send(
     let Some(servers) = &config.servers else {
         return Err(Rejection::new(Code::UpstreamMissing, format!("config `{}` has no MCP servers", config.name)));
     };
+    let guards = Guards::select(proxy, exchange, (route, routes), &servers.guards)?;
     call.arguments.take();
     let message = admit::after_plugins(&call, exchange, route).await?;
+    let answer = async |exchange: &mut Exchange, message: Option<Message>| {
+        dispatch(&call, proxy, exchange, (route, routes), (config, servers), message).await
+    };
+    match guards {
+        Some(guards) => Box::pin(guard::tools::around(guards, exchange, message, answer)).await,
+        None => answer(exchange, message).await,
+    }
+}
+
+/// Brings a message to whoever answers it.
+async fn dispatch(
+    call: &Rc<Call>,
+    proxy: &Rc<Proxy>,
+    exchange: &mut Exchange,
+    (route, routes): (&Arc<Route>, &Arc<Routes>),
+    (config, servers): (&EffectiveConfig, &Arc<Servers>),
+    message: Option<Message>,
+) -> Result<Response, Rejection> {
     let client = call.client.take().filter(|_| exchange.outcome.effects.edits.is_empty());
     let client = client.unwrap_or_else(|| Client::new(proxy, exchange, (route, routes), call.clone(), servers));
     if !exchange.outcome.effects.edits.is_empty() {

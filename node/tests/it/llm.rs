@@ -9,6 +9,7 @@ mod cache;
 mod choosing;
 mod fallback;
 mod further;
+mod guards;
 mod jobs;
 mod manifests;
 mod nodes;

@@ -5,6 +5,7 @@ mod bad_requests;
 mod bad_servers;
 mod bridge;
 mod federation;
+mod guards;
 mod preview;
 mod services;
 mod sessions;

@@ -82,6 +82,11 @@ impl Pattern {
         Some(Self { regex, names, weight: states(&parsed), has_non_boundary })
     }
 
+    /// The same expression in the syntax of the crate `regex`.
+    pub fn translated(&self) -> &str {
+        self.regex.as_str()
+    }
+
     /// Whether the pattern matches any part of `text`.
     pub fn is_match(&self, text: &str) -> bool {
         // The crate's `is_match` stops at a `\B` between the bytes of a character, and loses a match that began before it.

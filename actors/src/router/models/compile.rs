@@ -17,7 +17,7 @@ use octelium_api::{
             },
         },
     },
-    duration, llm,
+    duration, guard, llm,
     validate::Violation,
 };
 use octelium_consensus::State;
@@ -28,7 +28,7 @@ use super::{Cache, LlmService, ModelName, ModelRoute, Models, PriceConfig, Targe
 use crate::router::{
     EffectiveConfig,
     compile::{Upstreams, effective},
-    sending,
+    guards, sending,
 };
 
 /// Targets of all configurations of a Service together.
@@ -105,12 +105,15 @@ impl<'a> Compiler<'a> {
 
     /// The models of a configuration that has its parent merged in; `None` if the Service serves none.
     pub fn models(&mut self, config: &Config, path: &str, found: &mut Vec<Violation>) -> Option<Arc<Models>> {
-        let compiled = llm::is_served(self.spec).then(|| self.compile(config, &format!("{path}.http.llm")))?;
+        let compiled = llm::is_served(self.spec).then(|| self.compile(config, path))?;
         compiled.map(Arc::new).map_err(|errors| found.extend(errors)).ok()
     }
 
     fn compile(&mut self, config: &Config, path: &str) -> Result<Models, Vec<Violation>> {
-        let none = Llm::default();
+        let (none, mut found) = (Llm::default(), Vec::new());
+        let guards =
+            guards::compile(guard::of_models(config), (self.service, self.spec, self.upstreams), path, &mut found);
+        let path = &format!("{path}.http.llm");
         let block = llm::block(config).unwrap_or(&none);
         self.targets += block.models.iter().map(|model| model.targets.len()).sum::<usize>();
         if self.targets > TARGETS_MAX {
@@ -118,7 +121,7 @@ impl<'a> Compiler<'a> {
                 format!("the configurations have more than {TARGETS_MAX} targets together, with those of parents");
             return Err(vec![Violation { path: path.to_owned(), message }]);
         }
-        let (mut limits, mut routes, mut found) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut limits, mut routes) = (Vec::new(), Vec::new());
         let mut caches = Vec::new();
         for (index, plugin) in block.plugins.iter().enumerate().filter(|(_, plugin)| !plugin.is_disabled) {
             if let Some(plugin::Type::SemanticCache(cache)) = &plugin.r#type {
@@ -160,7 +163,8 @@ impl<'a> Compiler<'a> {
         let mut wildcards: Vec<_> = (0..routes.len()).filter(|index| routes[*index].prefix().is_some()).collect();
         wildcards.sort_by_key(|index| std::cmp::Reverse((routes[*index].name.len(), *index)));
         let reads = routes.iter().map(|route| reads(route)).chain(limits.iter().map(|limit| limit.reads()));
-        let reads = reads.chain(caches.iter().map(|cache| cache.reads()));
+        let reads =
+            reads.chain(caches.iter().map(|cache| cache.reads())).chain(guards.iter().map(|guard| guard.reads()));
         let keep_alive = block.keep_alive.as_ref().and_then(duration::to_std).unwrap_or(Duration::from_secs(15));
         Ok(Models {
             has_own_upstream: block.models.is_empty(),
@@ -170,6 +174,7 @@ impl<'a> Compiler<'a> {
             routes: routes.into(),
             limits: limits.into(),
             caches: caches.into(),
+            guards,
             unsupported: block.unsupported(),
             keep_alive: (!keep_alive.is_zero()).then_some(keep_alive),
             has_pseudonyms: block.caller_id() == CallerId::Pseudonym,

@@ -15,12 +15,13 @@ use serde_json::{Map, Value};
 use super::members::Members;
 use crate::{
     exchange::Exchange,
+    protocol::Protocol,
     share::{Holding, Owner, Pool},
     tap::tap,
 };
 
 /// A larger request body is left out, and a larger response body is cut.
-const BODY_BYTES_MAX: usize = 32 << 10;
+pub(crate) const BODY_BYTES_MAX: usize = 32 << 10;
 /// Once the headers of a message have this many bytes, further values are cut to [`SHORT_BYTES_MAX`]. None is left out,
 /// so that a caller can't hide one header behind others.
 const HEADERS_BYTES: usize = 4 << 10;
@@ -39,6 +40,8 @@ pub struct Capture {
     owner: Owner,
     /// The header in which the upstream gets its credential.
     credential: Option<HeaderName>,
+    /// Whether the request's body is kept only as guards let it go on.
+    is_guarded: bool,
     request: Message,
     response: Message,
 }
@@ -66,6 +69,16 @@ pub fn request(exchange: &mut Exchange, config: &EffectiveConfig) {
     }
 }
 
+/// Keeps the body of a request as guards have left it. Until then, nothing of it is kept.
+pub(crate) fn guarded_request(exchange: &mut Exchange, body: &[u8]) {
+    let Some(capture) = exchange.outcome.capture.as_mut().filter(|capture| capture.is_guarded) else { return };
+    if capture.visibility.request.body || capture.visibility.request.body_map {
+        let mut prefix = Prefix::new(capture.owner);
+        prefix.add(body, true);
+        capture.request.body = Some(Rc::new(RefCell::new(prefix)));
+    }
+}
+
 /// Captures the response as plugins have left it, before it is compressed.
 pub fn response(exchange: &mut Exchange, response: &mut Response) {
     // The request may have ended before a configuration was chosen. If there are several, none applies: the one that
@@ -87,7 +100,14 @@ impl Capture {
             Some(UpstreamAuth::Custom { header, .. }) => Some(header.clone()),
             _ => None,
         };
+        let guards = match &request.protocol {
+            Protocol::Llm(_) => config.models.as_ref().map(|models| &models.guards),
+            Protocol::Mcp(_) => config.servers.as_ref().map(|servers| &servers.guards),
+            Protocol::Http | Protocol::Grpc(_) => None,
+        };
+        let is_guarded = guards.is_some_and(|guards| guards.iter().any(|guard| guard.on_request));
         let mut capture = Self {
+            is_guarded,
             visibility: visibility.clone(),
             owner: request.owner(),
             credential,
@@ -95,9 +115,11 @@ impl Capture {
             response: Message::default(),
         };
         // A refused request has lost its body by now, but not what rules have read of it.
-        let mut buffered = request.buffered.clone().map(Body::full);
+        let mut buffered = if is_guarded { Some(Body::empty()) } else { request.buffered.clone().map(Body::full) };
         let body = buffered.as_mut().unwrap_or(&mut request.body);
         capture.request = capture.message(&visibility.request, &request.headers, body);
+        // These repeat arguments.
+        capture.request.headers.retain(|name, _| !is_guarded || !name.to_ascii_lowercase().starts_with("mcp-param-"));
         capture
     }
 

@@ -36,7 +36,8 @@ pub(super) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     );
     out.boolean("isUpstreamInvoked", is_invoked);
     let Some(prompt) = call.prompt.get() else { return };
-    request(out, prompt, &meter);
+    request(out, prompt, &meter, call.guards.has_objected());
+    guards(out, &call.guards);
     if is_invoked {
         response(out, call, &meter);
     }
@@ -66,7 +67,7 @@ pub(super) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     }
 }
 
-fn request(out: &mut impl Members, prompt: &Prompt, meter: &Meter) {
+fn request(out: &mut impl Members, prompt: &Prompt, meter: &Meter, hides_names: bool) {
     out.object("model", |out| {
         out.text("requested", &prompt.model);
         if let Some(last) = meter.attempts.last() {
@@ -89,7 +90,9 @@ fn request(out: &mut impl Members, prompt: &Prompt, meter: &Meter) {
     if !prompt.tools.is_empty() {
         out.object("tools", |out| {
             out.size("count", prompt.tools.len() as u64);
-            out.json("names", &prompt.tools.iter().take(TOOLS_MAX).map(|name| &**name).collect());
+            if !hides_names {
+                out.json("names", &prompt.tools.iter().take(TOOLS_MAX).map(|name| &**name).collect());
+            }
         });
     }
 }
@@ -148,6 +151,17 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
         }
         duration(out, "duration", attempt.took);
     });
+}
+
+pub(super) fn guards(out: &mut impl Members, record: &crate::guard::Record) {
+    let entries = record.0.borrow();
+    if !entries.is_empty() {
+        out.objects("guardrails", &entries, |out, (plugin, leg, outcome)| {
+            out.plain("result", outcome.name().as_bytes());
+            out.plain("leg", leg.name().as_bytes());
+            out.text("plugin", plugin);
+        });
+    }
 }
 
 pub(super) fn duration(out: &mut impl Members, key: &'static str, duration: Option<Duration>) {

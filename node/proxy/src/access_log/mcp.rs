@@ -2,7 +2,11 @@
 
 use octelium_mcp::{Kind, Method};
 
-use super::{llm::duration, members::Members, record::Record};
+use super::{
+    llm::{duration, guards},
+    members::Members,
+    record::Record,
+};
 use crate::{
     mcp::{Call, view},
     sigv4,
@@ -38,10 +42,12 @@ pub(super) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
         if let Some(target) = target.as_ref().filter(|_| message.method == Method::CallTool) {
             out.text("tool", &target.name);
         }
-        if message.arguments().is_set() {
+        // A short secret could be found again from its hash.
+        if message.arguments().is_set() && !call.guards.has_objected() {
             out.plain("argumentsHash", sigv4::sha256(message.arguments().raw()).as_bytes());
         }
     }
+    guards(out, &call.guards);
     let report = call.report.borrow();
     if !report.result_type.is_empty() {
         out.text("resultType", &report.result_type);

@@ -46,6 +46,7 @@ pub(crate) fn recognize(request: &mut Request, service: &LlmService) {
         texts: None.into(),
         started: Instant::now(),
         meter: Default::default(),
+        guards: Default::default(),
     };
     request.protocol = protocol::Protocol::Llm(Rc::new(call));
     // No SDK half-closes, and a provider goes on charging until the gateway closes.

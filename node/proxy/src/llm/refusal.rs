@@ -32,6 +32,8 @@ fn describe(code: Code) -> (&'static str, bool) {
         Code::Unpriced => ("octelium_unpriced", true),
         Code::TranslationUnsupported => ("octelium_translation_unsupported", true),
         Code::ConnectionRequired => ("octelium_connection_required", true),
+        Code::GuardDenied | Code::GuardBlocked => ("octelium_guardrail", true),
+        Code::GuardFailed => ("octelium_guardrail", false),
         Code::UpstreamAuth => ("octelium_upstream_auth", false),
         Code::UpstreamOverloaded => ("overloaded", false),
         Code::UpstreamTimeout | Code::RequestTimeout => ("timeout", false),
@@ -83,6 +85,7 @@ pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut
     let is_lasting = matches!(
         rejection.code,
         Code::UpstreamAuth
+            | Code::GuardBlocked
             | Code::SecretUnavailable
             | Code::ServiceDisabled
             | Code::ServiceInvalid

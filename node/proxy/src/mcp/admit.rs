@@ -186,7 +186,7 @@ async fn read_message(call: &Call, exchange: &mut Exchange, service: &McpService
     Ok(())
 }
 
-pub(super) async fn parse(request: &Request, bytes: &Bytes) -> Result<Result<Message, Fault>, Rejection> {
+pub(crate) async fn parse(request: &Request, bytes: &Bytes) -> Result<Result<Message, Fault>, Rejection> {
     let owned = bytes.clone();
     body::offload(request.owner(), bytes, move |_| Message::read(owned)).await
 }

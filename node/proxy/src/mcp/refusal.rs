@@ -24,6 +24,7 @@ pub(super) fn rpc_code(report: &Report, code: Code) -> i32 {
         Code::McpNameUnknown | Code::BodyMismatch => fault::INVALID_PARAMS,
         Code::BodyInvalid => fault::PARSE_ERROR,
         Code::OriginDenied => fault::ORIGIN_DENIED,
+        Code::GuardDenied | Code::GuardBlocked => fault::DENIED,
         Code::TranslationUnsupported => fault::INTERNAL_ERROR,
         code => of_status(code.status()),
     }
@@ -74,6 +75,8 @@ fn fault_of(call: &Call, rejection: &Rejection, id: Id) -> Fault {
             | Code::MethodNotAllowed
             | Code::BodyTooLarge
             | Code::ConnectionRequired
+            | Code::GuardDenied
+            | Code::GuardBlocked
             | Code::TranslationUnsupported,
             _,
         ) => return Fault::new(rpc_code(&report, rejection.code), &rejection.cause),
@@ -97,7 +100,9 @@ pub(crate) fn explain(call: &Call, exchange: &Exchange, rejection: &Rejection, r
     let service = exchange.request.route.as_ref().and_then(|route| route.mcp.as_ref());
     let mut body = fault.response(call.id());
     match rejection.code {
-        Code::Denied if is_call(call) && service.is_some_and(|service| service.denies_as_result) => {
+        Code::Denied | Code::GuardDenied | Code::GuardBlocked
+            if is_call(call) && service.is_some_and(|service| service.denies_as_result) =>
+        {
             let rule = match exchange.outcome.decision.as_ref().map(|decision| &decision.reason) {
                 Some(Reason::PolicyMatch { rule, .. }) if !rule.name.is_empty() => {
                     format!("The rule `{}` denies it. ", rule.name)

@@ -233,8 +233,10 @@ impl Relay<'_> {
         }
         // Those that the schema names are written from the arguments, which plugins may have changed.
         let own: Vec<_> = entry.iter().flat_map(|entry| entry.item.mirrored(request.arguments())).collect();
+        // The others may repeat what a guard has removed.
+        let passes_others = client.call.is_modern() && !client.call.guards.has_objected();
         for (name, value) in
-            sent.iter().filter(|(name, _)| client.call.is_modern() && name.starts_with(headers::PARAM.as_bytes()))
+            sent.iter().filter(|(name, _)| passes_others && name.starts_with(headers::PARAM.as_bytes()))
         {
             if own.iter().all(|(known, _)| known.as_bytes() != name) {
                 all.append_valid(name, value);

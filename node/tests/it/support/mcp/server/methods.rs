@@ -232,6 +232,17 @@ impl Server {
             "break" => return vec![Step::Stream, Step::Mark(id.to_string()), Step::Close],
             "echo" => result["x-params"] = params.clone(),
             "flood" => return vec![Step::Stream, Step::Flood],
+            "mirror" => {
+                let text = params["arguments"].to_string();
+                result = content(&text);
+                result["structuredContent"] = params["arguments"].clone();
+                if params["arguments"]["stream"] == true {
+                    let params =
+                        json!({ "progressToken": params["_meta"]["progressToken"], "progress": 1, "message": text });
+                    let progress = json!({ "jsonrpc": "2.0", "method": "notifications/progress", "params": params });
+                    return vec![Step::Stream, Step::Event(progress), Step::Event(self.success(id, result))];
+                }
+            }
             "slow" => {
                 state.slow.insert(session.to_owned(), id.clone());
                 let params = json!({ "progressToken": params["_meta"]["progressToken"], "progress": 1 });

@@ -1,0 +1,294 @@
+//! Guards on what goes to models and MCP servers, and on what comes back (`docs/src/guards.md`).
+//!
+//! [`models`] and [`tools`] know where a request's texts are. A whole body passes all patterns and then all moderation
+//! [services](service), which so see nothing that a pattern removes. A [`stream`] does the same event by event.
+
+pub(crate) mod models;
+mod service;
+mod stream;
+pub(crate) mod tools;
+
+use std::{cell::RefCell, rc::Rc, sync::Arc};
+
+use bytes::Bytes;
+use http::header;
+use octelium_actors::router::{
+    Route, Routes,
+    guards::{Guard, Replacement},
+};
+use octelium_guard::{Error, Question, Scanner, Shape};
+use octelium_http::{Body, Response};
+use octelium_plugins::{BufferError, buffer};
+use octelium_policy::{Budget, Value};
+
+use crate::{
+    Now, Proxy,
+    access_log::capture,
+    body,
+    context::RequestContext,
+    exchange::{self, Caller, Exchange},
+    protocol::Protocol,
+    respond::{Code, Rejection},
+    share::Owner,
+};
+
+/// The largest response that is read.
+const WHOLE_BYTES_MAX: usize = 64 << 20;
+/// The longest text that an expression may make to replace a match.
+const REPLACEMENT_BYTES_MAX: usize = 256;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Leg {
+    Request,
+    Response,
+}
+
+/// What a guard has done. Of several, the greatest is recorded.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Outcome {
+    Pass,
+    Modified,
+    Error,
+    Denied,
+}
+
+/// What the guards have done to a request and its response.
+#[derive(Default)]
+pub(crate) struct Record(pub RefCell<Vec<(Arc<str>, Leg, Outcome)>>);
+
+/// The guards whose conditions hold for a request.
+pub(crate) struct Guards {
+    proxy: Rc<Proxy>,
+    route: Arc<Route>,
+    routes: Arc<Routes>,
+    protocol: Protocol,
+    owner: Owner,
+    reserver: body::Reserver,
+    /// A copy of the request, on whose behalf services are asked, if there are any.
+    cause: Option<(exchange::Request, Option<Caller>)>,
+    all: Vec<Selected>,
+}
+
+struct Selected {
+    guard: Arc<Guard>,
+    replacements: Arc<[Arc<str>]>,
+}
+
+impl Leg {
+    pub fn name(self) -> &'static str {
+        if self == Self::Request { "REQUEST" } else { "RESPONSE" }
+    }
+}
+
+impl Outcome {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Pass => "PASS",
+            Self::Modified => "MODIFIED",
+            Self::Error => "ERROR",
+            Self::Denied => "DENIED",
+        }
+    }
+}
+
+impl Record {
+    /// Whether the request as it was sent may hold something that records must not.
+    pub fn has_objected(&self) -> bool {
+        self.0.borrow().iter().any(|(_, leg, outcome)| *leg == Leg::Request && *outcome != Outcome::Pass)
+    }
+}
+
+impl Selected {
+    fn scanner(&self) -> Option<Scanner> {
+        Some(Scanner::new(self.guard.patterns.clone()?, self.replacements.clone()))
+    }
+}
+
+impl Guards {
+    /// `None` if no condition holds.
+    pub fn select(
+        proxy: &Rc<Proxy>,
+        exchange: &mut Exchange,
+        (route, routes): (&Arc<Route>, &Arc<Routes>),
+        guards: &[Arc<Guard>],
+    ) -> Result<Option<Rc<Self>>, Rejection> {
+        if guards.is_empty() {
+            return Ok(None);
+        }
+        let all = selected(exchange, route, guards)?;
+        if !all.iter().any(|one| one.guard.on_request)
+            && let Some(body) = exchange.request.buffered.clone()
+        {
+            capture::guarded_request(exchange, &body);
+        }
+        let request = &exchange.request;
+        let cause = all.iter().filter_map(|one| one.guard.external.as_ref()).map(|external| external.config.reads());
+        let cause = cause.reduce(|all, reads| all | reads).map(|reads| {
+            // A stream may last for minutes.
+            let buffered = request.buffered.clone().filter(|_| reads.body || reads.body_map || reads.texts);
+            (exchange::Request { buffered, ..request.copy() }, exchange.caller.clone())
+        });
+        Ok((!all.is_empty()).then(|| {
+            Rc::new(Self {
+                proxy: proxy.clone(),
+                route: route.clone(),
+                routes: routes.clone(),
+                protocol: request.protocol.clone(),
+                owner: request.owner(),
+                reserver: body::Reserver::of(request),
+                cause,
+                all,
+            })
+        }))
+    }
+
+    fn note(&self, guard: &Guard, leg: Leg, outcome: Outcome) {
+        let mut entries = match &self.protocol {
+            Protocol::Llm(call) => call.guards.0.borrow_mut(),
+            Protocol::Mcp(call) => call.guards.0.borrow_mut(),
+            Protocol::Http | Protocol::Grpc(_) => return,
+        };
+        match entries.iter_mut().find(|(name, known, _)| *name == guard.name && *known == leg) {
+            Some((.., known)) => *known = outcome.max(*known),
+            None => entries.push((guard.name.clone(), leg, outcome)),
+        }
+    }
+
+    fn note_change(&self, guard: &Guard, leg: Leg, has_changed: bool) {
+        self.note(guard, leg, if has_changed { Outcome::Modified } else { Outcome::Pass });
+    }
+
+    /// The caller reads the cause, so `reason` has nothing of the text.
+    fn refuse(&self, guard: &Guard, leg: Leg, outcome: Outcome, reason: &str) -> Rejection {
+        self.note(guard, leg, outcome);
+        let (code, what) =
+            if leg == Leg::Request { (Code::GuardDenied, "request") } else { (Code::GuardBlocked, "response") };
+        let (verb, message) =
+            if outcome == Outcome::Denied { ("refuses", &*guard.deny_message) } else { ("can't read", "") };
+        Rejection::new(code, format!("The guard `{}` {verb} the {what}: {reason}. {message}", guard.name).trim_end())
+    }
+
+    fn stop(&self, guard: &Guard, leg: Leg, error: Error) -> Rejection {
+        let outcome = if matches!(error, Error::Denied(_)) { Outcome::Denied } else { Outcome::Error };
+        self.refuse(guard, leg, outcome, &error.to_string())
+    }
+
+    /// Runs what reads and may change a body, off the worker if that is large.
+    async fn rewrite(
+        &self,
+        (guard, leg): (&Guard, Leg),
+        bytes: &mut Bytes,
+        change: impl FnOnce(&[u8]) -> Result<Option<Vec<u8>>, Error> + Send + 'static,
+    ) -> Result<(), Rejection> {
+        let changed = body::offload(self.owner, bytes, change).await?.map_err(|error| self.stop(guard, leg, error))?;
+        self.note_change(guard, leg, changed.is_some());
+        if let Some(changed) = changed {
+            *bytes = buffer::counted(changed.into(), self.reserver.reserve())?;
+        }
+        Ok(())
+    }
+
+    /// A body after all guards for which `shape` has one, but for the services that are asked in parallel.
+    async fn whole(
+        &self,
+        leg: Leg,
+        mut bytes: Bytes,
+        shape: impl Fn(&Guard) -> Option<Shape>,
+    ) -> Result<Bytes, Rejection> {
+        for one in &self.all {
+            if let (Some(shape), Some(mut scanner)) = (shape(&one.guard), one.scanner()) {
+                self.rewrite((&one.guard, leg), &mut bytes, move |body| scanner.body(body, shape)).await?;
+            }
+        }
+        for Selected { guard, .. } in &self.all {
+            let is_now = guard.external.as_ref().is_some_and(|external| leg == Leg::Response || !external.is_parallel);
+            if let Some(shape) = shape(guard).filter(|_| is_now)
+                && let Some((question, new)) = Box::pin(self.judge(guard, leg, &bytes, shape)).await?
+            {
+                self.rewrite((guard, leg), &mut bytes, move |body| question.replace(body, shape, &new)).await?;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Asks a guard's service about a body. Returns the texts that replace those of the question, if there are any.
+    async fn judge(
+        &self,
+        guard: &Guard,
+        leg: Leg,
+        bytes: &Bytes,
+        shape: Shape,
+    ) -> Result<Option<(Arc<Question>, Vec<String>)>, Rejection> {
+        // For the texts, and for the request that has them again.
+        let mut reservation = self.reserver.reserve();
+        if !reservation.resize(2 * bytes.len()) {
+            return Err(BufferError::Full.into());
+        }
+        let question = body::offload(self.owner, bytes, move |body| Question::of(body, shape)).await?;
+        let question = Arc::new(question.map_err(|error| self.stop(guard, leg, error))?);
+        let new = self.ask(guard, leg, &question, bytes).await?;
+        Ok((!new.is_empty()).then_some((question, new)))
+    }
+
+    /// Guards a response that is no stream.
+    async fn response(
+        &self,
+        mut response: Response,
+        shape: impl Fn(&Guard) -> Option<Shape>,
+    ) -> Result<Response, Rejection> {
+        let Some(first) = self.all.iter().find(|one| shape(&one.guard).is_some()) else { return Ok(response) };
+        let unreadable = |reason| self.stop(&first.guard, Leg::Response, Error::Unreadable(reason));
+        if response
+            .headers
+            .get(header::CONTENT_ENCODING)
+            .is_some_and(|coding| !coding.eq_ignore_ascii_case(b"identity"))
+        {
+            return Err(unreadable("it is compressed"));
+        }
+        let bytes = buffer::whole(&mut response.body, WHOLE_BYTES_MAX, || self.reserver.reserve()).await;
+        let bytes = bytes.map_err(|error| match error {
+            BufferError::TooLarge(_) => unreadable("it is too large"),
+            BufferError::Broken(error) => Rejection::new(error.code_in_response(), error.to_string()),
+            BufferError::Full => error.into(),
+        })?;
+        if !bytes.is_empty() {
+            response.body = Body::full(self.whole(Leg::Response, bytes, shape).await?);
+            response.headers.remove(header::CONTENT_LENGTH);
+        }
+        Ok(response)
+    }
+}
+
+fn selected(exchange: &Exchange, route: &Route, guards: &[Arc<Guard>]) -> Result<Vec<Selected>, Rejection> {
+    let (request, session) = (&exchange.request, exchange.session().map(AsRef::as_ref));
+    let reads_map = guards.iter().any(|guard| guard.reads().body_map);
+    let reparsed = reads_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
+    let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
+    let context = octelium_actors::context_of(route, session, Some(&context), Now::at(request.started).unix_nanos);
+    let (mut all, mut budget) = (Vec::new(), Budget::default());
+    for guard in guards {
+        // A guard that is skipped by mistake is none.
+        if !guard.condition.holds_for_some_reading(&context, &mut budget).unwrap_or(true) {
+            continue;
+        }
+        let replacements = guard.replacements.iter().map(|replacement| match replacement {
+            Replacement::Fixed(text) => Ok(text.clone()),
+            Replacement::Eval(expression) => match expression.evaluate(&context, None, &mut budget) {
+                Ok(Value::String(text)) if text.len() <= REPLACEMENT_BYTES_MAX => Ok(text),
+                _ => {
+                    let cause =
+                        format!("`replace` of `{}` makes no text of at most {REPLACEMENT_BYTES_MAX} bytes", guard.name);
+                    Err(Rejection::new(Code::GuardFailed, cause))
+                }
+            },
+        });
+        all.push(Selected { guard: guard.clone(), replacements: replacements.collect::<Result<_, _>>()? });
+    }
+    Ok(all)
+}
+
+/// Whether a response's media type begins so.
+fn has_type(response: &Response, start: &str) -> bool {
+    let own = response.headers.get(header::CONTENT_TYPE).and_then(|value| value.get(..start.len()));
+    own.is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()))
+}

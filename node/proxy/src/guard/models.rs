@@ -1,0 +1,123 @@
+//! Guards a request to a model and its response, both in the caller's format.
+
+use std::{pin::pin, rc::Rc};
+
+use bytes::Bytes;
+use futures_util::future::{try_join, try_join_all};
+use octelium_actors::router::guards::Guard;
+use octelium_guard::{Scopes, Shape};
+use octelium_http::Response;
+use octelium_llm::{Endpoint, Framing, Prompt, Protocol, Recognized};
+
+use super::{Guards, Leg, Outcome, Selected, has_type, stream};
+use crate::{
+    access_log::capture,
+    body,
+    exchange::Exchange,
+    in_flight,
+    llm::Call,
+    respond::{Code, Rejection},
+};
+
+fn request_shape(guard: &Guard) -> Option<Shape> {
+    let all = [
+        ("CONTENT", Scopes::CONTENT),
+        ("INSTRUCTIONS", Scopes::INSTRUCTIONS),
+        ("TOOL_DEFINITIONS", Scopes::TOOL_DEFINITIONS),
+        ("TOOL_RESULTS", Scopes::TOOL_RESULTS),
+    ];
+    let scopes = all.into_iter().filter(|(name, _)| guard.on_request && guard.has_scope(name));
+    scopes.map(|(_, scope)| scope).reduce(|all, scope| all | scope).map(Shape::Request)
+}
+
+/// Guards the request, and what `answer` responds to it.
+pub(crate) async fn around(
+    guards: Rc<Guards>,
+    (call, route): (&Call, &Recognized),
+    exchange: &mut Exchange,
+    (sent, mut prompt): (Bytes, Rc<Prompt>),
+    answer: impl AsyncFnOnce(&mut Exchange, (Bytes, Rc<Prompt>)) -> Result<Response, Rejection>,
+) -> Result<Response, Rejection> {
+    let body = in_flight::or_revoked(exchange, pin!(guards.whole(Leg::Request, sent.clone(), request_shape))).await??;
+    if body.as_ptr() != sent.as_ptr() {
+        let route = route.clone();
+        let read = body::offload(guards.owner, &body, move |bytes| Prompt::read(&route, bytes)).await?;
+        let invalid = |error| Rejection::new(Code::PromptInvalid, format!("after the guards, {error}"));
+        prompt = Rc::new(read.map_err(invalid)?);
+    }
+    drop(sent);
+    let parallel: Vec<_> = guards.all.iter().filter_map(|one| in_parallel(&guards, one, body.clone())).collect();
+    // It is kept once all have allowed it, but a large one isn't held that long: it wouldn't be kept anyway.
+    let kept = body.slice(..body.len().min(capture::BODY_BYTES_MAX + 1)).to_vec();
+    let is_settled = parallel.is_empty();
+    if is_settled {
+        capture::guarded_request(exchange, &kept);
+    }
+    // The first refusal drops the other, and with it the request to the provider.
+    let answered = try_join(Box::pin(answer(exchange, (body, prompt))), try_join_all(parallel)).await;
+    guards.hide_message(call);
+    let (response, _) = answered?;
+    if !is_settled {
+        capture::guarded_request(exchange, &kept);
+    }
+    in_flight::or_revoked(exchange, pin!(Box::pin(guarded(guards.clone(), call, route, response)))).await?
+}
+
+/// The verdict of a service that is asked while the model works.
+fn in_parallel<'a>(
+    guards: &'a Guards,
+    Selected { guard, .. }: &'a Selected,
+    body: Bytes,
+) -> Option<impl Future<Output = Result<(), Rejection>> + 'a> {
+    let shape =
+        request_shape(guard).filter(|_| guard.external.as_ref().is_some_and(|external| external.is_parallel))?;
+    Some(async move {
+        match Box::pin(guards.judge(guard, Leg::Request, &body, shape)).await? {
+            Some(_) => {
+                Err(guards.refuse(guard, Leg::Request, Outcome::Denied, "its moderation service would change it"))
+            }
+            None => Ok(()),
+        }
+    })
+}
+
+async fn guarded(
+    guards: Rc<Guards>,
+    call: &Call,
+    route: &Recognized,
+    response: Response,
+) -> Result<Response, Rejection> {
+    let is_success = response.status.is_success();
+    let is_media = ["audio/", "image/", "application/octet-stream"].iter().any(|start| has_type(&response, start));
+    let has_no_text = matches!(route.endpoint, Endpoint::Embeddings | Endpoint::EmbedContent)
+        || route.endpoint.is_passed() && is_media;
+    if is_success && has_no_text || !guards.all.iter().any(|one| one.guard.on_response) {
+        return Ok(response);
+    }
+    let framing = match () {
+        () if is_success && has_type(&response, "text/event-stream") => Framing::Sse,
+        () if is_success && has_type(&response, "application/vnd.amazon.eventstream") => Framing::EventStream,
+        () if is_success && route.protocol == Protocol::Gemini && route.is_stream => Framing::Array,
+        () => {
+            let shape = Shape::Answer { may_be_text: !is_success || route.endpoint == Endpoint::Audio };
+            return guards.response(response, |guard| guard.on_response.then_some(shape)).await;
+        }
+    };
+    let bytes_max = guards.route.llm.as_ref().map_or(0, |service| service.limits.max_stream_event_bytes as usize);
+    let response = stream::guard(guards, response, (framing, bytes_max), None).await?;
+    // One from the cache can end with an error too.
+    call.meter.borrow_mut().is_relayed = true;
+    Ok(response)
+}
+
+impl Guards {
+    /// Applies the patterns to a provider's error message, which the gateway's own error may repeat.
+    pub(super) fn hide_message(&self, call: &Call) {
+        let message = &mut call.meter.borrow_mut().message;
+        for mut scanner in self.all.iter().filter(|one| one.guard.on_response).filter_map(Selected::scanner) {
+            if let Some(changed) = scanner.text(message).transpose() {
+                *message = changed.unwrap_or_default();
+            }
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! Guards a stream while it passes. Nothing is read from upstream while a verdict is awaited.
+
+use std::{
+    cell::RefCell,
+    future::poll_fn,
+    rc::Rc,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream::LocalBoxStream};
+use http::header;
+use octelium_actors::router::guards::Guard;
+use octelium_guard::{
+    Error,
+    stream::{Batch, Event, Sieve, Splitter, Writer},
+};
+use octelium_http::{Body, BodyError, Response, Source};
+use octelium_llm::Framing;
+use octelium_plugins::{BufferError, Reservation};
+
+use super::{Guards, Leg, Outcome, tools};
+use crate::{body, protocol::Protocol, respond::Rejection};
+
+/// So much is held without counting it against the node's memory for bodies.
+const UNCOUNTED_BYTES_MAX: usize = 32 << 10;
+
+/// Why a stream ends early.
+enum Stop {
+    Upstream(BodyError),
+    Guard(Rejection),
+}
+
+struct Flow {
+    guards: Rc<Guards>,
+    /// Shared with [`Guarded`], which lets it watch its time limits.
+    body: Rc<RefCell<Body>>,
+    /// What is left of its last piece.
+    piece: Bytes,
+    splitter: Splitter,
+    /// The guard that answers for what none can read.
+    first: Arc<Guard>,
+    /// Set for MCP, where each event is a whole message.
+    scopes: Option<tools::Scopes>,
+    sieves: Vec<(Arc<Guard>, Option<Sieve>)>,
+    batches: Vec<(Arc<Guard>, Batch)>,
+    writer: Writer,
+    out: Vec<u8>,
+    reservation: Box<dyn Reservation>,
+    /// Set once no more is read.
+    end: Option<Result<(), Stop>>,
+}
+
+struct Guarded {
+    body: Rc<RefCell<Body>>,
+    pieces: LocalBoxStream<'static, Result<Bytes, BodyError>>,
+}
+
+impl From<Rejection> for Stop {
+    fn from(rejection: Rejection) -> Self {
+        Self::Guard(rejection)
+    }
+}
+
+/// Waits for the first bytes that may go on, so that a stream which ends before them is refused with a status.
+pub(super) async fn guard(
+    guards: Rc<Guards>,
+    mut response: Response,
+    (framing, event_bytes_max): (Framing, usize),
+    scopes: Option<tools::Scopes>,
+) -> Result<Response, Rejection> {
+    let all = guards.all.iter().filter(|one| match scopes {
+        Some(scopes) => tools::response_shape(&one.guard, scopes).is_some(),
+        None => one.guard.on_response,
+    });
+    let Some(first) = all.clone().next().map(|one| one.guard.clone()) else { return Ok(response) };
+    let of_model = all.filter(|_| scopes.is_none());
+    let body = Rc::new(RefCell::new(std::mem::take(&mut response.body)));
+    let mut flow = Box::new(Flow {
+        guards: guards.clone(),
+        body: body.clone(),
+        piece: Bytes::new(),
+        splitter: Splitter::new(framing, event_bytes_max),
+        first,
+        scopes,
+        sieves: of_model
+            .clone()
+            .filter_map(|one| Some((one.guard.clone(), Some(Sieve::new(one.scanner()?)))))
+            .collect(),
+        batches: of_model
+            .filter(|one| one.guard.external.is_some())
+            .map(|one| (one.guard.clone(), Batch::default()))
+            .collect(),
+        writer: Writer::new(framing, scopes.is_none()),
+        out: Vec::new(),
+        reservation: guards.reserver.reserve(),
+        end: None,
+    });
+    flow.fill().await;
+    if flow.out.is_empty() {
+        match flow.end.replace(Ok(())) {
+            Some(Err(Stop::Guard(rejection))) => return Err(rejection),
+            Some(Err(Stop::Upstream(error))) => {
+                return Err(Rejection::new(error.code_in_response(), error.to_string()));
+            }
+            _ => {}
+        }
+    }
+    let pieces = futures_util::stream::unfold(flow, |mut flow| async move { Some((flow.next().await?, flow)) });
+    response.headers.remove(header::CONTENT_LENGTH);
+    Ok(Response { body: Body::from_source(Guarded { body, pieces: pieces.fuse().boxed_local() }), ..response })
+}
+
+impl Flow {
+    async fn next(&mut self) -> Option<Result<Bytes, BodyError>> {
+        self.fill().await;
+        if !self.out.is_empty() {
+            return Some(Ok(std::mem::take(&mut self.out).into()));
+        }
+        let rejection = match self.end.replace(Ok(()))?.err()? {
+            Stop::Upstream(error) => return Some(Err(error)),
+            Stop::Guard(rejection) => rejection,
+        };
+        let mut is_denied = false;
+        match &self.guards.protocol {
+            Protocol::Llm(call) => {
+                is_denied = call.guards.0.borrow().iter().any(|(.., outcome)| *outcome == Outcome::Denied);
+                call.meter.borrow_mut().failure = Some(rejection);
+            }
+            Protocol::Mcp(call) => call.report.borrow_mut().failure = Some(rejection),
+            Protocol::Http | Protocol::Grpc(_) => {}
+        }
+        // An error becomes the protocol's error event.
+        let is_ended = is_denied && self.writer.cut_off(&mut self.out);
+        Some(if is_ended { Ok(std::mem::take(&mut self.out).into()) } else { Err(BodyError::Closed) })
+    }
+
+    /// Goes on until there are bytes for the caller, or there will be none.
+    async fn fill(&mut self) {
+        while self.end.is_none() && self.out.is_empty() {
+            if let Some(end) = self.read().await.map(|has_ended| has_ended.then_some(())).transpose() {
+                // The provider stops working, and charging, now.
+                self.body.take();
+                self.guards.protocol.llm().into_iter().for_each(|call| self.guards.hide_message(call));
+                self.end = Some(end);
+            }
+            // A provider that never pauses must not keep the worker.
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    /// Passes on the events of one piece. Returns whether the stream has ended.
+    async fn read(&mut self) -> Result<bool, Stop> {
+        let (guards, first) = (self.guards.clone(), self.first.clone());
+        let unreadable = |error| guards.stop(&first, Leg::Response, error);
+        if self.piece.is_empty() {
+            let piece = poll_fn(|cx| self.body.borrow_mut().poll_next(cx)).await;
+            let Some(piece) = piece.transpose().map_err(Stop::Upstream)? else {
+                if let Some(last) = self.splitter.end().map_err(unreadable)? {
+                    self.pass(Some(last)).await?;
+                }
+                self.pass(None).await?;
+                return Ok(true);
+            };
+            self.piece = piece;
+        }
+        // What is released doesn't wait for the next verdict.
+        for _ in 0..if guards.cause.is_some() { 1 } else { 64 } {
+            let Some(event) = self.splitter.next(&mut self.piece).map_err(unreadable)? else { break };
+            self.pass(Some(event)).await?;
+        }
+        let of_sieves = self.sieves.iter().filter_map(|(_, sieve)| sieve.as_ref()).map(Sieve::held_bytes);
+        let waiting: usize = of_sieves.chain(self.batches.iter().map(|(_, batch)| batch.held_bytes())).sum();
+        let held = waiting + self.splitter.held_bytes() + self.writer.held_bytes();
+        let has_room = self.reservation.resize(held.saturating_sub(UNCOUNTED_BYTES_MAX));
+        if has_room { Ok(false) } else { Err(Stop::Guard(BufferError::Full.into())) }
+    }
+
+    /// Takes an event, or the stream's end, through all guards.
+    async fn pass(&mut self, event: Option<Event>) -> Result<(), Rejection> {
+        let (guards, is_end) = (&*self.guards, event.is_none());
+        let mut events = Vec::from_iter(event);
+        if let (Some(scopes), Some(event)) = (self.scopes, events.first_mut().filter(|event| !event.data.is_empty())) {
+            let shape = |guard: &Guard| tools::response_shape(guard, scopes);
+            event.data = Box::pin(guards.whole(Leg::Response, event.data.clone(), shape)).await?;
+        }
+        for (guard, sieve) in &mut self.sieves {
+            events = sift(guards, guard, sieve, events, is_end).await?;
+        }
+        for (guard, batch) in &mut self.batches {
+            events = Box::pin(collect(guards, guard, batch, events, is_end)).await?;
+        }
+        events.iter().for_each(|event| self.writer.write(event, &mut self.out));
+        Ok(())
+    }
+}
+
+/// The events that a guard's patterns release. The sieve goes to another thread with a large one.
+async fn sift(
+    guards: &Guards,
+    guard: &Guard,
+    place: &mut Option<Sieve>,
+    events: Vec<Event>,
+    is_end: bool,
+) -> Result<Vec<Event>, Rejection> {
+    let largest = events.iter().map(|event| &event.data).max_by_key(|data| data.len()).cloned().unwrap_or_default();
+    let mut sieve = place.take().expect("it is put back unless the stream ends");
+    let push = move |_: &[u8]| {
+        let mut out = Vec::new();
+        let mut all = events.into_iter().map(Some).chain(is_end.then_some(None));
+        all.try_for_each(|event| sieve.push(event, &mut out)).map(|()| (sieve, out))
+    };
+    let (sieve, out) =
+        body::offload(guards.owner, &largest, push).await?.map_err(|error| guards.stop(guard, Leg::Response, error))?;
+    guards.note_change(guard, Leg::Response, place.insert(sieve).has_changed());
+    Ok(out)
+}
+
+/// The events that a guard's service releases.
+async fn collect(
+    guards: &Guards,
+    guard: &Guard,
+    batch: &mut Batch,
+    events: Vec<Event>,
+    is_end: bool,
+) -> Result<Vec<Event>, Rejection> {
+    let unreadable = |error: Error| guards.stop(guard, Leg::Response, error);
+    let mut out = Vec::new();
+    for event in events {
+        out.extend(batch.push(event).map_err(unreadable)?);
+    }
+    if is_end || guard.external.as_ref().is_some_and(|external| batch.is_full(external.chunk)) {
+        let question = Arc::new(batch.question().map_err(unreadable)?);
+        let new = guards.ask(guard, Leg::Response, &question, &Bytes::new()).await?;
+        guards.note_change(guard, Leg::Response, !new.is_empty());
+        out.extend(batch.release(&question, &new).map_err(unreadable)?);
+    }
+    Ok(out)
+}
+
+impl Source for Guarded {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
+        self.pieces.poll_next_unpin(cx)
+    }
+
+    fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
+        self.body.borrow_mut().poll_progress(cx)
+    }
+}
