@@ -1,30 +1,30 @@
-"""Follows the manual's pages on log-in and web applications with real programs. `run` starts it. Arguments: KEYCLOAK BINARIES."""
+"""Follows the manual's pages on log-in, web applications and leaving with real programs.
+
+`run` starts it. Arguments: KEYCLOAK BINARIES MCP_PYTHON.
+"""
 
 import json
 import os
 import re
 import socket
-import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import requests
 from browser import Browser
+from leave import off_board
+from steps import APP, APPLICATIONS, KEYCLOAK, LOGIN, PASSWORD, PORTAL, administer, block, run, run_with_browser, serving, step, wait_until
 from streamlit.proto.BackMsg_pb2 import BackMsg
 from websocket import WebSocket, WebSocketBadStatusException
 
-PAGES = Path(__file__).resolve().parents[3] / "docs/src"
-LOGIN, APPLICATIONS = "login.md", "web-applications.md"
-PORTAL, APP, KEYCLOAK = "https://example.com", "https://app.example.com", "https://sso.example.org"
 HOSTS = f"""127.0.0.1 localhost {socket.gethostname()} example.com octelium-api.example.com app.example.com
 127.0.0.2 sso.example.org
+127.0.0.3 events.example.com
+127.0.0.4 tools.example.com
 """
-PASSWORD = "not-a-real-password"
-PATIENCE_SECONDS = 600
 
 DJANGO_URLS = """
 import identity
@@ -45,70 +45,6 @@ import streamlit
 
 streamlit.text(f"hello {identity.person(streamlit.context)['email']}")
 """
-
-
-def block(page: str, text: str) -> str:
-    """The only code block of the page that has this text."""
-    [found] = [code for code in re.findall(r"^```\w*\n(.*?)^```", (PAGES / page).read_text(), re.M | re.S) if text in code]
-    return str(found)
-
-
-def run(script: str, typed: str = "") -> str:
-    done = subprocess.run(["bash", "-ec", script], input=typed, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    assert done.returncode == 0, f"{script}\n{done.stdout}"
-    return done.stdout
-
-
-def run_with_browser(command: str, browser: Browser) -> str:
-    """Runs a command that prints a URL, and logs in or approves there."""
-    process = subprocess.Popen(["bash", "-c", command], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    assert process.stdout
-    printed = ""
-    for line in process.stdout:
-        printed += line
-        if line.strip().startswith(f"{PORTAL}/login"):
-            page = browser.open(line.strip())
-            if 'value="approve"' in page.text:
-                browser.submit(page, answer="approve")
-    assert process.wait() == 0, f"{command}\n{printed}"
-    return printed
-
-
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not holds():
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.2)
-
-
-@contextmanager
-def serving(command: str, address: tuple[str, int]) -> Iterator[None]:
-    """Runs a server, and shows its output if anything fails meanwhile."""
-    with tempfile.TemporaryFile("w+") as log:
-        process = subprocess.Popen(["bash", "-c", f"exec {command}"], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-        def is_listening() -> bool:
-            assert process.poll() is None, f"{command} has exited"
-            with socket.socket() as probe:
-                return probe.connect_ex(address) == 0
-
-        try:
-            wait_until(command, is_listening)
-            yield
-        except BaseException:
-            log.seek(0)
-            print(f"--- {command}\n{''.join(log.readlines()[-20:])}")
-            raise
-        finally:
-            process.kill()
-            process.wait()
-
-
-@contextmanager
-def step(name: str) -> Iterator[None]:
-    began = time.monotonic()
-    yield
-    print(f"ok  {time.monotonic() - began:5.1f} s  {name}")
 
 
 def isolate(keycloak: str, binaries: str, home: str) -> None:
@@ -137,15 +73,6 @@ def isolate(keycloak: str, binaries: str, home: str) -> None:
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -out sso.pem -keyout sso.key -subj /CN=sso.example.org \
             -addext subjectAltName=DNS:sso.example.org -addext basicConstraints=CA:FALSE
         cp sso.pem trusted.pem""")
-
-
-def administer(method: str, path: str, body: object = None) -> requests.Response:
-    """Does what Keycloak's console would."""
-    grant = {"grant_type": "password", "client_id": "admin-cli", "username": "admin", "password": PASSWORD}
-    token = requests.post(f"{KEYCLOAK}/realms/master/protocol/openid-connect/token", grant).json()["access_token"]
-    response = requests.request(method, f"{KEYCLOAK}/admin/realms{path}", json=body, headers={"Authorization": f"Bearer {token}"})
-    assert response.ok, response.text
-    return response
 
 
 def create_realm() -> None:
@@ -243,34 +170,47 @@ def run_a_streamlit_script(alice: Browser) -> None:
         assert "Streamlit" in alice.open(APP).text and alice.passwords_typed == passwords + 1, "Keycloak's session has ended too"
 
 
-def follow() -> None:
+def follow(mcp_python: str) -> None:
     with step("create a realm"):
         create_realm()
-    with serving("octelium-node start --domain example.com --data-dir data --listen https://127.0.0.1:443", ("127.0.0.1", 443)):
+    alice = Browser("alice", PASSWORD)
+    set_up_login(alice)
+    with step("Django: a form, with the identity token"):
+        post_a_django_form()
+    with step("JupyterLab: a kernel's WebSocket"):
+        run_a_jupyter_cell()
+    with step("Streamlit: its WebSocket, until a log-out"):
+        run_a_streamlit_script(alice)
+    off_board(mcp_python)
+
+
+@contextmanager
+def three_nodes() -> Iterator[None]:
+    def node(host: str, more: str) -> str:
+        return f"octelium-node start --domain example.com --listen https://{host}:443 --cluster-listen {host}:7443 {more}"
+
+    with ExitStack() as nodes:
+        nodes.enter_context(serving(node("127.0.0.1", "--data-dir data"), ("127.0.0.1", 443)))
         wait_until("the token of root", Path("data/root.token").exists)
         run("cat data/ca.pem >> trusted.pem; octeliumctl --domain example.com login --auth-token - < data/root.token")
-        alice = Browser("alice", PASSWORD)
-        set_up_login(alice)
-        with step("Django: a form, with the identity token"):
-            post_a_django_form()
-        with step("JupyterLab: a kernel's WebSocket"):
-            run_a_jupyter_cell()
-        with step("Streamlit: its WebSocket, until a log-out"):
-            run_a_streamlit_script(alice)
+        for host in ["127.0.0.3", "127.0.0.4"]:
+            joining = f'--data-dir {host} --join "$(octelium-node token create --data-dir data)"'
+            nodes.enter_context(serving(node(host, joining), (host, 443)))
+        yield
 
 
 def keycloak_command(keycloak: str) -> str:
     return (
         f"'{keycloak}/bin/kc.sh' start --optimized --cache local --hostname {KEYCLOAK} --http-host 127.0.0.2 --https-port 443"
-        ' --https-certificate-file "$HOME/sso.pem" --https-certificate-key-file "$HOME/sso.key"'
+        ' --https-certificate-file "$HOME/sso.pem" --https-certificate-key-file "$HOME/sso.key" --truststore-paths "$HOME/data/ca.pem"'
     )
 
 
-def main(keycloak: str, binaries: str) -> None:
+def main(keycloak: str, binaries: str, mcp_python: str) -> None:
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home:
         isolate(keycloak, binaries, home)
-        with serving(keycloak_command(keycloak), ("127.0.0.2", 443)):
-            follow()
+        with three_nodes(), serving(keycloak_command(keycloak), ("127.0.0.2", 443)):
+            follow(mcp_python)
 
 
 if __name__ == "__main__":
