@@ -16,6 +16,7 @@ mod bootstrap;
 mod cache;
 mod certificates;
 mod clients;
+mod clouds;
 mod cluster;
 mod compression;
 mod control_api;

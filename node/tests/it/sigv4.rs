@@ -28,7 +28,7 @@ fn hex(bytes: impl AsRef<[u8]>) -> String {
 }
 
 /// What AWS does with a request: it makes the signature anew from what arrived. `path` and `query` are given in canonical form.
-fn check(seen: &Seen, secret: &str, aws: &str, path: &str, query: &str) {
+pub fn check(seen: &Seen, secret: &str, aws: &str, path: &str, query: &str) {
     let authorization = seen.header("authorization").unwrap();
     let parts = authorization.strip_prefix("AWS4-HMAC-SHA256 Credential=AKID/").unwrap();
     let (scope, rest) = parts.split_once(", SignedHeaders=").unwrap();
