@@ -5,8 +5,10 @@
 
 import assert from "node:assert/strict";
 import { createPrivateKey } from "node:crypto";
+import { once } from "node:events";
 import { test } from "node:test";
 
+import { drive } from "./drive.mjs";
 import { UnauthorizedError, ide, mcpServer } from "./mcp.mjs";
 import { DOMAIN, PORTAL, SECRET, addAuthenticator, application, apply, ctl, launch, logInCommandLine, provider, resource } from "./setup.mjs";
 
@@ -14,9 +16,9 @@ const [WIKI, PAYROLL, BLOG] = ["wiki", "payroll", "blog"].map((name) => `https:/
 const [upstream, company] = await Promise.all([application(), provider()]);
 const always = { matchAny: true };
 const web = (name, more) => resource("Service", name, { mode: "WEB", isPublic: true, config: { upstream: { url: upstream } }, ...more });
-const allowing = (group) => ({
-  authorization: { inlinePolicies: [{ spec: { rules: [{ effect: "ALLOW", condition: { match: `"${group}" in ctx.user.spec.groups` } }] } }] },
-});
+const allowingIf = (match) => ({ authorization: { inlinePolicies: [{ spec: { rules: [{ effect: "ALLOW", condition: { match } }] } }] } });
+const allowing = (group) => allowingIf(`"${group}" in ctx.user.spec.groups`);
+const isLocalClient = 'has(ctx.session.status.oauthClient) && ctx.session.status.oauthClient.redirectHost == "localhost"';
 const settings = (enablePasskeyLogin) =>
   resource("ClusterConfig", "default", {
     authenticator: { enablePasskeyLogin, authenticationEnforcementRules: [{ condition: always, effect: "ENFORCE" }] },
@@ -38,7 +40,7 @@ const [browser] = await Promise.all([
       groupRules: [{ group: "staff", from: "/staff" }],
     }),
     web("wiki", allowing("staff")),
-    web("docs", { mode: "MCP", config: { upstream: { url: await mcpServer() } }, ...allowing("staff") }),
+    web("docs", { mode: "MCP", config: { upstream: { url: await mcpServer() } }, ...allowingIf(isLocalClient) }),
     web("payroll", allowing("finance")),
     web("blog", { isAnonymous: true }),
   ),
@@ -136,6 +138,27 @@ await inBrowser("a person logs in, is denied, adds a passkey, logs out and shows
   await page.setContent(`<form method="post" action="${WIKI}/delete"><button>Win a prize</button></form>`);
   const [forged] = await Promise.all([page.waitForResponse(`${WIKI}/delete`), click(page, "Win a prize")]);
   assert.equal(forged.headers()["x-octelium-error"], "ORIGIN_DENIED");
+});
+
+await inBrowser("a person connects their account, whose token is renewed, and revoked when they end that", async (page) => {
+  const { url, provider, refuseOnce } = await drive();
+  const userToken = { clientID: "gateway", clientSecret: { fromSecret: "sso" }, scopes: ["files.read", "offline_access"] };
+  await apply(web("files", { config: { upstream: { url }, http: { auth: { userToken } } }, ...allowing("staff") }));
+  await page.goto(`https://files.${DOMAIN}/a`, { waitUntil: "commit" });
+  await signInAtProvider(page, "erin");
+  await sees(page, "Connect files?");
+  await click(page, "Continue to the provider");
+  await sees(page, "erin-at-drive by authorization_code");
+  refuseOnce();
+  await page.reload();
+  await sees(page, "erin-at-drive by authorization_code refresh_token");
+
+  await page.goto(PORTAL);
+  await click(page, "Connections");
+  await Promise.all([once(provider, "grant.revoked", { signal: AbortSignal.timeout(30_000) }), click(page, "End")]);
+  await page.goto(`https://files.${DOMAIN}/a`);
+  await sees(page, "Connect files?");
+  await ctl("delete", "service", "files");
 });
 
 await inBrowser("the MCP SDK needs only the URL, refreshes its token, and asks again once the portal has ended it", async (page) => {

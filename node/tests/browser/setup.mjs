@@ -14,7 +14,7 @@ import { Readable } from "node:stream";
 import { promisify } from "node:util";
 
 const require = createRequire(new URL("../../../target/tools/browser/tests/", import.meta.url));
-const { Provider } = require("oidc-provider");
+export const { Provider } = require("oidc-provider");
 const { chromium } = require("playwright-core");
 
 const [octeliumctl, dataDir, address] = process.argv.slice(2).map((text, at) => (at < 2 ? path.resolve(text) : text));

@@ -4,6 +4,7 @@ mod accounts;
 #[cfg(feature = "passkeys")]
 mod chromium;
 mod command_line;
+mod connections;
 mod factors;
 mod handshake;
 mod identity_token;

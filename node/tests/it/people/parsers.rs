@@ -11,6 +11,8 @@ mod oauth_client;
 mod provider;
 #[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/scim.rs"]
 mod scim;
+#[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/user_token.rs"]
+mod user_token;
 
 use std::fs;
 
@@ -58,6 +60,11 @@ fn an_oauth_client_is_what_the_consent_page_shows() {
 #[test]
 fn scim_reads_filters_and_paths_as_written_and_keeps_people_valid() {
     check("scim", scim::all);
+}
+
+#[test]
+fn an_upstream_leads_only_to_providers_with_https() {
+    check("user_token", user_token::all);
 }
 
 #[test]
