@@ -11,13 +11,12 @@ use octelium_actors::{
     sessions::SessionEntry,
     subject,
 };
-use octelium_http::Headers;
 use octelium_policy::{Context, Grpc, Prospect};
 
 use super::{
     Now, Proxy, authenticate, bearer, browser,
     context::RequestContext,
-    exchange::Exchange,
+    exchange::{Exchange, Request},
     respond::{Code, Rejection},
     scrub, strip_credentials,
     view_age::ViewAge,
@@ -39,7 +38,7 @@ pub(crate) fn identify(
     now: Now,
 ) -> Result<(), Rejection> {
     authenticate::identify(exchange, access, routes, &proxy.views.sessions, &proxy.token_verifier, view_age, now.unix)?;
-    hide_shown(proxy, exchange, routes);
+    hide_credentials(&mut exchange.request, proxy, routes);
     Ok(())
 }
 
@@ -64,22 +63,17 @@ pub(crate) async fn identify_again(
     let now = Now::read();
     let session = bearer::verify(proxy, exchange, &providers, &text, now).await?;
     authenticate::accept(exchange, authenticate::with_its_token(session), false, &proxy.views.sessions, now.unix)?;
-    hide_shown(proxy, exchange, routes);
+    hide_credentials(&mut exchange.request, proxy, routes);
     Ok(())
 }
 
-#[inline]
-fn hide_shown(proxy: &Proxy, Exchange { request, caller, .. }: &mut Exchange, routes: &Routes) {
-    if let Some(route) =
-        request.route.as_ref().filter(|_| caller.as_ref().is_some_and(|it| it.session.bearer.is_some()))
-    {
-        bearer::hide(&mut request.headers, route);
-    }
-    hide_credentials(&mut request.headers, proxy, routes);
-}
-
 /// Takes away what no rule, expression or upstream may see of a request.
-pub(crate) fn hide_credentials(headers: &mut Headers, proxy: &Proxy, routes: &Routes) {
+pub(crate) fn hide_credentials(request: &mut Request, proxy: &Proxy, routes: &Routes) {
+    let takes_jwts = authenticate::bearer_providers(request).is_some();
+    let Request { headers, route, .. } = request;
+    if let Some(route) = route.as_ref().filter(|_| takes_jwts) {
+        bearer::hide(headers, route);
+    }
     strip_credentials::from_request(headers, &proxy.token_verifier, routes);
     // Rules must not depend on headers that the upstream won't get.
     scrub::remove_connection_options(headers);

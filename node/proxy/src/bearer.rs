@@ -124,7 +124,7 @@ impl BearerTokens {
     }
 }
 
-/// Whether a token is a JWT. The gateway's own have no dots.
+/// Whether a token is meant as a JWT. The gateway's own have no dots.
 #[inline]
 pub(crate) fn is_jwt(text: &str) -> bool {
     memchr::memchr(b'.', text.as_bytes()).is_some()
@@ -172,7 +172,7 @@ pub(crate) async fn verify(
     verified
 }
 
-/// Hides the JWT from rules, plugins and upstreams, unless a configuration may pass `Authorization` on.
+/// Hides a JWT from rules, plugins and upstreams, unless a configuration may pass `Authorization` on.
 #[inline]
 pub(crate) fn hide(headers: &mut Headers, route: &Route) {
     if header_rules::may_have(route, |rules| rules.authorization == Authorization::Pass) {

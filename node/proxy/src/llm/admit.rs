@@ -80,7 +80,9 @@ pub(crate) fn check_plain(exchange: &Exchange, models: &Models) -> Result<(), Re
 
 /// Moves the caller's token from its SDK's header to where it is looked for.
 pub(crate) fn take_key(request: &mut Request, proxy: &Proxy, routes: &Routes) -> Result<(), Rejection> {
-    let is_token = |key: &&[u8]| str::from_utf8(key).is_ok_and(|key| proxy.token_verifier.is_ours(key, routes));
+    let takes_jwts = crate::authenticate::bearer_providers(request).is_some();
+    let is_ours = |key: &str| takes_jwts && crate::bearer::is_jwt(key) || proxy.token_verifier.is_ours(key, routes);
+    let is_token = |key: &&[u8]| str::from_utf8(key).is_ok_and(is_ours);
     if request.protocol.llm().is_none() {
         // A plain path has the same SDKs as its callers.
         for name in KEY_HEADERS {

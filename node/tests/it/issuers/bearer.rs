@@ -8,7 +8,7 @@ use super::{Site, now};
 use crate::{
     people::support::{provider::Key, sessions_of},
     support::{
-        http::{Connection, get},
+        http::{Connection, get, post},
         manifest::{only, resource, rule, service, workload},
         upstream::{Reply, Upstream, answer},
     },
@@ -74,11 +74,16 @@ async fn headers_limits_caches_and_levels_treat_it_as_any_caller() {
     let origin = Upstream::start(|_| answer("200 OK", &[("Cache-Control", "max-age=3600")], "kept")).await;
     let mut cached = http(json!({ "plugins": [{ "name": "cache", "condition": always, "cache": {} }] }));
     cached["config"]["upstream"] = json!({ "url": origin.url() });
+    let is_shown = "'authorization' in ctx.request.http.headers";
+    let early = json!({ "name": "early", "phase": "PRE_AUTH", "condition": { "match": is_shown }, "direct": { "statusCode": 418 } });
+    let models = json!({ "mode": "LLM", "config": { "llm": { "protocol": "ANTHROPIC" } } });
     let levels = json!([{ "aal": "AAL2", "condition": { "match": "'otp' in ctx.assertionMap.amr" } }]);
     site.apply(&[
         site.provider("ci", json!({ "aalRules": levels })),
         site.service("passes", http(json!({ "header": { "authorizationMode": "PASS", "addRequestHeaders": tenant } }))),
-        site.service("hidden", only(&[rule("ALLOW", "!('authorization' in ctx.request.http.headers)")])),
+        site.service("hidden", only(&[rule("ALLOW", &format!("!({is_shown})"))])),
+        site.service("early", http(json!({ "plugins": [early] }))),
+        site.service("models", models),
         site.service("limited", http(json!({ "plugins": [limit] }))),
         site.service("cached", cached),
         site.service("strong", json!({ "authentication": { "minAAL": "AAL2", "maxAge": { "hours": 1 } } })),
@@ -88,7 +93,11 @@ async fn headers_limits_caches_and_levels_treat_it_as_any_caller() {
     assert_eq!(site.call("passes", &token).await.status, 200);
     let seen = site.upstream.only();
     assert_eq!([seen.header("authorization"), seen.header("x-tenant")], [Some(&*format!("Bearer {token}")), Some("a")]);
-    assert_eq!(site.call("hidden", &token).await.status, 200);
+    let prompt = json!({ "model": "m", "max_tokens": 1, "messages": [{ "role": "user", "content": "hi" }] });
+    let asked = post("models", "/v1/messages", prompt.to_string()).header("Content-Type", "application/json");
+    site.cluster.call(&asked.header("X-Api-Key", &token).token("placeholder")).await;
+    assert!(!site.upstream.only().text().contains(&token));
+    assert_eq!((site.call("hidden", &token).await.status, site.call("early", &token).await.status), (200, 200));
     for (subject, id, status) in [("job", 1, 200), ("job", 2, 200), ("job", 3, 429), ("other", 4, 200)] {
         assert_eq!(
             site.call("limited", &site.token(json!({ "sub": subject, "jti": id }))).await.status,
