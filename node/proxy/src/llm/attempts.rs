@@ -202,7 +202,9 @@ impl Attempts {
             // The account of one User says nothing about those of others.
             let is_personal = target.config.has_personal_credential()
                 && matches!(failed.cause, Cause::Credential | Cause::RateLimited);
-            if failed.cause.is_of_provider() && !is_personal {
+            // A prompt can make a model end with a broken call, which a translation reports as a failure.
+            let has_answered = endpoint.is_some() && call.meter.borrow().reading().finish_reason().is_some();
+            if failed.cause.is_of_provider() && !is_personal && !has_answered {
                 target.health.failed(failed.cause, began.elapsed(), failed.asked);
             }
             if failed.cause == Cause::Credential {

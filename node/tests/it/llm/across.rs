@@ -21,7 +21,12 @@ async fn a_fallback_crosses_providers_with_each_ones_credential_and_price() {
     let gateway = Gateway::start().await;
     let mut all = model("all", &["ant/early-overload", "gem/s500", "aws/s429", "oai/ok"]);
     all["targets"][3]["price"] = json!({ "input": "2", "output": "20" });
-    let models = [all, model("second", &["ant/ok", "oai/ok"]), model("first", &["oai/s500", "ant/ok"])];
+    let models = [
+        all,
+        model("second", &["ant/ok", "oai/ok"]),
+        model("first", &["oai/s500", "ant/ok"]),
+        model("fickle", &["gem/ok", "oai/ok"]),
+    ];
     let llm = json!({ "models": models, "plugins": [budget("day", json!({ "budget": "10" }))] });
     gateway.apply(&[gateway.service("ai", llm)]).await;
     for (format, pointer) in [(Format::Chat, "/choices/0/delta/content"), (Format::Messages, "/delta/text")] {
@@ -44,6 +49,12 @@ async fn a_fallback_crosses_providers_with_each_ones_credential_and_price() {
         }
     }
     assert!(gateway.openai.last().header("x-api-key").is_none());
+
+    // A model that stumbles over one caller's prompt stays first for the others.
+    for _ in 0..6 {
+        gateway.gemini.say(json!({ "candidates": [{ "finishReason": "MALFORMED_FUNCTION_CALL" }] }));
+        assert_eq!(gateway.ask(&chat("fickle")).await.header("x-octelium-attempts"), Some("2"));
+    }
 
     // Anthropic has no `n`, so it is neither asked nor the reason that the caller is given.
     let (calls, several) = (gateway.anthropic.calls(), json!({ "n": 2 }));
