@@ -35,18 +35,44 @@ fn unicode(bytes: &[u8], is_last: bool) -> Option<(usize, char)> {
 
 /// Decodes up to a quote, an unfinished escape or the end. Returns the text, and how many bytes it took.
 pub(crate) fn decode(escaped: &str, is_last: bool) -> (Cow<'_, str>, usize) {
-    let (bytes, mut text, mut at) = (escaped.as_bytes(), String::new(), 0);
-    loop {
-        let stop = memchr::memchr2(b'\\', b'"', &bytes[at..]).map_or(bytes.len(), |offset| at + offset);
-        let next = bytes.get(stop).filter(|byte| **byte == b'\\').and_then(|_| escape(&bytes[stop..], is_last));
-        if next.is_none() && at == 0 {
-            return (escaped[..stop].into(), stop);
-        }
-        text.push_str(&escaped[at..stop]);
-        let Some((length, character)) = next else { return (text.into(), stop) };
-        text.push(character);
-        at = stop + length;
+    let bytes = escaped.as_bytes();
+    let stop = |at: usize| memchr::memchr2(b'\\', b'"', &bytes[at..]).map_or(bytes.len(), |offset| at + offset);
+    let mut at = stop(0);
+    if bytes.get(at) != Some(&b'\\') {
+        return (escaped[..at].into(), at);
     }
+    let mut text = String::with_capacity(escaped.len().min(at + 2048));
+    text.push_str(&escaped[..at]);
+    while bytes.get(at) == Some(&b'\\')
+        && let Some((length, character)) = escape(&bytes[at..], is_last)
+    {
+        text.push(character);
+        at += length;
+        // Code and JSON have an escape every few bytes, for which a search and a copy of any length cost too much.
+        let word =
+            escaped.get(at..at + 8).and_then(|word| Some((word, u64::from_le_bytes(*word.as_bytes().first_chunk()?))));
+        match word.map(|(word, number)| (word, plain_bytes(number))) {
+            Some((word, plain @ ..8)) => {
+                text.push_str(word);
+                text.truncate(text.len() - 8 + plain);
+                at += plain;
+            }
+            _ => {
+                let end = stop(at);
+                text.push_str(&escaped[at..end]);
+                at = end;
+            }
+        }
+    }
+    (text.into(), at)
+}
+
+/// How many of these eight bytes come before a backslash or a quote.
+#[inline]
+fn plain_bytes(word: u64) -> usize {
+    const ONES: u64 = u64::MAX / 255;
+    let zeros = |word: u64| word.wrapping_sub(ONES) & !word & (ONES << 7);
+    (zeros(word ^ (ONES * u64::from(b'\\'))) | zeros(word ^ (ONES * u64::from(b'"')))).trailing_zeros() as usize / 8
 }
 
 /// How many bytes of `escaped` stand for its first `decoded` ones.

@@ -58,7 +58,10 @@ impl Rule {
     }
 
     fn matches(&self, cursor: &mut Cursor<'_>) -> Option<Range<usize>> {
-        self.prefixes.iter().any(|prefix| prefix.starts_with(['#', '^']) || cursor.take(prefix)).then_some(())?;
+        self.prefixes
+            .iter()
+            .any(|prefix| matches!(prefix.as_bytes(), [b'#' | b'^', ..]) || cursor.take(prefix))
+            .then_some(())?;
         Some((self.read)(cursor)?..cursor.at)
     }
 }
@@ -68,6 +71,8 @@ pub(crate) struct Set {
     rules: Vec<(&'static Rule, usize)>,
     /// For each of four positions and each byte, the rules that may have it there.
     tables: Box<[[u32; 256]; 4]>,
+    /// The same with one look-up for each byte: for eight groups of rules, whether they can't have it there.
+    filter: Box<[u32; 256]>,
     /// Those that may begin within a word.
     unbounded: u32,
 }
@@ -83,7 +88,7 @@ pub(crate) struct Progress {
 
 impl Set {
     pub fn new(rules: Vec<(&'static Rule, usize)>) -> Self {
-        let (mut tables, mut unbounded) = (Box::new([[0; 256]; 4]), 0);
+        let (mut tables, mut unbounded) = (Box::new([[0_u32; 256]; 4]), 0);
         for (index, (rule, _)) in rules.iter().enumerate() {
             for prefix in rule.prefixes.iter().map(|prefix| prefix.as_bytes()) {
                 unbounded |= u32::from(prefix.starts_with(b":")) << index;
@@ -98,24 +103,40 @@ impl Set {
                 }
             }
         }
-        Self { rules, tables, unbounded }
+        let coarse = |byte: usize| {
+            let group = |table: &[u32; 256]| !table[byte].to_le_bytes().into_iter().fold(0, |all, eight| all | eight);
+            u32::from_be_bytes(tables.each_ref().map(group))
+        };
+        Self { rules, filter: Box::new(std::array::from_fn(coarse)), tables, unbounded }
+    }
+
+    /// The rules that may begin at this position.
+    #[inline]
+    fn at(&self, bytes: &[u8], at: usize) -> Option<(usize, u32)> {
+        let rules = self.tables.iter().zip(&bytes[at..]).fold(!0, |all, (table, byte)| all & table[usize::from(*byte)]);
+        let rules = if rules == 0 || begins_word(bytes, at) { rules } else { rules & self.unbounded };
+        (rules != 0).then_some((at, rules))
     }
 
     /// The next position at which rules may begin, and these.
     fn candidate(&self, bytes: &[u8], from: usize) -> Option<(usize, u32)> {
-        let [first, second, third, fourth] = &*self.tables;
-        let mut at = from;
-        while let Some(&[a, b, c, d]) = bytes.get(at..)?.first_chunk() {
-            let rules = first[usize::from(a)] & second[usize::from(b)] & third[usize::from(c)] & fourth[usize::from(d)];
-            if rules != 0 {
-                return Some((at, rules));
+        let blocks = bytes.get(from..)?.as_chunks::<4>().0;
+        // Each byte of it has the groups that can't have their fourth byte at one position of the block, or of the next.
+        let mut ruled_out = 0x00ff_ffff_u64;
+        for (index, block) in blocks.iter().enumerate() {
+            let of = |place: usize| u64::from(self.filter[usize::from(block[place])]) << (8 * place);
+            ruled_out |= of(0) | of(1) | of(2) | of(3);
+            let mut open = !(ruled_out as u32);
+            while open != 0 {
+                let place = open.trailing_zeros() as usize / 8;
+                if let Some(found) = self.at(bytes, from + 4 * index + place - 3) {
+                    return Some(found);
+                }
+                open &= !(0xff << (8 * place));
             }
-            at += 1;
+            ruled_out >>= 32;
         }
-        let rules = |at: usize| {
-            self.tables.iter().zip(&bytes[at..]).fold(!0, |all, (table, byte)| all & table[usize::from(*byte)])
-        };
-        (at..bytes.len()).map(|at| (at, rules(at))).find(|(_, rules)| *rules != 0)
+        (from + (4 * blocks.len()).saturating_sub(3)..bytes.len()).find_map(|at| self.at(bytes, at))
     }
 
     /// Reports the matches up to the first that depends on what follows. `bytes` begin at `base` of the whole text, by which
@@ -129,9 +150,6 @@ impl Set {
     ) -> Result<(), E> {
         let mut from = if self.rules.is_empty() { bytes.len() } else { progress.at - base };
         while let Some((at, mut rules)) = self.candidate(bytes, from) {
-            if !begins_word(bytes, at) {
-                rules &= self.unbounded;
-            }
             while rules != 0 {
                 let index = rules.trailing_zeros() as usize;
                 rules &= rules - 1;
@@ -157,6 +175,7 @@ impl Set {
 }
 
 /// Whether no letter or digit comes before `at`. Those of an escape don't count: texts quote code, JSON and URLs.
+#[inline]
 fn begins_word(bytes: &[u8], at: usize) -> bool {
     let is_hex = |digits: &[u8]| digits.iter().all(u8::is_ascii_hexdigit);
     match bytes[..at] {

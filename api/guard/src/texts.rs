@@ -286,7 +286,7 @@ impl<'a> Walk<'a, '_> {
             let range = self.skip()?;
             let key = self.body.get(range).ok_or(NO_JSON)?;
             // No SDK escapes a key of a protocol, and a server would read it as if it weren't.
-            if key.contains("\\u00")
+            if key.as_bytes().contains(&b'\\')
                 && escapes::decode(key, true).0.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
             {
                 return Err(Error::Unreadable("it has a key with escaped letters"));

@@ -34,6 +34,20 @@ const IBAN_COUNTRIES: [&str; 19] = [
     "RU",
 ];
 
+/// The same by a country's two letters; 0 for others.
+static IBAN_LENGTHS: [[u8; 26]; 26] = {
+    let (mut lengths, mut index) = ([[0; 26]; 26], 0);
+    while index < IBAN_COUNTRIES.len() {
+        let mut countries = IBAN_COUNTRIES[index].as_bytes();
+        while let [first, second, rest @ ..] = countries {
+            lengths[(*first - b'A') as usize][(*second - b'A') as usize] = 15 + index as u8;
+            countries = rest;
+        }
+        index += 1;
+    }
+    lengths
+};
+
 /// A number that is none may hold the beginning of another.
 fn number(cursor: &mut Cursor<'_>, read: fn(&mut Cursor<'_>) -> Option<()>) -> Option<usize> {
     let is_fraction = matches!(cursor.before(), [.., b'0'..=b'9', b'.']);
@@ -96,11 +110,16 @@ fn iban(cursor: &mut Cursor<'_>) -> Option<()> {
     let is_allowed = |byte: &u8| byte.is_ascii_uppercase() || byte.is_ascii_digit();
     let head = cursor.run(4, is_allowed);
     let [first, second, b'0'..=b'9', b'0'..=b'9'] = *head else { return None };
-    let has_country = |countries: &&str| countries.as_bytes().as_chunks().0.contains(&[first, second]);
-    let mut left = 15 + IBAN_COUNTRIES.iter().position(has_country)? - 4;
-    let add = |rest: u32, byte: &u8| match byte {
-        b'0'..=b'9' => (rest * 10 + u32::from(byte - b'0')) % 97,
-        _ => (rest * 100 + u32::from(byte - b'A') + 10) % 97,
+    let [first, second] = [first, second].map(|letter| usize::from(letter.wrapping_sub(b'A')));
+    let mut left = usize::from(*IBAN_LENGTHS.get(first)?.get(second)?).checked_sub(4)?;
+    let add = |rest: u64, byte: &u8| {
+        // A division is slow, so it waits until it is needed.
+        let rest = if rest < 1 << 56 { rest } else { rest % 97 };
+        if byte.is_ascii_digit() {
+            rest * 10 + u64::from(byte - b'0')
+        } else {
+            rest * 100 + u64::from(byte - b'A') + 10
+        }
     };
     let mut rest = 0;
     while left > 0 {
@@ -108,7 +127,7 @@ fn iban(cursor: &mut Cursor<'_>) -> Option<()> {
         let group = Some(cursor.run(left, is_allowed)).filter(|group| !group.is_empty())?;
         (rest, left) = (group.iter().fold(rest, add), left - group.len());
     }
-    (head.iter().fold(rest, add) == 1 && ends(cursor)).then_some(())
+    (head.iter().fold(rest, add) % 97 == 1 && ends(cursor)).then_some(())
 }
 
 fn ssn(cursor: &mut Cursor<'_>) -> Option<()> {

@@ -73,7 +73,7 @@ fn looks_random(bytes: &[u8]) -> bool {
     seen.count_ones() >= 8 && kinds.iter().sum::<u32>() >= 2
 }
 
-fn token(cursor: &mut Cursor<'_>, min: usize, class: fn(&u8) -> bool) -> Option<usize> {
+fn token(cursor: &mut Cursor<'_>, min: usize, class: impl Fn(&u8) -> bool + Copy) -> Option<usize> {
     let beginning = cursor.run(min.max(64), class);
     (beginning.len() >= min && looks_random(beginning)).then(|| {
         cursor.run(usize::MAX, class);
