@@ -94,6 +94,7 @@ impl PolicyCache {
             priority: -4,
             condition: Some(Condition { r#type: Some(condition::Type::MatchAny(true)) }),
             effect: rule::Effect::Deny.into(),
+            is_shadow: false,
         };
         let spec = core::policy::Spec { rules: vec![rule], ..Default::default() };
         Arc::new(

@@ -1912,6 +1912,9 @@ pub mod service {
                     /// What happens if the step fails. What it refuses on purpose stays refused. Default: DENY.
                     #[prost(enumeration = "plugin::OnError", tag = "10000")]
                     pub on_error: i32,
+                    /// A limit or guard only records what it would do.
+                    #[prost(bool, tag = "10001")]
+                    pub is_shadow: bool,
                     #[prost(oneof = "plugin::Type", tags = "5, 6, 7, 8, 9, 10, 11")]
                     pub r#type: ::core::option::Option<plugin::Type>,
                 }
@@ -3163,6 +3166,9 @@ pub mod service {
                     pub condition: ::core::option::Option<
                         super::super::super::super::Condition,
                     >,
+                    /// A limit or guard only records what it would do.
+                    #[prost(bool, tag = "10001")]
+                    pub is_shadow: bool,
                     #[prost(oneof = "plugin::Type", tags = "5, 6, 7, 8, 10, 11, 12")]
                     pub r#type: ::core::option::Option<plugin::Type>,
                 }
@@ -3903,6 +3909,9 @@ pub mod service {
                     pub condition: ::core::option::Option<
                         super::super::super::super::Condition,
                     >,
+                    /// A limit or guard only records what it would do.
+                    #[prost(bool, tag = "10001")]
+                    pub is_shadow: bool,
                     #[prost(
                         oneof = "plugin::Type",
                         tags = "5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
@@ -11143,6 +11152,9 @@ pub mod policy {
             /// Lower numbers decide first: -4 to 4. Default: 0.
             #[prost(int32, tag = "4")]
             pub priority: i32,
+            /// It decides nothing. Access records say where it would have. Default: false.
+            #[prost(bool, tag = "10001")]
+            pub is_shadow: bool,
         }
         /// Nested message and enum types in `Rule`.
         pub mod rule {

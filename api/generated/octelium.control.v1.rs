@@ -1516,6 +1516,9 @@ pub struct AccessLogFilter {
     /// Only requests that ended within so long before now, by their node's clock.
     #[prost(uint64, tag = "5")]
     pub since_milliseconds: u64,
+    /// Only requests for which something with `isShadow` would have made a difference, or can't tell.
+    #[prost(bool, tag = "10")]
+    pub shadow: bool,
 }
 impl ::prost::Name for AccessLogFilter {
     const NAME: &'static str = "AccessLogFilter";

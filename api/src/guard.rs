@@ -28,6 +28,8 @@ pub struct Guard<'a> {
     pub name: &'a str,
     /// Whether it is skipped.
     pub is_disabled: bool,
+    /// Whether it only records what it would do.
+    pub is_shadow: bool,
     /// When it runs.
     pub phase: Phase,
     /// For which requests it runs.
@@ -53,6 +55,7 @@ macro_rules! guards {
                 path: format!("http.{}.plugins[{index}]", $name),
                 name: &plugin.name,
                 is_disabled: plugin.is_disabled,
+                is_shadow: plugin.is_shadow,
                 phase: plugin.phase(),
                 condition: plugin.condition.as_ref(),
                 leg: Leg::try_from(guard.leg).unwrap_or_default(),

@@ -88,6 +88,7 @@ fn plugin(block: &llm::Plugin) -> http::Plugin {
     http::Plugin {
         name: block.name.clone(),
         is_disabled: block.is_disabled || common.is_none(),
+        is_shadow: block.is_shadow && common.is_some(),
         phase: block.phase,
         condition: block.condition.clone(),
         r#type: common.or_else(|| Some(To::Direct(http::plugin::Direct::default()))),

@@ -91,6 +91,7 @@ fn visibility(block: mcp::Visibility) -> http::Visibility {
 fn plugin(block: mcp::Plugin) -> http::Plugin {
     use {http::plugin::Type as To, mcp::plugin::Type as From};
     let is_disabled = block.is_disabled || is_guard(&block);
+    let is_shadow = block.is_shadow && !is_guard(&block);
     let kind = block.r#type.map(|kind| match kind {
         From::ExtProc(block) => To::ExtProc(block),
         From::Lua(block) => To::Lua(block),
@@ -101,5 +102,5 @@ fn plugin(block: mcp::Plugin) -> http::Plugin {
         From::Guardrail(_) => To::Direct(http::plugin::Direct::default()),
     });
     let mcp::Plugin { name, phase, condition, .. } = block;
-    http::Plugin { name, is_disabled, phase, condition, r#type: kind, ..http::Plugin::default() }
+    http::Plugin { name, is_disabled, is_shadow, phase, condition, r#type: kind, ..http::Plugin::default() }
 }

@@ -292,6 +292,9 @@ fn check_plugins<'s>(
                 if block.phase() == Phase::PreAuth {
                     report.add(&format!("{path}.phase"), "policies are asked before a cache");
                 }
+                if block.is_shadow {
+                    report.add(&format!("{path}.isShadow"), plugins::NO_SHADOW);
+                }
                 cache(&format!("{path}.semanticCache"), settings, report);
             }
             Some(plugin::Type::Guardrail(_)) => {}

@@ -35,6 +35,8 @@ const SCRIPT_BYTES_MAX: usize = 20_000;
 const DESTINATIONS_MAX: usize = 64;
 const DESTINATION_BYTES_MAX: usize = 260;
 
+pub(super) const NO_SHADOW: &str = "only a `rateLimit`, `tokenRateLimit` or `guardrail` can be a shadow";
+
 /// The plugins of one configuration, with those of its parent.
 pub(super) fn check(path: &str, plugins: &[Plugin], report: &mut Report) {
     if !report.count(path, plugins.len(), PLUGINS_MAX) {
@@ -49,6 +51,9 @@ pub(super) fn check(path: &str, plugins: &[Plugin], report: &mut Report) {
             report.add(&format!("{path}.name"), message);
         }
         access::condition(&format!("{path}.condition"), plugin.condition.as_ref(), report);
+        if plugin.is_shadow && !matches!(plugin.r#type, None | Some(Type::RateLimit(_))) {
+            report.add(&format!("{path}.isShadow"), NO_SHADOW);
+        }
         match &plugin.r#type {
             Some(Type::Path(rule)) if rule.add_prefix.is_empty() && rule.remove_prefix.is_empty() => {
                 report.add(&format!("{path}.path"), "needs `addPrefix` or `removePrefix`");
