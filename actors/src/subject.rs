@@ -21,6 +21,7 @@ pub fn context_of<'a>(
         request,
         model: None,
         prospect: None,
+        with_shadows: false,
         session: session.map(|session| subject(&session.session)),
         user: session.map(|session| subject(&session.user.user)),
         groups: session.map(|session| subject(&session.user.groups)),

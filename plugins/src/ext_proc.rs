@@ -153,7 +153,7 @@ impl PluginType for ExtProc {
     }
 
     fn reads(&self) -> Reads {
-        Reads { body: false, body_map: false, now: false, ..Reads::ALL }
+        Reads { body: false, body_map: false, now: false, shadows: false, ..Reads::ALL }
     }
 
     fn prepare(&self, view: &mut RequestView<'_>) -> Result<Input, Rejection> {

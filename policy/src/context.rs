@@ -146,6 +146,8 @@ pub struct Context<'a> {
     pub upstream: Option<&'a dyn Subject>,
     /// What `now()` answers: nanoseconds since 1970.
     pub now_unix_nanos: i64,
+    /// Whether shadow rules count as real ones. Such a decision is only recorded. A [`Plan`](crate::Plan) ignores this.
+    pub with_shadows: bool,
 }
 
 impl<'a> Context<'a> {

@@ -30,7 +30,7 @@ pub fn surely_denies<'p>(policies: impl Iterator<Item = &'p Policy> + Clone, ctx
 /// That of the first ALLOW rule that may match, or of the first DENY rule that surely does.
 fn first_effect<'p>(policies: impl Iterator<Item = &'p Policy> + Clone, ctx: &Context<'_>) -> Option<Effect> {
     let mut budget = Budget::new();
-    let policies: Vec<&Policy> = policies.collect();
+    let policies: Vec<&Policy> = policies.map(|policy| policy.for_context(ctx)).collect();
     // Evaluated when the first rule of a policy is reached, as in `decide`, so that it costs no more.
     let mut enforced: Vec<Option<Option<EnforcedRules>>> = vec![None; policies.len()];
     for slot in 0..SLOTS {

@@ -65,6 +65,7 @@ pub struct RuleError {
 /// A DENY rule that fails denies, an ALLOW rule that fails doesn't match. A missing key is no failure: the expression is false.
 /// For several requests of one caller, [`Plan`](crate::Plan) decides the same with less work.
 pub fn decide<'p>(policies: impl Iterator<Item = &'p Policy> + Clone, ctx: &Context<'_>) -> Decision {
+    let policies = policies.map(|policy| policy.for_context(ctx));
     in_every_reading(ctx, |ctx, budget| decide_one(policies.clone(), ctx, budget))
 }
 

@@ -45,6 +45,8 @@ pub struct RuleId {
     pub name: String,
     /// Its priority.
     pub priority: i32,
+    /// Whether it counts only [with shadows](Context::with_shadows).
+    pub is_shadow: bool,
 }
 
 /// A compiled policy.
@@ -63,6 +65,8 @@ pub struct Policy {
     reads: Reads,
     warnings: Box<[Error]>,
     anonymous_warnings: Box<[Error]>,
+    /// This policy with its shadow rules, if it has any. They are in none of the fields above.
+    shadowed: Option<Box<Self>>,
 }
 
 #[derive(Debug)]
@@ -99,7 +103,23 @@ impl Policy {
     /// # Errors
     /// Everything that is wrong with it.
     pub fn compile(spec: &Spec, origin: Origin, path: &str) -> Result<Self, Vec<Error>> {
-        parse::on_deep_stack(path, || Self::compile_here(spec, origin, path))
+        parse::on_deep_stack(path, || {
+            let mut all = Self::compile_here(spec, origin, path)?;
+            if spec.is_disabled || !spec.rules.iter().any(|rule| rule.is_shadow) {
+                return Ok(all);
+            }
+            let mut real = spec.clone();
+            real.rules.retain(|rule| !rule.is_shadow);
+            let real = Self::compile_here(&real, Origin::clone(&all.origin), path)?;
+            Ok(Self {
+                reads: Reads { shadows: true, ..real.reads },
+                // These name each rule by its place among all.
+                warnings: std::mem::take(&mut all.warnings),
+                anonymous_warnings: std::mem::take(&mut all.anonymous_warnings),
+                shadowed: Some(Box::new(all)),
+                ..real
+            })
+        })
     }
 
     fn compile_here(policy: &Spec, origin: Origin, path: &str) -> Result<Self, Vec<Error>> {
@@ -140,7 +160,18 @@ impl Policy {
             warnings: compiler.warnings.into(),
             anonymous_warnings: compiler.anonymous_warnings.into(),
             reads: if policy.is_disabled { Reads::default() } else { compiler.reads },
+            shadowed: None,
         })
+    }
+
+    /// This policy with its shadow rules as real ones, if it has any.
+    pub fn shadowed(&self) -> Option<&Self> {
+        self.shadowed.as_deref()
+    }
+
+    /// The rules that count in `ctx`.
+    pub(crate) fn for_context(&self, ctx: &Context<'_>) -> &Self {
+        self.shadowed().filter(|_| ctx.with_shadows).unwrap_or(self)
     }
 
     /// The parts of `ctx` that its rules may read.
@@ -286,7 +317,7 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
     }
     compiler.allows = effect == Effect::Allow;
     compiler.purpose = Some(if effect == Effect::Allow { Purpose::Grants } else { Purpose::Restricts });
-    let id = RuleId { origin: Arc::clone(origin), name: rule.name.clone(), priority };
+    let id = RuleId { origin: Arc::clone(origin), name: rule.name.clone(), priority, is_shadow: rule.is_shadow };
     Rule { id: Arc::new(id), effect, condition: condition(compiler, rule.condition.as_ref(), path) }
 }
 

@@ -58,6 +58,8 @@ reads! {
     upstream,
     /// The time.
     now,
+    /// [`Context::with_shadows`](crate::Context::with_shadows): there are shadow rules. What they read isn't listed.
+    shadows,
 }
 
 impl BitOrAssign for Reads {
