@@ -64,6 +64,9 @@ pub struct Filter {
     /// Only allowed requests that a limit or plugin rejected, or whose upstream failed
     #[arg(long)]
     failed: bool,
+    /// Only requests that a shadow rule, limit, budget or guard would have changed
+    #[arg(long)]
+    shadow: bool,
     /// Only requests that finished within this time, such as `30s` or `5m`
     #[arg(long, value_name = "DURATION", value_parser = time::parse_span)]
     since: Option<Duration>,
@@ -82,7 +85,14 @@ impl Filter {
         };
         let (service, user) = (service.to_lowercase(), self.user.as_deref().unwrap_or_default().to_lowercase());
         let since_milliseconds = self.since.map_or(0, |since| since.as_millis().try_into().unwrap_or(u64::MAX));
-        Ok(AccessLogFilter { service, user, denied: self.denied, failed: self.failed, since_milliseconds })
+        Ok(AccessLogFilter {
+            service,
+            user,
+            denied: self.denied,
+            failed: self.failed,
+            shadow: self.shadow,
+            since_milliseconds,
+        })
     }
 }
 
@@ -207,5 +217,12 @@ fn line(record: &Value) -> String {
             names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect::<Vec<_>>().join("/"),
         );
     }
+    cells.extend(record["shadow"].as_array().into_iter().flatten().map(shadow));
     output::line(&cells)
+}
+
+/// What a shadow would have done, as in `[shadow RULE no-deletes: DENIED]`.
+fn shadow(finding: &Value) -> String {
+    let [kind, name, result] = ["type", "name", "result"].map(|member| finding[member].as_str().unwrap_or("-"));
+    format!("[shadow {kind} {name}: {result}]")
 }

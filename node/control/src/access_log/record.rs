@@ -16,6 +16,7 @@ pub struct Record<'a> {
     pub code: &'a str,
     pub is_denied: bool,
     pub has_failed: bool,
+    pub has_shadow: bool,
     pub ended: SystemTime,
     /// `None` for a WebSocket or an event stream.
     pub duration: Option<Duration>,
@@ -44,23 +45,24 @@ impl Selection {
     }
 
     pub fn matches(&self, record: &Record<'_>) -> bool {
-        let AccessLogFilter { service, user, denied, failed, .. } = &self.filter;
+        let AccessLogFilter { service, user, denied, failed, shadow, .. } = &self.filter;
         let is_of_service = match service.as_str() {
             // Whoever follows the log would mostly see their own calls.
-            "" => record.service != API_SERVICE || record.is_denied,
+            "" => record.service != API_SERVICE || record.is_denied || *shadow,
             service => record.service == service,
         };
         is_of_service
             && (user.is_empty() || record.user == user)
             && (!denied || record.is_denied)
             && (!failed || record.has_failed)
+            && (!shadow || record.has_shadow)
             && self.now.duration_since(record.ended).unwrap_or_default() <= self.window()
     }
 }
 
 /// Reads a line; `None` if it isn't a whole record.
 pub fn parse(line: &[u8]) -> Option<Record<'_>> {
-    let Line { entry: Entry { common, info }, error, grpc_status } = serde_json::from_slice(line).ok()?;
+    let Line { entry: Entry { common, info }, error, grpc_status, shadow } = serde_json::from_slice(line).ok()?;
     let time = |text| DateTime::parse_from_rfc3339(text).ok().map(SystemTime::from);
     let (started, ended) = (time(common.started_at)?, time(common.ended_at)?);
     let Llm { http, usage, cost, time_to_first_token } = info.llm;
@@ -72,6 +74,7 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
         service: common.service_ref.map_or("", |service| service.name),
         user: common.user_ref.map_or("", |user| user.name),
         has_failed: !is_denied && (error.is_some() || grpc_status.is_some() || status >= 500),
+        has_shadow: shadow.is_some(),
         code: error.map_or("", |error| error.code),
         is_denied,
         ended,
@@ -89,6 +92,7 @@ struct Line<'a> {
     entry: Entry<'a>,
     error: Option<Coded<&'a str>>,
     grpc_status: Option<u32>,
+    shadow: Option<serde::de::IgnoredAny>,
 }
 
 #[derive(Deserialize)]
