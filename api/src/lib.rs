@@ -28,6 +28,7 @@ pub mod strict;
 pub mod suggest;
 pub mod text;
 pub mod validate;
+pub mod why;
 
 pub use kind::{Kind, Object};
 pub use pb::octelium::{

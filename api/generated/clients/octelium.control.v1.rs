@@ -755,6 +755,70 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Why a recent request was decided as it was. Not a read: it shows a record, so the caller must also be allowed ReadAccessLog.
+        pub async fn explain_decision(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ExplainDecisionRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::Explanation>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ExplainDecision",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "ExplainDecision",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// The same for a request that is never sent. Not a read: if the caller is allowed PreviewTools, it may ask MCP servers for their lists.
+        pub async fn explain_request(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ExplainRequestRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::Explanation>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ExplainRequest",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "ExplainRequest",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// The whole configuration with its secrets, sealed under a passphrase. Not a read: whoever may call it may learn every secret.
         pub async fn create_backup(
             &mut self,

@@ -92,6 +92,7 @@ impl Filter {
             failed: self.failed,
             shadow: self.shadow,
             since_milliseconds,
+            decision: String::new(),
         })
     }
 }
