@@ -18,6 +18,8 @@ const DEPTH_MAX: usize = 128;
 const ROLE_DEPTH_MAX: usize = 5;
 /// A shorter string is read even if it looks like base64.
 const MEDIA_BYTES_MIN: usize = 512;
+/// Encoders that wrap base64 make no shorter lines.
+const LINE_BYTES_MIN: usize = 60;
 const NO_JSON: Error = Error::Unreadable("it isn't valid JSON");
 const TOKENS: Error = Error::Unreadable("it has text as tokens or `logprobs`, in which no pattern can be found");
 
@@ -183,7 +185,11 @@ fn is_media(key: &str, written: &str) -> bool {
     );
     let is_base64 = |bytes: &[u8]| {
         let url_head = bytes.strip_prefix(b"data:").and_then(|_| memchr::memchr(b',', &bytes[..256]));
-        bytes[url_head.map_or(0, |comma| comma + 1)..].iter().all(|byte| BASE64[usize::from(*byte)])
+        let data = &bytes[url_head.map_or(0, |comma| comma + 1)..];
+        // A list of keys or an `.env` file has the same alphabet, but short lines, or `=` before its end.
+        memchr::memmem::find(&data[..LINE_BYTES_MIN], b"\\n").is_none()
+            && memchr::memchr(b'=', &data[..data.len() - 8]).is_none()
+            && data.iter().all(|byte| BASE64[usize::from(*byte)])
     };
     has_key && written.len() >= MEDIA_BYTES_MIN && is_base64(written.as_bytes())
 }
@@ -258,7 +264,10 @@ impl<'a> Walk<'a, '_> {
     fn check_item(&mut self, key: &str, scope: Scopes) -> Result<(), Error> {
         let is_token = match (self.shape, key) {
             (Shape::Request(_), "input" | "prompt") => self.peek()?.is_ascii_digit(),
-            (Shape::Answer { .. }, "logprobs" | "token_logprobs" | "chosenCandidates" | "token_ids") => true,
+            (Shape::Answer { .. }, "logprobs" | "token_logprobs" | "chosenCandidates" | "token_ids" | "tokens") => true,
+            (Shape::Answer { .. }, "partialArgs") => {
+                return Err(Error::Unreadable("it has arguments as `partialArgs`"));
+            }
             _ => false,
         };
         if is_token && self.scopes.0 & scope.0 != 0 { Err(TOKENS) } else { Ok(()) }
@@ -266,9 +275,9 @@ impl<'a> Walk<'a, '_> {
 
     fn is_own_json(&self, key: &str, first: u8, scope: Scopes, depth: usize) -> bool {
         match key {
-            "arguments" | "args" | "json" | "structuredContent" | "inputResponses" | "metadata" => true,
+            "arguments" | "args" | "json" | "structuredContent" | "inputResponses" | "metadata" | "variables" => true,
             // Not the items of Responses, which are the request's own `input`.
-            "input" => first == b'{' && depth > 2,
+            "input" => first == b'{' && (depth > 2 || matches!(self.shape, Shape::Answer { .. })),
             "response" => scope == Scopes::TOOL_RESULTS,
             "data" | "inputSchema" | "outputSchema" => self.shape == Shape::McpServer,
             "result" => self.shape == Shape::McpClient,

@@ -98,6 +98,16 @@ fn names_and_media_stay_and_forms_are_read() {
     assert_eq!(redact(CARD, Shape::Answer { may_be_text: true }), "[REDACTED:credit-card]");
     let call = json!({ "id": "a@x.io", "params": { "name": "b@x.io", "arguments": { "id": "c@x.io" } } }).to_string();
     assert_eq!(redact(&call, Shape::McpClient), call.replace("c@x.io", "[REDACTED:email]"));
+
+    // These only resemble files and names.
+    let key = aws_key();
+    for body in [
+        json!({ "data": format!("{key}\n").repeat(30) }),
+        json!({ "data": format!("{}={key}\n", "NAME".repeat(20)).repeat(10) }),
+        json!({ "prompt": { "variables": { "id": key } } }),
+    ] {
+        assert!(!redact(&body.to_string(), ALL).contains(&key), "{body}");
+    }
 }
 
 #[test]
@@ -106,6 +116,8 @@ fn what_cannot_be_read_is_refused() {
     assert!(is_refused(br#"{"input":[[9906,1917]]}"#, ALL));
     assert!(is_refused(br#"{"\u0061rguments":"x"}"#, ALL));
     assert!(is_refused(br#"{"choices":[{"logprobs":{"content":[{"token":"41","top_logprobs":[]}]}}]}"#, ANSWER));
+    assert!(is_refused(br#"{"segments":[{"text":"41","tokens":[3174]}]}"#, ANSWER));
+    assert!(is_refused(br#"{"functionCall":{"partialArgs":[{"numberValue":4111111111111111}]}}"#, ANSWER));
     assert!(!is_refused(br#"{"logprobs":[],"choices":[{"logprobs":null}]}"#, ANSWER));
     assert!(is_refused(br#"{"text":"a","text":"b"}"#, ANSWER) && is_refused(b"text", ANSWER));
     assert!(is_refused(b"\x1f\x8b\x08", Shape::Answer { may_be_text: true }));
