@@ -13,6 +13,10 @@ use crate::{
 
 pub(super) const SHAPE: Shape = Shape::Answer { may_be_text: false };
 const PARTS_MAX: usize = 256;
+/// No protocol has pieces under a longer key, and each piece has a copy of it.
+const KEY_BYTES_MAX: usize = 64;
+/// The name of a part whose texts are no pieces. Joined to their neighbours, they would hide where a match begins or ends.
+const WHOLE: &str = "whole";
 
 /// One long text: the content, the reasoning, or the arguments of a call.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,8 +77,10 @@ impl<'a> Pieces<'a> {
         for mut text in texts {
             // These come whole, between the pieces of others.
             let is_whole = text.form == Form::Json
-                || matches!(text.key, "name" | "title" | "url" | "uri" | "cited_text" | "document_title" | "jsonPath");
+                || text.key.len() > KEY_BYTES_MAX
+                || matches!(text.key, "name" | "title" | "url" | "uri");
             let part = parts.iter().find(|part| !is_whole && part.range.contains(&text.range.start));
+            let part = part.filter(|part| part.name != WHOLE);
             if part.is_some_and(|part| part.name.starts_with("response.audio.delta")) {
                 continue;
             }
@@ -111,7 +117,9 @@ impl<'a> Pieces<'a> {
         self.has_no_blocks = choices.is_array() || candidates.is_array();
         for choice in choices.items().take(PARTS_MAX + 1) {
             let [index, delta, text, reason] = choice.pick(["index", "delta", "text", "finish_reason"]);
-            for call in delta.get("tool_calls").items() {
+            let [calls, annotations] = delta.pick(["tool_calls", "annotations"]);
+            add(annotations, 0, WHOLE.into(), false);
+            for call in calls.items() {
                 add(call, number(index), format!("call {}", number(call.get("index"))), false);
             }
             [delta, text].into_iter().for_each(|value| add(value, number(index), String::new(), false));
@@ -120,7 +128,8 @@ impl<'a> Pieces<'a> {
         for candidate in candidates.items().take(PARTS_MAX + 1) {
             let [index, content, reason] = candidate.pick(["index", "content", "finishReason"]);
             for part in content.get("parts").items() {
-                add(part, number(index), (part.get("thought").raw() == b"true").to_string(), false);
+                let [text, thought] = part.pick(["text", "thought"]);
+                add(text, number(index), (thought.raw() == b"true").to_string(), false);
             }
             self.closed.extend(reason.is_set().then(|| number(index)));
         }
@@ -160,8 +169,11 @@ impl<'a> Pieces<'a> {
                 add(delta, group, name, kind.ends_with("arguments.delta"));
             }
             _ => {
-                add(delta.get("toolUse"), group, String::new(), true);
-                [delta, block].into_iter().for_each(|value| add(value, group, String::new(), false));
+                let ([call, citation], [text, thinking]) =
+                    (delta.pick(["toolUse", "citation"]), block.pick(["text", "thinking"]));
+                add(call, group, String::new(), true);
+                add(citation, 0, WHOLE.into(), false);
+                [delta, text, thinking].into_iter().for_each(|value| add(value, group, String::new(), false));
             }
         }
         Some(parts)

@@ -119,7 +119,7 @@ impl Sieve {
             }
             Some(event) => {
                 let slots = self.read(&event)?;
-                self.waiting_bytes += event.size();
+                self.waiting_bytes += event.size() + size_of_val(&slots[..]);
                 self.waiting.push_back((event, slots));
             }
             None => self.pause(|_| true)?,
@@ -131,7 +131,7 @@ impl Sieve {
         while let Some((event, slots)) =
             self.waiting.pop_front_if(|(_, slots)| slots.iter().all(|slot| is_decided(&self.lanes, slot)))
         {
-            self.waiting_bytes -= event.size();
+            self.waiting_bytes -= event.size() + size_of_val(&slots[..]);
             let changes = slots.into_iter().filter_map(|slot| match slot {
                 Slot::Changed(written, text) => Some((written, text)),
                 Slot::Piece { written, place, start, text } => {

@@ -8,7 +8,7 @@ use octelium_guard::{
 use octelium_llm::{Framing, eventstream};
 use serde_json::{Value, json};
 
-use super::{CARD, built_in, redactor, scanner};
+use super::{CARD, aws_key, built_in, redactor, scanner};
 
 /// Each has the pointers to a piece of text and to one of arguments.
 pub const FORMATS: [(&str, [&str; 2]); 6] = [
@@ -160,6 +160,27 @@ fn a_text_does_not_wait_for_another_and_is_still_followed() {
     let sent = [chunk("content", "4111 11"), chunk("reasoning", "so "), chunk("content", "11 1111 1111 ok")].concat();
     let (got, _) = guard(redactor(), &(Framing::Sse, sent.into()), 1);
     assert_eq!(joined(Framing::Sse, &got, "/choices/0/delta/content"), "4111 11[REDACTED:credit-card] ok");
+}
+
+#[test]
+fn whole_texts_among_pieces_are_read_on_their_own() {
+    let key = aws_key();
+    let start = |block: Value| json!({ "type": "content_block_start", "content_block": block });
+    let delta = |delta: Value| json!({ "type": "content_block_delta", "delta": delta });
+    let chat = |delta: Value| json!({ "choices": [{ "delta": delta }] });
+    let output = |text: &str| json!({ "codeExecutionResult": { "output": text } });
+    for events in [
+        vec![start(json!({ "content": [{ "text": "a" }, { "text": key }] }))],
+        vec![start(json!({ "input": { "id": key } }))],
+        vec![delta(json!({ "text": key })), delta(json!({ "citation": { "sourceContent": [{ "text": "a" }] } }))],
+        vec![chat(json!({ "content": key })), chat(json!({ "annotations": [{ "url_citation": { "content": "a" } }] }))],
+        vec![json!({ "candidates": [{ "content": { "parts": [output("a"), output(&key)] } }] })],
+    ] {
+        let sent: String = events.iter().map(|event| format!("data: {event}\n\n")).collect();
+        let expected = sent.replace(&key, "[REDACTED:aws-access-key]");
+        let (got, error) = guard(redactor(), &(Framing::Sse, sent.into()), 7);
+        assert_eq!((String::from_utf8(got).unwrap(), error), (expected, None));
+    }
 }
 
 #[test]
