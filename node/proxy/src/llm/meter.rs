@@ -213,8 +213,9 @@ impl Meter {
 
     fn charge(&mut self, usage: Usage, state: State, ending: Ending) {
         let (Some(account), Some(Attempt { candidate, .. })) = (&self.account, self.attempts.last()) else { return };
-        // A tier of service isn't translated.
-        let is_native = candidate.target.protocol == account.protocol;
+        // A tier of service isn't translated, not even from Responses to Chat.
+        let is_native =
+            candidate.target.protocol == account.protocol && self.translated != Some(Endpoint::ChatCompletions);
         let (mut options, is_flat) =
             (if is_native { account.prompt.options } else { Options::default() }, self.is_flat());
         options.set_tier(&self.reading().tier);
