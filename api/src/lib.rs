@@ -4,6 +4,7 @@ pub mod backoff;
 pub mod config;
 pub mod container;
 pub mod descriptor;
+pub mod diff;
 pub mod duration;
 #[cfg(feature = "explain")]
 pub mod explain;
@@ -21,6 +22,7 @@ pub mod network;
 pub mod origin;
 #[allow(clippy::allow_attributes_without_reason, reason = "generated code")]
 pub mod pb;
+pub mod portable;
 pub mod redacted;
 pub mod reference;
 pub mod status;

@@ -1,15 +1,14 @@
 //! What an update changes, line by line.
 
-use octelium_api::Object;
-use similar::{ChangeTag, TextDiff};
+use octelium_api::{
+    Object,
+    diff::{self, Line, Tag},
+};
 
 use crate::{
     output::{Colour, paint, plain},
     portable,
 };
-
-/// Unchanged lines around a change.
-const CONTEXT: usize = 3;
 
 /// The changes from `before` to `after`, without what the server keeps itself; empty if there are none.
 pub fn objects(before: &Object, after: &Object, coloured: bool) -> String {
@@ -18,20 +17,22 @@ pub fn objects(before: &Object, after: &Object, coloured: bool) -> String {
 
 /// A unified diff with `indent` before each line.
 pub fn unified(before: &str, after: &str, indent: &str, coloured: bool) -> String {
-    let diff = TextDiff::from_lines(before, after);
+    text(&diff::lines(before, after), indent, coloured)
+}
+
+/// The lines of a diff, each after `indent`.
+pub fn text(lines: &[Line], indent: &str, coloured: bool) -> String {
     let mut out = String::new();
-    for hunk in diff.unified_diff().context_radius(CONTEXT).iter_hunks() {
-        out.push_str(&format!("{indent}{}\n", paint(&hunk.header().to_string(), Colour::Cyan, coloured)));
-        for change in hunk.iter_changes() {
-            let line = plain(change.value().trim_end_matches('\n'));
-            out.push_str(indent);
-            out.push_str(&match change.tag() {
-                ChangeTag::Equal => format!(" {line}"),
-                ChangeTag::Delete => paint(&format!("-{line}"), Colour::Red, coloured),
-                ChangeTag::Insert => paint(&format!("+{line}"), Colour::Green, coloured),
-            });
-            out.push('\n');
-        }
+    for Line { tag, text } in lines {
+        let line = format!("{}{}", tag.sign(), plain(text));
+        out.push_str(indent);
+        out.push_str(&match tag {
+            Tag::Hunk => paint(&line, Colour::Cyan, coloured),
+            Tag::Same => line,
+            Tag::Removed => paint(&line, Colour::Red, coloured),
+            Tag::Added => paint(&line, Colour::Green, coloured),
+        });
+        out.push('\n');
     }
     out
 }

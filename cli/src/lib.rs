@@ -21,7 +21,6 @@ mod manifests;
 mod names;
 mod output;
 mod pages;
-mod portable;
 mod progress;
 mod prompt;
 mod rpc;
@@ -39,6 +38,7 @@ use std::{process::ExitCode, sync::OnceLock};
 
 use clap::CommandFactory;
 use clap_complete::CompleteEnv;
+use octelium_api::portable;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

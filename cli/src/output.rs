@@ -8,6 +8,7 @@ use std::{
 };
 
 use clap::ValueEnum;
+pub use octelium_api::portable::without_secrets;
 use octelium_api::{API_VERSION, Object, manifest};
 use serde_json::{Value, json};
 
@@ -171,17 +172,6 @@ pub fn resource(object: &Object, format: Format) -> anyhow::Result<String> {
         Format::Json => document(&self::object(object), format),
         Format::Yaml => Ok(manifest::to_yaml(&without_secrets(object))),
     }
-}
-
-/// A copy without the data of a Secret or Config: the server doesn't send it, and if it did, it isn't for the screen.
-pub fn without_secrets(object: &Object) -> Object {
-    let mut object = object.clone();
-    match &mut object {
-        Object::Secret(secret) => secret.data = None,
-        Object::Config(config) => config.data = None,
-        _ => {}
-    }
-    object
 }
 
 /// One line of an endless list: the cells, separated by two spaces.

@@ -1,8 +1,17 @@
 //! What of a resource somebody wrote, without what the server keeps itself: it can be compared, edited and applied anywhere.
 
-use octelium_api::{Object, manifest, meta::Metadata};
+use crate::{Object, manifest, meta::Metadata};
 
-use crate::output::without_secrets;
+/// A copy without the data of a Secret or Config.
+pub fn without_secrets(object: &Object) -> Object {
+    let mut object = object.clone();
+    match &mut object {
+        Object::Secret(secret) => secret.data = None,
+        Object::Config(config) => config.data = None,
+        _ => {}
+    }
+    object
+}
 
 /// `object` as a manifest would describe it, without secret data.
 pub fn object(object: &Object) -> Object {
@@ -31,9 +40,8 @@ pub fn yaml(object: &Object) -> String {
 
 #[cfg(test)]
 mod tests {
-    use octelium_api::{Kind, core, manifest::Limits};
-
     use super::*;
+    use crate::{Kind, core, manifest::Limits};
 
     #[test]
     fn what_the_server_keeps_is_left_out() {
