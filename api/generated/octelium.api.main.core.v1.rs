@@ -15975,7 +15975,7 @@ pub mod cluster_config {
                 /// The transport. Default: GRPC on port 4317, otherwise HTTP_PROTOBUF.
                 #[prost(enumeration = "receiver::Protocol", tag = "3")]
                 pub protocol: i32,
-                /// What it is sent. Default: LOGS, METRICS and TRACES.
+                /// What it is sent. Default: LOGS, METRICS, TRACES and AUDIT.
                 #[prost(enumeration = "receiver::Signal", repeated, tag = "4")]
                 pub signals: ::prost::alloc::vec::Vec<i32>,
                 /// Headers of every export. At most 32.
@@ -16097,6 +16097,8 @@ pub mod cluster_config {
                     Traces = 3,
                     /// The node's own log.
                     NodeLogs = 4,
+                    /// Who changed what.
+                    Audit = 5,
                 }
                 impl Signal {
                     /// String value of the enum field names used in the ProtoBuf definition.
@@ -16110,6 +16112,7 @@ pub mod cluster_config {
                             Self::Metrics => "METRICS",
                             Self::Traces => "TRACES",
                             Self::NodeLogs => "NODE_LOGS",
+                            Self::Audit => "AUDIT",
                         }
                     }
                     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -16120,6 +16123,7 @@ pub mod cluster_config {
                             "METRICS" => Some(Self::Metrics),
                             "TRACES" => Some(Self::Traces),
                             "NODE_LOGS" => Some(Self::NodeLogs),
+                            "AUDIT" => Some(Self::Audit),
                             _ => None,
                         }
                     }

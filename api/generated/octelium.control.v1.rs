@@ -1045,6 +1045,268 @@ impl ::prost::Name for Result {
         "/octelium.control.v1.Result".into()
     }
 }
+/// What is empty doesn't select.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRevisionsRequest {
+    /// Only changes of this kind, and with `name` only those of one resource.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// So many revisions at most, up to 1 000; 0: 20.
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+    /// The `nextPageToken` of the previous response.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Adds `before` and `after`, and lists all changes of a revision instead of its first 10.
+    #[prost(bool, tag = "5")]
+    pub with_manifests: bool,
+}
+impl ::prost::Name for ListRevisionsRequest {
+    const NAME: &'static str = "ListRevisionsRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListRevisionsRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListRevisionsRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRevisionsResponse {
+    /// Fewer than `limit` if they are large.
+    #[prost(message, repeated, tag = "1")]
+    pub revisions: ::prost::alloc::vec::Vec<Revision>,
+    /// Empty if there are no older ones.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ListRevisionsResponse {
+    const NAME: &'static str = "ListRevisionsResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListRevisionsResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListRevisionsResponse".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRevisionRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+impl ::prost::Name for GetRevisionRequest {
+    const NAME: &'static str = "GetRevisionRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.GetRevisionRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.GetRevisionRequest".into()
+    }
+}
+/// One change of the cluster, as the history keeps it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Revision {
+    /// 8 hexadecimal digits.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(enumeration = "revision::Source", tag = "3")]
+    pub source: i32,
+    /// The name of the User, of the IdentityProvider with SCIM, or of the system's account with RESCUE. Empty with KUBERNETES.
+    #[prost(string, tag = "4")]
+    pub author: ::prost::alloc::string::String,
+    /// With API: the name of the calling Session, and the method, like `Apply`.
+    #[prost(string, tag = "5")]
+    pub session: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub method: ::prost::alloc::string::String,
+    /// The id of the revision that this one undid.
+    #[prost(string, tag = "7")]
+    pub rollback_of: ::prost::alloc::string::String,
+    /// They may be fewer than `counts` says.
+    #[prost(message, repeated, tag = "8")]
+    pub changes: ::prost::alloc::vec::Vec<RevisionChange>,
+    #[prost(message, repeated, tag = "9")]
+    pub counts: ::prost::alloc::vec::Vec<revision::Count>,
+    /// It was too large: its manifests weren't kept, and perhaps not all names. It can't be undone.
+    #[prost(bool, tag = "10")]
+    pub is_abridged: bool,
+}
+/// Nested message and enum types in `Revision`.
+pub mod revision {
+    /// How many resources of a kind were created, updated or deleted.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Count {
+        #[prost(string, tag = "1")]
+        pub kind: ::prost::alloc::string::String,
+        #[prost(enumeration = "super::result::Operation", tag = "2")]
+        pub operation: i32,
+        #[prost(uint32, tag = "3")]
+        pub count: u32,
+    }
+    impl ::prost::Name for Count {
+        const NAME: &'static str = "Count";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.Revision.Count".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.Revision.Count".into()
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Source {
+        Unset = 0,
+        /// A User's call of the control API.
+        Api = 1,
+        /// The rescue socket of a node.
+        Rescue = 2,
+        Kubernetes = 3,
+        Scim = 4,
+        /// What people do to their own account, also by logging in.
+        SelfService = 5,
+    }
+    impl Source {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "SOURCE_UNSET",
+                Self::Api => "API",
+                Self::Rescue => "RESCUE",
+                Self::Kubernetes => "KUBERNETES",
+                Self::Scim => "SCIM",
+                Self::SelfService => "SELF_SERVICE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SOURCE_UNSET" => Some(Self::Unset),
+                "API" => Some(Self::Api),
+                "RESCUE" => Some(Self::Rescue),
+                "KUBERNETES" => Some(Self::Kubernetes),
+                "SCIM" => Some(Self::Scim),
+                "SELF_SERVICE" => Some(Self::SelfService),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for Revision {
+    const NAME: &'static str = "Revision";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Revision".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Revision".into()
+    }
+}
+/// What a revision did to one resource.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevisionChange {
+    /// The resource's kind; or `Node`, `RateLimit` or `Connection`, which have no manifests.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "result::Operation", tag = "3")]
+    pub operation: i32,
+    /// The manifests in protobuf form: without status, secret data and the metadata that the server sets. Empty where there was or is none, and
+    /// where the two are equal.
+    #[prost(bytes = "vec", tag = "4")]
+    pub before: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "5")]
+    pub after: ::prost::alloc::vec::Vec<u8>,
+    /// What manifests don't show, like `locked`, `new data` or `new token`.
+    #[prost(string, tag = "6")]
+    pub note: ::prost::alloc::string::String,
+    /// Why this can never be undone; empty if it can.
+    #[prost(string, tag = "7")]
+    pub obstacle: ::prost::alloc::string::String,
+    #[prost(bool, tag = "8")]
+    pub was_locked: bool,
+    #[prost(bool, tag = "9")]
+    pub is_locked: bool,
+    /// Of the resource afterwards.
+    #[prost(string, tag = "10")]
+    pub resource_version: ::prost::alloc::string::String,
+}
+impl ::prost::Name for RevisionChange {
+    const NAME: &'static str = "RevisionChange";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.RevisionChange".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.RevisionChange".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackRequest {
+    /// Of the revision.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Everything is checked, nothing is changed.
+    #[prost(bool, tag = "2")]
+    pub dry_run: bool,
+    /// Undoes only the changes of this kind, and with `name` only that of one resource.
+    #[prost(string, tag = "3")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+}
+impl ::prost::Name for RollbackRequest {
+    const NAME: &'static str = "RollbackRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.RollbackRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.RollbackRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RollbackResponse {
+    /// What the rollback did. That of a dry run has no id.
+    #[prost(message, optional, tag = "1")]
+    pub revision: ::core::option::Option<Revision>,
+    /// The log index at which it took effect; 0 for a dry run.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// What the rollback doesn't bring back.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for RollbackResponse {
+    const NAME: &'static str = "RollbackResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.RollbackResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.RollbackResponse".into()
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCertificatesRequest {}
 impl ::prost::Name for ListCertificatesRequest {
@@ -2404,6 +2666,33 @@ pub mod control_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Who changed what, the newest first. It has only the kinds that the caller may list.
+        async fn list_revisions(
+            &self,
+            request: tonic::Request<super::ListRevisionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRevisionsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// One revision, with all its changes and manifests.
+        async fn get_revision(
+            &self,
+            request: tonic::Request<super::GetRevisionRequest>,
+        ) -> std::result::Result<tonic::Response<super::Revision>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Undoes a revision as one change. The caller also needs the right to make that change directly.
+        async fn rollback(
+            &self,
+            request: tonic::Request<super::RollbackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RollbackResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Tests an IdentityProvider from the node that answers. Not a read: it sends the client secret to the provider.
         async fn check_identity_provider(
             &self,
@@ -2857,6 +3146,141 @@ pub mod control_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetLockSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/ListRevisions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListRevisionsSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::ListRevisionsRequest>
+                    for ListRevisionsSvc<T> {
+                        type Response = super::ListRevisionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRevisionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::list_revisions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRevisionsSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/GetRevision" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetRevisionSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::GetRevisionRequest>
+                    for GetRevisionSvc<T> {
+                        type Response = super::Revision;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRevisionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::get_revision(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetRevisionSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/Rollback" => {
+                    #[allow(non_camel_case_types)]
+                    struct RollbackSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::RollbackRequest>
+                    for RollbackSvc<T> {
+                        type Response = super::RollbackResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RollbackRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::rollback(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RollbackSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

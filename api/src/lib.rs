@@ -25,6 +25,7 @@ pub mod pb;
 pub mod portable;
 pub mod redacted;
 pub mod reference;
+pub mod revision;
 pub mod status;
 pub mod strict;
 pub mod suggest;

@@ -196,6 +196,96 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Who changed what, the newest first. It has only the kinds that the caller may list.
+        pub async fn list_revisions(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListRevisionsRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::ListRevisionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ListRevisions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "ListRevisions",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// One revision, with all its changes and manifests.
+        pub async fn get_revision(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::GetRevisionRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::Revision>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/GetRevision",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("octelium.control.v1.ControlService", "GetRevision"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Undoes a revision as one change. The caller also needs the right to make that change directly.
+        pub async fn rollback(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::RollbackRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::RollbackResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/Rollback",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("octelium.control.v1.ControlService", "Rollback"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Tests an IdentityProvider from the node that answers. Not a read: it sends the client secret to the provider.
         pub async fn check_identity_provider(
             &mut self,

@@ -1068,7 +1068,7 @@ spec:
                           nullable: true
                           type: string
                         signals:
-                          description: "What it is sent. Default: LOGS, METRICS and TRACES."
+                          description: "What it is sent. Default: LOGS, METRICS, TRACES and AUDIT."
                           items:
                             enum:
                             - SIGNAL_UNSET
@@ -1076,6 +1076,7 @@ spec:
                             - METRICS
                             - TRACES
                             - NODE_LOGS
+                            - AUDIT
                             type: string
                           nullable: true
                           type: array
