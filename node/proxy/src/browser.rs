@@ -46,7 +46,11 @@ impl LoginStep {
         if let Some(page) = &self.page {
             headers.try_append(&LOGIN_HEADER, page.as_bytes());
             if request.cors.as_ref().is_some_and(|cors| cors.is_allowed()) {
-                headers.append(&header::ACCESS_CONTROL_EXPOSE_HEADERS, &HeaderValue::from_static("X-Octelium-Login"));
+                let exposed = match request.route.as_ref().and_then(|route| route.oauth_scope()) {
+                    Some(_) => "X-Octelium-Login, WWW-Authenticate",
+                    None => "X-Octelium-Login",
+                };
+                headers.append(&header::ACCESS_CONTROL_EXPOSE_HEADERS, &HeaderValue::from_static(exposed));
             }
         }
     }

@@ -32,7 +32,7 @@ pub mod in_flight;
 mod json_body;
 pub mod llm;
 pub mod mcp;
-mod oauth;
+pub mod oauth;
 pub mod outbound;
 mod pipeline;
 mod plugins;

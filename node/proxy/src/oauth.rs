@@ -22,14 +22,39 @@ fn scope(request: &Request, route: &Route) -> Option<&'static str> {
     route.oauth_scope().filter(|_| browser::takes_cookies(request, route))
 }
 
-/// Answers a request for the metadata document.
+/// Lets a page of any origin read the response, which must not depend on a cookie. Some clients run in a browser.
+pub fn for_any_page(mut response: Response) -> Response {
+    response.headers.insert(&header::ACCESS_CONTROL_ALLOW_ORIGIN, &HeaderValue::from_static("*"));
+    response
+}
+
+/// The response to a preflight for a GET or POST. To browsers, `*` doesn't include `Authorization`.
+pub fn preflight() -> Response {
+    let mut response = Response::new(StatusCode::NO_CONTENT);
+    response.headers.insert(&header::ACCESS_CONTROL_ALLOW_HEADERS, &HeaderValue::from_static("Authorization, *"));
+    response
+}
+
+/// Answers a request for the metadata document, or its preflight.
 #[inline]
 pub(crate) fn metadata(proxy: &Proxy, exchange: &mut Exchange, route: &Route) -> Option<Result<Response, Rejection>> {
     let request = &exchange.request;
     let path = request.escaped_path().strip_prefix(METADATA).filter(|path| path.is_empty() || path.starts_with('/'))?;
-    let scope = scope(request, route).filter(|_| request.method == Method::GET)?;
+    let scope = scope(request, route)?;
+    let response = match request.method {
+        Method::GET => document(proxy, &request.host, path, scope),
+        Method::OPTIONS => preflight(),
+        _ => return None,
+    };
+    Some(exchange.charge().map(|()| {
+        exchange.outcome.decision = Some(ANONYMOUS);
+        for_any_page(response)
+    }))
+}
+
+fn document(proxy: &Proxy, host: &str, path: &str, scope: &str) -> Response {
     let document = json!({
-        "resource": format!("{}{path}", origin_of(&request.host, &proxy.public_url)),
+        "resource": format!("{}{path}", origin_of(host, &proxy.public_url)),
         "authorization_servers": [&*proxy.public_url],
         "scopes_supported": [scope],
         "bearer_methods_supported": ["header"],
@@ -38,10 +63,7 @@ pub(crate) fn metadata(proxy: &Proxy, exchange: &mut Exchange, route: &Route) ->
     response.headers.append(&header::CONTENT_TYPE, &HeaderValue::from_static("application/json"));
     response.headers.append(&header::X_CONTENT_TYPE_OPTIONS, &HeaderValue::from_static("nosniff"));
     response.body = Body::full(document.to_string());
-    Some(exchange.charge().map(|()| {
-        exchange.outcome.decision = Some(ANONYMOUS);
-        response
-    }))
+    response
 }
 
 /// Adds the document's URL to the gateway's challenge for a bearer token.

@@ -166,6 +166,12 @@ async fn admit<'r>(
     if forward::is_loop(&exchange.request.headers, route) {
         return Err(Rejection::new(Code::LoopDetected, "the Service's upstream leads back to it"));
     }
+    // An OAuth client reads this document before it has a token, whatever `cors` says.
+    if routes.offers_login
+        && let Some(answer) = oauth::metadata(proxy, exchange, route)
+    {
+        return answer.map(Break);
+    }
     // Preflights carry no credential, so they are answered before authentication.
     exchange.request.cors = cors::request_of(exchange, route, routes);
     if let Some(answer) = cors::preflight(exchange, route) {
@@ -174,12 +180,6 @@ async fn admit<'r>(
     // Before plugins, which must not see a ticket.
     if routes.offers_login && browser::is_reserved(&exchange.request, route) {
         return Box::pin(browser::serve(proxy, exchange, route, routes, now)).await.map(Break);
-    }
-    // An OAuth client reads this document before it has a token.
-    if routes.offers_login
-        && let Some(answer) = oauth::metadata(proxy, exchange, route)
-    {
-        return answer.map(Break);
     }
     // Before any rule: they may be about what the protocol reads in the path.
     protocol::check(proxy, &mut exchange.request, route, routes)?;

@@ -12,7 +12,7 @@ use octelium_proxy::{
     browser::LoginStep,
     built_in::{BuiltInEndpoints, Notice, ResponseFuture, SessionFuture},
     exchange::{Caller, Exchange},
-    grpc,
+    grpc, oauth,
     respond::{Code, Rejection},
 };
 use parking_lot::Mutex;
@@ -128,7 +128,10 @@ impl ControlEndpoints {
             proxy.view_age.check()?;
         }
         exchange.outcome.decision = Some(ANONYMOUS);
-        match (&exchange.request.method, endpoint) {
+        let is_for_pages = routes.offers_login
+            && matches!(endpoint, Endpoint::Metadata | Endpoint::Register | Endpoint::Token | Endpoint::Revoke);
+        let answer = match (&exchange.request.method, endpoint) {
+            (&Method::OPTIONS, _) if is_for_pages => Ok(oauth::preflight()),
             (&Method::GET, Endpoint::Metadata) => Ok(self.control.oauth2_metadata().map(Body::full).into()),
             (&Method::GET, Endpoint::Keys) => {
                 let mut response = Response::new(StatusCode::OK);
@@ -145,7 +148,8 @@ impl ControlEndpoints {
                 Box::pin(self.form(exchange, endpoint, false)).await
             }
             _ => Err(Rejection::new(Code::NotFound, "another method is needed")),
-        }
+        };
+        if is_for_pages { answer.map(oauth::for_any_page) } else { answer }
     }
 
     async fn form(

@@ -12,7 +12,7 @@ use self::ide::{Ide, error, press, tokens};
 use super::support::{Office, PORTAL, parameter, sessions_of, web};
 use crate::support::{
     cluster::{Cluster, DOMAIN},
-    http::{get, post},
+    http::{Call, get, post},
     mcp::{self, MODERN, server::Server},
     upstream::{Reply, Upstream},
 };
@@ -85,6 +85,39 @@ async fn an_mcp_client_needs_nothing_but_the_url() {
     assert!(list.text().contains("My&#60;/b&#62; IDE") && list.text().contains("Approved for tools"), "{list:?}");
     browser.submit(&list, "/sessions", &[("name", &session.metadata.as_ref().unwrap().name)]).await;
     assert_eq!(client.ask("tools/list", json!({})).await.status, 401);
+}
+
+#[tokio::test]
+async fn a_client_may_run_in_a_page_of_any_origin() {
+    const PAGE: &str = "http://localhost:6274";
+    let ((office, ide), docs) = (office().await, "docs.octelium.test");
+    let send = async |method: &str, host: &str, path: &str| {
+        let call = Call::new(method, host, path).header("Origin", PAGE).header("Access-Control-Request-Method", "POST");
+        ide.connect(host).await.call(&call).await
+    };
+    for (method, host, path, status) in [
+        ("GET", docs, METADATA, 200),
+        ("GET", DOMAIN, "/.well-known/oauth-authorization-server", 200),
+        ("POST", DOMAIN, "/oauth2/register", 400),
+        ("POST", DOMAIN, "/oauth2/token", 400),
+        ("POST", DOMAIN, "/oauth2/revoke", 400),
+    ] {
+        let (asked, answer) = (send("OPTIONS", host, path).await, send(method, host, path).await);
+        assert_eq!((asked.status, answer.status), (204, status), "{path}");
+        assert_eq!(asked.header("access-control-allow-headers"), Some("Authorization, *"), "{path}");
+        assert_eq!([&asked, &answer].map(|one| one.header("access-control-allow-origin")), [Some("*"); 2], "{path}");
+    }
+    for (host, path) in [(docs, "/"), (DOMAIN, ide::AUTHORIZE), (DOMAIN, "/oauth2/introspect")] {
+        for method in ["OPTIONS", "GET"] {
+            assert_eq!(send(method, host, path).await.header("access-control-allow-origin"), None, "{path}");
+        }
+    }
+
+    let mut listing = open_to_clients("docs", &office.upstream, json!({}));
+    listing["spec"]["config"]["http"]["cors"] = json!({ "allowOriginStringMatch": [PAGE] });
+    office.cluster.api.apply(&[listing]).await;
+    let refused = send("GET", docs, "/").await;
+    assert_eq!(refused.header("access-control-expose-headers"), Some("X-Octelium-Login, WWW-Authenticate"));
 }
 
 /// O3.
