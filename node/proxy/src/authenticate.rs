@@ -4,7 +4,7 @@
 use std::{borrow::Cow, cell::RefCell, rc::Rc, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use octelium_actors::{
     router::{Access, Route, Routes},
@@ -23,6 +23,7 @@ use super::{
     browser,
     exchange::{Caller, Exchange, Request},
     respond::{Code, Rejection},
+    share,
     view_age::ViewAge,
 };
 
@@ -36,6 +37,9 @@ pub(crate) const AWS_TOKEN: &str = "x-amz-security-token";
 const GENERATION_TOKENS: usize = 8192;
 /// No token of the gateway is longer. Longer texts are refused unread.
 const TOKEN_BYTES_MAX: usize = 512;
+/// Why a genuine token is refused that has ended, or that is newer than the view.
+const SESSION_UNKNOWN: &str = "the token's Session is gone";
+const TOKEN_UNKNOWN: &str = "the token was replaced or its life is over";
 
 /// Verifies access tokens for one worker, and remembers those that are genuine.
 pub struct TokenVerifier {
@@ -56,6 +60,8 @@ struct Inner {
     old: HashMap<Box<str>, Token>,
     /// Emptied when it is full: opening a cookie again costs little.
     cookies: HashMap<Box<[u8]>, OpenedCookie>,
+    /// The keys of tokens that stayed unknown after the node had tried to catch up. Emptied when it is full.
+    awaited: HashSet<u64>,
 }
 
 /// A cookie, with the Service's uid and the host for which it has opened.
@@ -176,6 +182,15 @@ impl TokenVerifier {
         Ok(token)
     }
 
+    /// Notes that a token of [`unknown_token`] isn't worth another wait.
+    pub(crate) fn note_awaited(&self, key: u64) {
+        let awaited = &mut self.inner.borrow_mut().awaited;
+        if awaited.len() >= GENERATION_TOKENS {
+            awaited.clear();
+        }
+        awaited.insert(key);
+    }
+
     fn forget(&self, text: &str) {
         let mut inner = self.inner.borrow_mut();
         inner.young.remove(text);
@@ -233,6 +248,20 @@ pub(crate) fn shown_jwt(request: &Request, routes: &Routes) -> Option<(Arc<[Stri
     let providers = bearer_providers(request).filter(|_| request.peer.tunnel.is_none())?;
     let Shown::Token(text) = shown(&request.headers, Sources::of(request, routes)).ok()? else { return None };
     bearer::is_jwt(&text).then(|| (providers.clone(), text.into_owned()))
+}
+
+/// Whether [`identify`] has refused a genuine token only because the view doesn't have it.
+#[inline]
+pub(crate) fn is_unknown(rejection: &Rejection) -> bool {
+    [SESSION_UNKNOWN, TOKEN_UNKNOWN].contains(&rejection.cause.as_str())
+}
+
+/// The key of the request's token, unless the worker has already waited for that in vain.
+pub(crate) fn unknown_token(request: &Request, routes: &Routes, verifier: &TokenVerifier) -> Option<u64> {
+    let Shown::Token(text) = shown(&request.headers, Sources::of(request, routes)).ok()? else { return None };
+    let key = share::key(&*text);
+    let is_awaited = verifier.inner.borrow().awaited.contains(&key);
+    (!is_awaited && request.peer.tunnel.is_none()).then_some(key)
 }
 
 /// The Session of a JWT has no other token.
@@ -297,7 +326,7 @@ fn of_token(
 ) -> Result<(Arc<SessionEntry>, LiveToken), String> {
     let token = verifier.verify(text, routes, now_unix)?;
     let entry = sessions.get(token.subject);
-    let checked = entry.ok_or("the token's Session is gone").and_then(|entry| check(entry, token.id, now_unix));
+    let checked = entry.ok_or(SESSION_UNKNOWN).and_then(|entry| check(entry, token.id, now_unix));
     match checked.as_ref().map(|(entry, _)| &entry.key) {
         Ok(None) => {}
         Ok(Some(key)) => sessions.key_uses.report(key, now_unix),
@@ -333,7 +362,7 @@ fn check(entry: Arc<SessionEntry>, token: u128, now_unix: i64) -> Result<(Arc<Se
     if let Some(end) = gate::ended(&entry, now_unix) {
         return Err(end.reason());
     }
-    let token = entry.live(token, now_unix).ok_or("the token was replaced or its life is over")?;
+    let token = entry.live(token, now_unix).ok_or(TOKEN_UNKNOWN)?;
     Ok((entry, token))
 }
 

@@ -44,11 +44,13 @@ pub(crate) fn identify(
 
 /// Whether [`identify_again`] may find a Session that [`identify`] hasn't.
 #[inline]
-pub(crate) fn may_ask_again(exchange: &Exchange, routes: &Routes) -> bool {
-    routes.offers_login || authenticate::bearer_providers(&exchange.request).is_some()
+pub(crate) fn may_ask_again(exchange: &Exchange, routes: &Routes, rejection: &Rejection) -> bool {
+    routes.offers_login
+        || authenticate::bearer_providers(&exchange.request).is_some()
+        || authenticate::is_unknown(rejection)
 }
 
-/// Finds what may have to be waited for: the Session of a new JWT, or of a cookie that another node has just made.
+/// Finds what may have to be waited for: the Session of a new JWT, or of a token or cookie that another node has just made.
 pub(crate) async fn identify_again(
     proxy: &Proxy,
     exchange: &mut Exchange,
@@ -56,6 +58,19 @@ pub(crate) async fn identify_again(
     routes: &Routes,
     rejection: Rejection,
 ) -> Result<(), Rejection> {
+    if authenticate::is_unknown(&rejection)
+        && let Some(key) = authenticate::unknown_token(&exchange.request, routes, &proxy.token_verifier)
+    {
+        // Its caller is still a stranger.
+        exchange.charge()?;
+        proxy.built_in.catch_up().await;
+        let identified = identify(proxy, exchange, route.access, routes, &proxy.view_age, Now::read());
+        // A token doesn't tell its age, and one that has ended must not cause a call to the leader each time.
+        if identified.as_ref().is_err_and(authenticate::is_unknown) {
+            proxy.token_verifier.note_awaited(key);
+        }
+        return identified;
+    }
     let jwt = authenticate::shown_jwt(&exchange.request, routes).filter(|_| rejection.code == Code::Unauthenticated);
     let Some((providers, text)) = jwt else {
         return browser::identify_again(proxy, exchange, route, routes, rejection).await;

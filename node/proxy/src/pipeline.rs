@@ -191,7 +191,7 @@ async fn admit<'r>(
     }
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
     match authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
-        Err(rejection) if authorize::may_ask_again(exchange, routes) => {
+        Err(rejection) if authorize::may_ask_again(exchange, routes, &rejection) => {
             Box::pin(authorize::identify_again(proxy, exchange, route, routes, rejection)).await?;
         }
         identified => identified?,

@@ -8,6 +8,7 @@ use octelium_api::{
 use octelium_tokens::browser::{HOST_COOKIE, LOGIN_COOKIE};
 use serde_json::json;
 
+use super::oauth_clients::ide::Ide;
 use super::support::{
     Office, PORTAL, WEBSOCKET, WIKI, application,
     browser::Browser,
@@ -163,7 +164,9 @@ async fn each_step_may_reach_another_node_and_one_may_lag() {
     let (provider, upstream, members) = (Provider::start().await, application().await, three(&[]).await);
     let api = members[0].api(&members[0]).await;
     voters(&api, 3).await;
-    let index = api.apply(&manifests(&provider, &upstream)).await.index;
+    let mut all = manifests(&provider, &upstream);
+    all[3]["spec"]["authentication"] = json!({ "allowOAuthClients": true });
+    let index = api.apply(&all).await.index;
     api.control().wait_for_index(WaitForIndexRequest { index, timeout_milliseconds: 20_000 }).await.unwrap();
     let (mut nodes, ca) =
         (members.iter().map(|one| one.process().https).collect::<Vec<_>>(), members[0].process().ca_file());
@@ -188,6 +191,7 @@ async fn each_step_may_reach_another_node_and_one_may_lag() {
     let early = browser.at(&[lagging.https]);
     let (mut at_wiki, mut at_portal) =
         (early.send("GET", WIKI, &[], "").await.1, early.send("GET", PORTAL, &[], "").await.1);
+    let mut of_client = early.send("GET", WIKI, &[], "").await.1;
     // This User's log-ins write what only upgraded nodes know, and must not ask the stopped one for its version.
     let spec = json!({ "type": "HUMAN", "email": "erin@example.com", "authentication": {} });
     api.apply(&[resource("User", "erin", spec)]).await;
@@ -195,13 +199,16 @@ async fn each_step_may_reach_another_node_and_one_may_lag() {
     lagging.send("STOP").await;
     let browser = Browser::new(&nodes, &ca);
     assert_eq!(browser.open(WIKI).await.text(), "hello");
+    let tokens = Ide::new(nodes[0], &ca, WIKI).approved(&browser).await;
     // The requests wait in its sockets, beside the entries that it lacks.
+    of_client.send(get("wiki", "/").token(&tokens.access).bytes()).await;
     for (connection, url, name) in [(&mut at_wiki, WIKI, HOST_COOKIE), (&mut at_portal, PORTAL, LOGIN_COOKIE)] {
         let cookie = format!("{name}={}", browser.cookies(url)[name]);
         connection.send(get(&url["https://".len()..], "/").header("Cookie", &cookie).bytes()).await;
     }
     lagging.send("CONT").await;
     assert_eq!([at_wiki.answer().await.short(), at_portal.answer().await.short()], [(200, ""); 2]);
+    assert_eq!(of_client.answer().await.short(), (200, ""));
 }
 
 #[tokio::test]
