@@ -36,7 +36,7 @@ use tokio::{
 use tonic::Code;
 use zeroize::Zeroizing;
 
-pub use self::consent::{Connecting, Offer};
+pub use self::consent::{CALLBACK_PREFIX, Connecting, Offer};
 use crate::{
     Control, Inner,
     plan::{Actor, Plan},

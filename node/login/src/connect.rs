@@ -194,7 +194,7 @@ impl Server {
         Ok(url)
     }
 
-    /// Whether a response with this `iss` is its own. All providers share one redirect URI, and none may get another's code.
+    /// Whether a response with this `iss` is its own. Providers on one host share a redirect URI.
     pub fn has_sent(&self, issuer: Option<&str>) -> bool {
         let origin = |text: &str| Url::parse(text).ok().map(|url| url.origin());
         match issuer {

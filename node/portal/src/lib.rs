@@ -20,6 +20,7 @@ use octelium_actors::sessions::SessionEntry;
 use octelium_control::{
     ClientInfo,
     login::{Logins, Reason, Refusal},
+    user_tokens::CALLBACK_PREFIX,
 };
 pub use pages::notice::{denied, refused};
 
@@ -72,9 +73,8 @@ async fn route(visit: &mut Visit) -> Outcome {
         return Ok(Box::pin(logout::by_provider(visit, provider)).await);
     }
     let path = match visit.request.path.strip_prefix(connect::PATH) {
-        Some(service) if octelium_api::name::is_service(service) && service != "callback" => {
-            "/connect/SERVICE".to_owned()
-        }
+        Some(_) if visit.request.path.starts_with(CALLBACK_PREFIX) => "/connect/callback/HOST".to_owned(),
+        Some(service) if octelium_api::name::is_service(service) => "/connect/SERVICE".to_owned(),
         _ => visit.request.path.clone(),
     };
     macro_rules! routes {
@@ -95,7 +95,7 @@ async fn route(visit: &mut Visit) -> Outcome {
         POST "/sessions" => "logout" account::end_sessions,
         GET "/connections" => "portal" connect::list,
         POST "/connections" => "connection" connect::end,
-        GET "/connect/callback" => "connection" connect::callback,
+        GET "/connect/callback/HOST" => "connection" connect::callback,
         GET "/connect/SERVICE" => "connection" connect::show,
         GET "/usage" => "portal" account::usage,
         GET "/keys" => "portal" keys::list,

@@ -2,7 +2,7 @@
 
 use http::Method;
 use octelium_actors::access::ANONYMOUS;
-use octelium_control::{Control, login::Reason};
+use octelium_control::{Control, login::Reason, user_tokens::CALLBACK_PREFIX};
 use octelium_http::{Body, Response};
 use octelium_portal as portal;
 use octelium_proxy::{
@@ -39,7 +39,7 @@ pub async fn answer(
         decision: exchange.request.id.to_string(),
     };
     let span = own::within(&exchange.request.trace, info_span!(parent: None, "portal"));
-    let is_change = is_post || request.path.ends_with("/callback");
+    let is_change = is_post || request.path == "/callback" || request.path.starts_with(CALLBACK_PREFIX);
     let answer = endpoints.run(is_change, portal::answer(endpoints.control().logins(), request).instrument(span)).await;
     let portal::Answer { response, cookies, step, provider, session, refusal } =
         answer.map_err(|error| Rejection::new(Code::ControlUnavailable, error.to_string()))?;

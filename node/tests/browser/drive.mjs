@@ -11,7 +11,7 @@ export async function drive() {
   const [issuer, url] = (await Promise.all([ofProvider, ofApi].map(listen))).map((port) => `http://127.0.0.1:${port}`);
   const client = { client_id: "gateway", client_secret: SECRET, grant_types: ["authorization_code", "refresh_token"] };
   const provider = new Provider(issuer, {
-    clients: [{ ...client, redirect_uris: [`${PORTAL}/connect/callback`] }],
+    clients: [{ ...client, redirect_uris: [`${PORTAL}/connect/callback/127.0.0.1`] }],
     jwks: { keys: [generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" })] },
     // Cookies don't tell ports apart, and the company's provider has the same host.
     cookies: { keys: ["dummy"], names: { session: "drive", interaction: "drive_interaction", resume: "drive_resume" } },

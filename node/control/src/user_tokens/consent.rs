@@ -22,6 +22,8 @@ use crate::{
     user_service,
 };
 
+/// Begins the path of each redirect URI.
+pub const CALLBACK_PREFIX: &str = "/connect/callback/";
 const STATE_SECONDS: i64 = 15 * 60;
 const CODE_BYTES_MAX: usize = 8192;
 /// A longer way back is dropped, because providers limit the `state`.
@@ -79,9 +81,16 @@ fn fingerprint(server: &Server) -> String {
     derive("provider", [&server.issuer, &server.authorization, &server.token].map(String::as_str).join(" ").as_bytes())
 }
 
+/// Names the host that gets the code. A provider sends its codes only to the redirect URI that is registered there, so
+/// no other provider can have them by forwarding the person to it (RFC 9700 §4.4.2.2).
+fn callback_path(server: &Server) -> String {
+    let token = url::Url::parse(&server.token).ok();
+    format!("{CALLBACK_PREFIX}{}", token.as_ref().and_then(url::Url::host_str).unwrap_or_default())
+}
+
 impl Logins {
-    fn callback_uri(&self) -> String {
-        format!("{}/connect/callback", self.origin())
+    fn callback_uri(&self, server: &Server) -> String {
+        format!("{}{}", self.origin(), callback_path(server))
     }
 
     /// Finds the upstream with this binding, or else the Service's first, and its provider.
@@ -131,7 +140,8 @@ impl Logins {
             expires_unix: self.now_unix() + STATE_SECONDS,
         };
         let state = self.sealer().pack(&state_binding(browser, session), &connecting, self.now_unix());
-        let (verifier, callback) = (derive("verifier", connecting.secret.as_bytes()), self.callback_uri());
+        let (verifier, callback) =
+            (derive("verifier", connecting.secret.as_bytes()), self.callback_uri(&record.server));
         let http = self.0.user_tokens.http().map_err(|cause| Reason::Unavailable.because(cause))?;
         let url = record.server.authorization(&record.client(http, &callback), &record.scopes, (&state, &verifier))?;
         Ok(Offer {
@@ -151,11 +161,12 @@ impl Logins {
         opened.ok_or_else(|| Reason::OtherUser.because("the state is damaged, or that of another User or browser"))
     }
 
-    /// Gets the person's tokens, and keeps them in place of earlier ones.
+    /// Gets the person's tokens, and keeps them in place of earlier ones. `path` is where the response has arrived.
     pub async fn connect(
         &self,
         session: &SessionEntry,
         connecting: &Connecting,
+        path: &str,
         response: ProviderResponse<'_>,
     ) -> Result<(), Refusal> {
         if self.now_unix() > connecting.expires_unix {
@@ -168,7 +179,10 @@ impl Logins {
         let code = code.ok_or_else(|| Reason::Invalid.because("the callback has no code"))?;
         let mut draft = self.draft(session, &connecting.service, Some(&connecting.binding)).await?;
         let (prefix, record) = (draft.prefix.as_str(), &mut draft.record);
-        if fingerprint(&record.server) != connecting.server || !record.server.has_sent(response.issuer) {
+        if fingerprint(&record.server) != connecting.server
+            || path != callback_path(&record.server)
+            || !record.server.has_sent(response.issuer)
+        {
             return Err(
                 Reason::TokenInvalid.because("the response isn't that of the provider which the person was shown")
             );
@@ -180,7 +194,8 @@ impl Logins {
             return Ok(());
         }
         let http = self.0.user_tokens.http().map_err(|cause| Reason::Unavailable.because(cause))?;
-        let (verifier, callback) = (derive("verifier", connecting.secret.as_bytes()), self.callback_uri());
+        let (verifier, callback) =
+            (derive("verifier", connecting.secret.as_bytes()), self.callback_uri(&record.server));
         let grant = Grant::Code { code, verifier: &verifier };
         record.created_unix = self.now_unix();
         let mut issued = record.server.redeem(&record.client(http, &callback), grant).await;

@@ -64,7 +64,7 @@ pub async fn callback(visit: &mut Visit) -> Outcome {
     let [code, issuer, error] = ["code", "iss", "error"].map(|name| visit.parameter(name));
     let error = error.map(|error| format!("the provider says `{}`", &error[..error.floor_char_boundary(64)]));
     let response = ProviderResponse { code: code.as_deref(), issuer: issuer.as_deref(), error };
-    visit.logins.connect(&session, &connecting, response).await?;
+    visit.logins.connect(&session, &connecting, &visit.request.path, response).await?;
     let routes = visit.logins.routes();
     let is_service = |host: &str| routes.route(host).is_some_and(|route| route.is_public);
     if let Some(url) = back.destination(&visit.logins.origin(), is_service) {

@@ -158,7 +158,8 @@ async fn o5_a_connection_is_one_persons_at_one_upstream() {
     for browser in [&bobs, &second] {
         assert_eq!(browser.open(&callback).await.reason(), "OTHER_USER");
     }
-    for forged in [format!("{callback}2"), callback.replace("&iss=", "&x=")] {
+    let of_another = callback.replace("/callback/127.0.0.1?", "/callback/other.test?");
+    for forged in [format!("{callback}2"), callback.replace("&iss=", "&x="), of_another] {
         assert_eq!(anns.open(&forged).await.reason(), "TOKEN_INVALID");
     }
     assert_eq!(anns.open(&format!("{callback}&error=access_denied")).await.reason(), "PROVIDER_REFUSED");

@@ -64,7 +64,7 @@ impl Drive {
     pub fn agree(&self, url: &str, account: &str) -> String {
         let issuer = format!("{}/id", self.server.url());
         assert!(url.starts_with(&format!("{issuer}/authorize?")), "{url}");
-        assert_eq!(parameter(url, "redirect_uri"), format!("{PORTAL}/connect/callback"));
+        assert_eq!(parameter(url, "redirect_uri"), format!("{PORTAL}/connect/callback/127.0.0.1"));
         let grants = &mut self.state().grants;
         grants.push(Grant {
             account: account.to_owned(),
@@ -72,7 +72,7 @@ impl Drive {
             ..Grant::default()
         });
         format!(
-            "{PORTAL}/connect/callback?code=code-{}-0&state={}&iss={issuer}",
+            "{PORTAL}/connect/callback/127.0.0.1?code=code-{}-0&state={}&iss={issuer}",
             grants.len() - 1,
             parameter(url, "state")
         )
