@@ -437,6 +437,371 @@ impl ::prost::Name for ExplainedPart {
         "/octelium.control.v1.ExplainedPart".into()
     }
 }
+/// Callers, their requests, and the decisions that they must get. It is a file for `octeliumctl test` and
+/// `octelium-node test`, and is never stored.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PolicyTest {
+    /// `core/v1`. It may be left out.
+    #[prost(string, tag = "1")]
+    pub api_version: ::prost::alloc::string::String,
+    /// `PolicyTest`.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// What reports call it.
+    #[prost(message, optional, tag = "3")]
+    pub metadata: ::core::option::Option<policy_test::Metadata>,
+    /// What is tested.
+    #[prost(message, optional, tag = "4")]
+    pub spec: ::core::option::Option<policy_test::Spec>,
+}
+/// Nested message and enum types in `PolicyTest`.
+pub mod policy_test {
+    /// What reports call it.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Metadata {
+        /// A name of lower-case letters, digits and hyphens that no other PolicyTest of the run has.
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Metadata {
+        const NAME: &'static str = "Metadata";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.PolicyTest.Metadata".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.PolicyTest.Metadata".into()
+        }
+    }
+    /// What is tested.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Spec {
+        /// One for each caller. At least one.
+        #[prost(message, repeated, tag = "1")]
+        pub tests: ::prost::alloc::vec::Vec<Test>,
+    }
+    impl ::prost::Name for Spec {
+        const NAME: &'static str = "Spec";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.PolicyTest.Spec".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.PolicyTest.Spec".into()
+        }
+    }
+    /// A caller, and what it may and may not do.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Test {
+        /// What reports call it, in at most 200 bytes. Default: the caller.
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        /// Who sends the requests. Required.
+        #[prost(message, optional, tag = "2")]
+        pub caller: ::core::option::Option<Caller>,
+        /// Requests that gates and policies must allow.
+        #[prost(message, repeated, tag = "3")]
+        pub allow: ::prost::alloc::vec::Vec<Request>,
+        /// Requests that gates or policies must deny.
+        #[prost(message, repeated, tag = "4")]
+        pub deny: ::prost::alloc::vec::Vec<Request>,
+    }
+    impl ::prost::Name for Test {
+        const NAME: &'static str = "Test";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.PolicyTest.Test".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.PolicyTest.Test".into()
+        }
+    }
+    /// An existing `user` or `key`, `isAnonymous`, or a User that `groups`, `email`, `type` and `attrs` describe.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Caller {
+        /// Name of a User that exists or is planned. It gets an active Session without Policies of its own.
+        #[prost(string, tag = "1")]
+        pub user: ::prost::alloc::string::String,
+        /// Name of an API key, with its own scopes and Policies.
+        #[prost(string, tag = "2")]
+        pub key: ::prost::alloc::string::String,
+        /// The caller has no credential.
+        #[prost(bool, tag = "3")]
+        pub is_anonymous: bool,
+        /// Names of the described User's Groups, which must exist or be planned. At most 100.
+        #[prost(string, repeated, tag = "4")]
+        pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// The described User's address.
+        #[prost(string, tag = "5")]
+        pub email: ::prost::alloc::string::String,
+        /// Whether the described User is a person or a program. Default: HUMAN.
+        #[prost(
+            enumeration = "super::super::super::api::main::core::v1::user::spec::Type",
+            tag = "6"
+        )]
+        pub r#type: i32,
+        /// The described User's `ctx.user.spec.attrs`.
+        #[prost(message, optional, tag = "7")]
+        pub attrs: ::core::option::Option<::prost_types::Struct>,
+        /// The scopes of a User's Session, such as `service:orders`. Default: no limit.
+        #[prost(string, repeated, tag = "8")]
+        pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// `ctx.claims`, as if the caller had shown another issuer's JWT.
+        #[prost(message, optional, tag = "9")]
+        pub claims: ::core::option::Option<::prost_types::Struct>,
+    }
+    impl ::prost::Name for Caller {
+        const NAME: &'static str = "Caller";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.PolicyTest.Caller".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.PolicyTest.Caller".into()
+        }
+    }
+    /// A request that is never sent. A text stands for `request` alone.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Request {
+        /// A Service's name with an optional path and query, or a URL, after an optional method: `DELETE orders/items/7`.
+        /// Default method: GET, or POST with content, a model or a tool.
+        #[prost(string, tag = "1")]
+        pub request: ::prost::alloc::string::String,
+        /// Its headers by name. At most 100.
+        #[prost(btree_map = "string, string", tag = "2")]
+        pub headers: ::prost::alloc::collections::BTreeMap<
+            ::prost::alloc::string::String,
+            ::prost::alloc::string::String,
+        >,
+        /// Makes it a chat with this model. For more control, give the route's path and `json` instead.
+        #[prost(string, tag = "6")]
+        pub model: ::prost::alloc::string::String,
+        /// Makes it a call of this MCP tool.
+        #[prost(string, tag = "7")]
+        pub tool: ::prost::alloc::string::String,
+        /// What the server says about `tool`, such as `readOnlyHint: true`. No server is asked.
+        #[prost(message, optional, tag = "8")]
+        pub annotations: ::core::option::Option<::prost_types::Struct>,
+        /// What `now()` returns. Default: the present.
+        #[prost(message, optional, tag = "9")]
+        pub time: ::core::option::Option<::prost_types::Timestamp>,
+        /// The IP address that it comes from. Without it, a test whose decision depends on the address fails.
+        #[prost(string, tag = "10")]
+        pub address: ::prost::alloc::string::String,
+        /// Name of the rule that must decide.
+        #[prost(string, tag = "11")]
+        pub rule: ::prost::alloc::string::String,
+        /// Name of the Policy, or of the inline policy, whose rule must decide.
+        #[prost(string, tag = "12")]
+        pub policy: ::prost::alloc::string::String,
+        /// The reason that the decision must have, as in the access record, such as `NO_POLICY_MATCH` or `SCOPE_UNAUTHORIZED`.
+        /// A request that never gets to the rules counts as denied only if this is its error code.
+        #[prost(string, tag = "13")]
+        pub reason: ::prost::alloc::string::String,
+        #[prost(oneof = "request::Content", tags = "3, 4, 5")]
+        pub content: ::core::option::Option<request::Content>,
+    }
+    /// Nested message and enum types in `Request`.
+    pub mod request {
+        #[derive(Clone, PartialEq, ::prost::Oneof)]
+        pub enum Content {
+            /// Its body as text.
+            #[prost(string, tag = "3")]
+            Body(::prost::alloc::string::String),
+            /// Its body as JSON.
+            #[prost(message, tag = "4")]
+            Json(::prost_types::Struct),
+            /// The arguments of `tool`.
+            #[prost(message, tag = "5")]
+            Arguments(::prost_types::Struct),
+        }
+    }
+    impl ::prost::Name for Request {
+        const NAME: &'static str = "Request";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.PolicyTest.Request".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.PolicyTest.Request".into()
+        }
+    }
+}
+impl ::prost::Name for PolicyTest {
+    const NAME: &'static str = "PolicyTest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.PolicyTest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.PolicyTest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TestPoliciesResponse {
+    /// One for each request, in the order of the tests, and `allow` before `deny`.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<PolicyTestResult>,
+    /// About the changes, each after its resource's kind and name.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for TestPoliciesResponse {
+    const NAME: &'static str = "TestPoliciesResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.TestPoliciesResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.TestPoliciesResponse".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PolicyTestResult {
+    #[prost(bool, tag = "1")]
+    pub has_passed: bool,
+    /// Of a failure: what was expected, and what happened.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// Of the first 100 failures, unless the request couldn't be made.
+    #[prost(message, optional, tag = "3")]
+    pub explanation: ::core::option::Option<Explanation>,
+}
+impl ::prost::Name for PolicyTestResult {
+    const NAME: &'static str = "PolicyTestResult";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.PolicyTestResult".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.PolicyTestResult".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplayAccessLogResponse {
+    /// How many requests were replayed, and how many of them the change leaves as they are.
+    #[prost(uint64, tag = "1")]
+    pub requests: u64,
+    #[prost(uint64, tag = "2")]
+    pub unchanged: u64,
+    /// The others, the largest first. At most 100 of each effect; one more without a Service counts the rest.
+    #[prost(message, repeated, tag = "3")]
+    pub impacts: ::prost::alloc::vec::Vec<Impact>,
+    /// When the first and the last of them began.
+    #[prost(message, optional, tag = "4")]
+    pub since: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "5")]
+    pub until: ::core::option::Option<::prost_types::Timestamp>,
+    /// How many nodes had records to give.
+    #[prost(uint64, tag = "6")]
+    pub nodes: u64,
+    /// What is left out, and why.
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for ReplayAccessLogResponse {
+    const NAME: &'static str = "ReplayAccessLogResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ReplayAccessLogResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ReplayAccessLogResponse".into()
+    }
+}
+/// Requests of one User to one Service that a change affects alike.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Impact {
+    #[prost(enumeration = "impact::Effect", tag = "1")]
+    pub effect: i32,
+    /// Names. Without a User, the callers were anonymous or weren't recognized.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub requests: u64,
+    /// With UNKNOWN: what the decision depends on and the records don't tell, such as `headers`.
+    #[prost(string, repeated, tag = "5")]
+    pub unknown: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// One of the requests, by the planned state. Absent where this counts the rest.
+    #[prost(message, optional, tag = "6")]
+    pub example: ::core::option::Option<impact::Example>,
+}
+/// Nested message and enum types in `Impact`.
+pub mod impact {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Example {
+        #[prost(string, tag = "1")]
+        pub decision_id: ::prost::alloc::string::String,
+        /// Its method, host and path, and its model or tool.
+        #[prost(string, tag = "2")]
+        pub request: ::prost::alloc::string::String,
+        /// A sentence about what would decide it.
+        #[prost(string, tag = "3")]
+        pub summary: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Example {
+        const NAME: &'static str = "Example";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.Impact.Example".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.Impact.Example".into()
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Effect {
+        /// It can't be told from the records.
+        Unknown = 0,
+        Denied = 1,
+        Allowed = 2,
+    }
+    impl Effect {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unknown => "UNKNOWN",
+                Self::Denied => "DENIED",
+                Self::Allowed => "ALLOWED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNKNOWN" => Some(Self::Unknown),
+                "DENIED" => Some(Self::Denied),
+                "ALLOWED" => Some(Self::Allowed),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for Impact {
+    const NAME: &'static str = "Impact";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Impact".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Impact".into()
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetLoginPageRequest {}
 impl ::prost::Name for GetLoginPageRequest {
@@ -949,6 +1314,48 @@ impl ::prost::Name for Change {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.Change".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TestPoliciesRequest {
+    /// With at most 10 000 requests together.
+    #[prost(message, repeated, tag = "1")]
+    pub tests: ::prost::alloc::vec::Vec<PolicyTest>,
+    /// As in ApplyRequest.
+    #[prost(message, repeated, tag = "2")]
+    pub changes: ::prost::alloc::vec::Vec<Change>,
+    #[prost(bool, tag = "3")]
+    pub take_over: bool,
+}
+impl ::prost::Name for TestPoliciesRequest {
+    const NAME: &'static str = "TestPoliciesRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.TestPoliciesRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.TestPoliciesRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplayAccessLogRequest {
+    /// As in ApplyRequest.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<Change>,
+    #[prost(bool, tag = "2")]
+    pub take_over: bool,
+    /// As in AccessLogFilter.
+    #[prost(uint64, tag = "3")]
+    pub since_milliseconds: u64,
+}
+impl ::prost::Name for ReplayAccessLogRequest {
+    const NAME: &'static str = "ReplayAccessLogRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ReplayAccessLogRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ReplayAccessLogRequest".into()
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2636,6 +3043,28 @@ pub mod control_service_server {
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Decides the requests of PolicyTests, by the present state or by a planned one. Nothing is changed or sent. Not a read: the caller must
+        /// also be allowed to get all that rules read, and with changes Apply.
+        async fn test_policies(
+            &self,
+            request: tonic::Request<super::TestPoliciesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TestPoliciesResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Decides the recent requests of all nodes again, by the present state and by a planned one. Not a read: the caller must also be allowed
+        /// Apply and ReadAccessLog.
+        async fn replay_access_log(
+            &self,
+            request: tonic::Request<super::ReplayAccessLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReplayAccessLogResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Waits until requests are decided by the state at a log index, on every node that can be reached, or some time has passed.
         async fn wait_for_index(
             &self,
@@ -3010,6 +3439,97 @@ pub mod control_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ApplySvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/TestPolicies" => {
+                    #[allow(non_camel_case_types)]
+                    struct TestPoliciesSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::TestPoliciesRequest>
+                    for TestPoliciesSvc<T> {
+                        type Response = super::TestPoliciesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TestPoliciesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::test_policies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TestPoliciesSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/ReplayAccessLog" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReplayAccessLogSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::ReplayAccessLogRequest>
+                    for ReplayAccessLogSvc<T> {
+                        type Response = super::ReplayAccessLogResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReplayAccessLogRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::replay_access_log(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReplayAccessLogSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -6,6 +6,9 @@ use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind as Type, MessageDescri
 
 use crate::{
     Kind,
+    control::PolicyTest,
+    descriptor,
+    manifest::POLICY_TEST,
     suggest::did_you_mean,
     validate::{not_served, value_not_served},
 };
@@ -16,8 +19,8 @@ static DOCS: &str = include_str!("../generated/docs.txt");
 /// The explanation of a member of a resource, or of a kind as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explanation {
-    /// The kind that it belongs to.
-    pub kind: Kind,
+    /// The name of the kind that it belongs to.
+    pub kind: &'static str,
     /// The path with the kind, e.g. `Service.spec.config.http`.
     pub path: String,
     /// The type, as in [`Member::type`]. A kind is an `object`.
@@ -69,18 +72,21 @@ pub struct EnumValue {
 pub fn explain(path: &str) -> Result<Explanation, String> {
     let mut steps = path.split('.');
     let name = steps.next().unwrap_or_default();
-    let kind: Kind = name.parse().map_err(|()| {
-        let hint = did_you_mean(name, Kind::ALL.iter().map(|kind| kind.name()));
-        format!("there is no kind `{}`{hint}", name.escape_debug())
-    })?;
-    let mut cursor = Cursor::new(kind);
+    let mut cursor = match name.parse::<Kind>() {
+        Ok(kind) => Cursor::new(kind.name(), kind.descriptor()),
+        Err(()) if name == POLICY_TEST => Cursor::new(POLICY_TEST, descriptor::message::<PolicyTest>()),
+        Err(()) => {
+            let hint = did_you_mean(name, Kind::ALL.iter().map(|kind| kind.name()));
+            return Err(format!("there is no kind `{}`{hint}", name.escape_debug()));
+        }
+    };
     steps.try_for_each(|step| cursor.enter(step))?;
     Ok(cursor.explanation())
 }
 
 /// A position on the way along a path.
 struct Cursor {
-    kind: Kind,
+    kind: &'static str,
     path: String,
     /// The current member; `None` at the kind itself.
     field: Option<FieldDescriptor>,
@@ -93,8 +99,8 @@ struct Cursor {
 }
 
 impl Cursor {
-    fn new(kind: Kind) -> Self {
-        let (path, messages) = (kind.name().to_owned(), vec![kind.descriptor()]);
+    fn new(kind: &'static str, descriptor: MessageDescriptor) -> Self {
+        let (path, messages) = (kind.to_owned(), vec![descriptor]);
         Self { kind, path, field: None, messages, has_members: true, unsupported: None }
     }
 
@@ -135,7 +141,7 @@ impl Cursor {
         Explanation {
             kind: self.kind,
             r#type: self.field.as_ref().map_or_else(|| "object".to_owned(), type_of),
-            text: self.field.as_ref().map_or_else(|| text(self.kind.descriptor().full_name()), text_of).to_owned(),
+            text: self.field.as_ref().map_or_else(|| text(self.messages[0].full_name()), text_of).to_owned(),
             one_of: self.field.as_ref().map(alternatives).unwrap_or_default(),
             unsupported: self.unsupported,
             values,

@@ -7,7 +7,7 @@ use std::{collections::HashMap, fmt, sync::Arc};
 
 use prost_reflect::DynamicMessage;
 
-use crate::{Kind, Object, descriptor, text};
+use crate::{Kind, Object, control::PolicyTest, descriptor, text};
 
 mod alias;
 mod custom_resource;
@@ -15,6 +15,7 @@ mod misplaced;
 mod read;
 mod scalar;
 mod source_map;
+mod times;
 mod tree;
 mod unknown_key;
 mod write;
@@ -23,9 +24,12 @@ mod yaml;
 pub use alias::HTTP_MEMBERS;
 pub(crate) use read::FREE_FORM_DEPTH_MAX;
 
+use read::Read;
 use source_map::SourceMap;
 use tree::Trees;
 
+/// The `kind` of a document that is a test, and no resource.
+pub const POLICY_TEST: &str = "PolicyTest";
 /// The most errors that are reported.
 const ERRORS_MAX: usize = 100;
 
@@ -73,11 +77,20 @@ impl fmt::Display for Position {
     }
 }
 
-/// One resource of a text.
+/// The documents of a text.
+#[derive(Debug, Clone, Default)]
+pub struct Documents {
+    /// The resources, in their order.
+    pub resources: Vec<Document>,
+    /// The tests, in their order.
+    pub tests: Vec<Document<PolicyTest>>,
+}
+
+/// One resource or test of a text.
 #[derive(Debug, Clone)]
-pub struct Document {
-    /// The resource.
-    pub object: Object,
+pub struct Document<T = Object> {
+    /// What it says.
+    pub object: T,
     /// Where it begins.
     pub at: Position,
     /// Notes on aliases that were normalised, and on text that may be a mistake.
@@ -85,7 +98,7 @@ pub struct Document {
     source_map: SourceMap,
 }
 
-impl Document {
+impl<T> Document<T> {
     /// The position of what `path` (e.g. `spec.rules[0].condition.match`) names, or of its closest known ancestor.
     pub fn locate(&self, path: &str) -> Position {
         let (line, column) = self.source_map.find(path);
@@ -98,6 +111,14 @@ impl Document {
         match line.and_then(|line| self.source_map.find_line(path, line)) {
             Some((line, column)) => Position { source: self.at.source.clone(), line, column },
             None => self.locate(path),
+        }
+    }
+
+    /// A violation with its position: `file:line:column: path: message`.
+    pub fn located(&self, path: &str, message: &str) -> String {
+        match path {
+            "" => format!("{}: {message}", self.at),
+            path => format!("{}: {path}: {message}", self.locate_violation(path, message)),
         }
     }
 }
@@ -133,12 +154,20 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
+/// The resources among the documents of [`parse_all`].
+///
+/// # Errors
+/// As there.
+pub fn parse(source: &str, text: &str, limits: &Limits) -> Result<Vec<Document>, Vec<Error>> {
+    Ok(parse_all(source, text, limits)?.resources)
+}
+
 /// Reads all documents of `text`. `source` is its name in positions.
 ///
 /// # Errors
 /// Everything that is wrong with any of the documents, in order: syntax, limits, kinds, keys, types, and two documents with the
 /// same kind and name. A syntax error ends the reading.
-pub fn parse(source: &str, text: &str, limits: &Limits) -> Result<Vec<Document>, Vec<Error>> {
+pub fn parse_all(source: &str, text: &str, limits: &Limits) -> Result<Documents, Vec<Error>> {
     let source: Arc<str> = source.into();
     let mut errors = Errors { source: source.clone(), list: Vec::new(), more: false };
     // Checked before the text is parsed.
@@ -147,7 +176,7 @@ pub fn parse(source: &str, text: &str, limits: &Limits) -> Result<Vec<Document>,
         errors.push(tree::Error { at: (0, 0), path: String::new(), message });
         return Err(errors.finish());
     }
-    let mut documents = Vec::new();
+    let mut documents = Documents::default();
     let mut names: HashMap<(Kind, String), Position> = HashMap::new();
     for tree in Trees::new(text, limits) {
         let tree = match tree {
@@ -161,7 +190,11 @@ pub fn parse(source: &str, text: &str, limits: &Limits) -> Result<Vec<Document>,
         tree.errors.into_iter().for_each(|error| errors.push(error));
         let read = match read::document(&tree.root, &source) {
             Ok(None) => continue,
-            Ok(Some(document)) => document,
+            Ok(Some(Read::Resource(document))) => *document,
+            Ok(Some(Read::Test(test))) => {
+                documents.tests.push(*test);
+                continue;
+            }
             Err(found) => {
                 found.into_iter().for_each(|error| errors.push(error));
                 continue;
@@ -179,7 +212,7 @@ pub fn parse(source: &str, text: &str, limits: &Limits) -> Result<Vec<Document>,
             }
         }
         if !broken {
-            documents.push(read);
+            documents.resources.push(read);
         }
     }
     if errors.list.is_empty() {

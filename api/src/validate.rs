@@ -25,6 +25,7 @@ mod login;
 mod mcp;
 pub(crate) mod metadata;
 mod plugins;
+pub mod policy_test;
 mod provider;
 mod references;
 mod retry;

@@ -106,6 +106,69 @@ pub mod control_service_client {
                 .insert(GrpcMethod::new("octelium.control.v1.ControlService", "Apply"));
             self.inner.unary(req, path, codec).await
         }
+        /// Decides the requests of PolicyTests, by the present state or by a planned one. Nothing is changed or sent. Not a read: the caller must
+        /// also be allowed to get all that rules read, and with changes Apply.
+        pub async fn test_policies(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::TestPoliciesRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::TestPoliciesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/TestPolicies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("octelium.control.v1.ControlService", "TestPolicies"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Decides the recent requests of all nodes again, by the present state and by a planned one. Not a read: the caller must also be allowed
+        /// Apply and ReadAccessLog.
+        pub async fn replay_access_log(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ReplayAccessLogRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::ReplayAccessLogResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ReplayAccessLog",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "ReplayAccessLog",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Waits until requests are decided by the state at a log index, on every node that can be reached, or some time has passed.
         pub async fn wait_for_index(
             &mut self,

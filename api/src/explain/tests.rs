@@ -7,7 +7,7 @@ fn explanation(path: &str) -> Explanation {
 #[test]
 fn a_kind_says_what_it_is_for() {
     let kind = explanation("Service");
-    assert_eq!((kind.kind, kind.path.as_str(), kind.r#type.as_str()), (Kind::Service, "Service", "object"));
+    assert_eq!((kind.kind, kind.path.as_str(), kind.r#type.as_str()), ("Service", "Service", "object"));
     assert!(kind.text.starts_with("An upstream that is reached through the gateway"), "{}", kind.text);
     let names: Vec<_> = kind.members.iter().map(|member| member.name.as_str()).collect();
     assert_eq!(names, ["apiVersion", "kind", "metadata", "spec", "status"]);

@@ -7,14 +7,17 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Kind as Type, MapKey, Messa
 use prost_types::{ListValue, Struct, value::Kind as Free};
 
 use super::{
-    Document, ERRORS_MAX, Note, Position, alias, custom_resource, misplaced,
+    Document, ERRORS_MAX, Note, POLICY_TEST, Position, alias, custom_resource, misplaced,
     scalar::{self, Scalar, found, quote, shorten},
     source_map::{Mark, SourceMap},
+    times::{text_duration, timestamp},
     tree::{Content, Entry, Error, Node},
     unknown_key,
 };
 use crate::{
-    API_VERSION, Kind, duration, meta, name,
+    API_VERSION, Kind,
+    control::{PolicyTest, policy_test},
+    descriptor, name,
     suggest::{did_you_mean, nearest},
 };
 
@@ -23,12 +26,19 @@ pub(crate) const FREE_FORM_DEPTH_MAX: usize = 20;
 /// The largest integer up to which a free-form number is exact.
 const EXACT_INTEGER_MAX: i128 = 1 << 53;
 
+pub(super) enum Read {
+    Resource(Box<Document>),
+    Test(Box<Document<PolicyTest>>),
+}
+
 /// Reads one document; `None` if it is empty.
-pub(super) fn document(root: &Node<'_>, source: &Arc<str>) -> Result<Option<Document>, Vec<Error>> {
+pub(super) fn document(root: &Node<'_>, source: &Arc<str>) -> Result<Option<Read>, Vec<Error>> {
     if root.is_null() {
         return Ok(None);
     }
-    let kind = kind(root).map_err(|error| vec![error])?;
+    let Some(kind) = kind(root).map_err(|error| vec![error])? else {
+        return Ok(Some(Read::Test(Box::new(test(root, source)?))));
+    };
     let mut document = object(kind, root, source)?;
     if document.object.name().is_empty() {
         if kind == Kind::ClusterConfig {
@@ -39,7 +49,17 @@ pub(super) fn document(root: &Node<'_>, source: &Arc<str>) -> Result<Option<Docu
             return Err(vec![error(at, "metadata.name", "missing: every resource has a name")]);
         }
     }
-    Ok(Some(document))
+    Ok(Some(Read::Resource(Box::new(document))))
+}
+
+fn test(root: &Node<'_>, source: &Arc<str>) -> Result<Document<PolicyTest>, Vec<Error>> {
+    let mut reader = Reader::new(source, None, false);
+    if let Content::Mapping(entries) = &root.content {
+        reader.envelope(entries);
+    }
+    reader.finish(&descriptor::message::<PolicyTest>(), root, |bytes| {
+        PolicyTest::decode(bytes).map_err(|error| error.to_string())
+    })
 }
 
 /// Reads a resource whose kind is known.
@@ -47,14 +67,7 @@ pub(super) fn object(kind: Kind, root: &Node<'_>, source: &Arc<str>) -> Result<D
     let Content::Mapping(entries) = &root.content else {
         return Err(vec![error(root.at, "", format!("expected a resource, found {}", found(root, true)))]);
     };
-    let mut reader = Reader {
-        source,
-        kind,
-        path: String::new(),
-        errors: Vec::new(),
-        notes: Vec::new(),
-        http_mode: http_mode(entries),
-    };
+    let mut reader = Reader::new(source, Some(kind), http_mode(entries));
     let rewritten;
     let root = if let Some(normalised) = custom_resource::normalise(kind, entries) {
         reader.note(normalised.notes);
@@ -66,26 +79,15 @@ pub(super) fn object(kind: Kind, root: &Node<'_>, source: &Arc<str>) -> Result<D
         reader.envelope(entries);
         root
     };
-    let mut source_map = SourceMap::new(root.at);
-    let message = reader.message(&kind.descriptor(), root, &mut source_map);
-    if !reader.errors.is_empty() {
-        return Err(reader.errors);
-    }
-    // Fails only if it is nested too deeply for a decoder of Protocol Buffers.
-    let object = message
-        .ok_or_else(|| "could not be read".to_owned())
-        .and_then(|message| kind.decode(&message.encode_to_vec()).map_err(|error| error.to_string()))
-        .map_err(|message| vec![error(root.at, "", message)])?;
-    let at = reader.position(root.at);
-    Ok(Document { object, at, notes: reader.notes, source_map })
+    reader.finish(&kind.descriptor(), root, |bytes| kind.decode(bytes).map_err(|error| error.to_string()))
 }
 
 fn error(at: Mark, path: &str, message: impl Into<String>) -> Error {
     Error { at, path: path.to_owned(), message: message.into() }
 }
 
-/// Reads the document's `kind`.
-fn kind(root: &Node<'_>) -> Result<Kind, Error> {
+/// Reads the document's `kind`; `None` for a test.
+fn kind(root: &Node<'_>) -> Result<Option<Kind>, Error> {
     let Content::Mapping(entries) = &root.content else {
         return Err(error(
             root.at,
@@ -104,12 +106,13 @@ fn kind(root: &Node<'_>) -> Result<Kind, Error> {
     };
     let at = value_mark(entry);
     match scalar::scalar(&entry.value) {
-        Some(Scalar::Text(text)) => text.parse().map_err(|()| {
+        Some(Scalar::Text(POLICY_TEST)) => Ok(None),
+        Some(Scalar::Text(text)) => text.parse().map(Some).map_err(|()| {
             let message = match text.strip_suffix("List").and_then(|of| of.parse::<Kind>().ok()) {
                 Some(of) => {
                     format!("this is a list, as `get` shows it; `octeliumctl export {of}` writes what can be applied")
                 }
-                None => format!("unknown kind {}{}", quote(text), did_you_mean(text, names())),
+                None => format!("unknown kind {}{}", quote(text), did_you_mean(text, names().chain([POLICY_TEST]))),
             };
             error(at, "kind", message)
         }),
@@ -141,14 +144,39 @@ fn http_mode(entries: &[Entry<'_>]) -> bool {
 
 struct Reader<'s> {
     source: &'s Arc<str>,
-    kind: Kind,
+    /// `None` for a test.
+    kind: Option<Kind>,
     path: String,
     errors: Vec<Error>,
     notes: Vec<Note>,
     http_mode: bool,
 }
 
-impl Reader<'_> {
+impl<'s> Reader<'s> {
+    fn new(source: &'s Arc<str>, kind: Option<Kind>, http_mode: bool) -> Self {
+        Self { source, kind, path: String::new(), errors: Vec::new(), notes: Vec::new(), http_mode }
+    }
+
+    fn finish<T>(
+        mut self,
+        descriptor: &MessageDescriptor,
+        root: &Node<'_>,
+        decode: impl FnOnce(&[u8]) -> Result<T, String>,
+    ) -> Result<Document<T>, Vec<Error>> {
+        let mut source_map = SourceMap::new(root.at);
+        let message = self.message(descriptor, root, &mut source_map);
+        if !self.errors.is_empty() {
+            return Err(self.errors);
+        }
+        // Fails only if it is nested too deeply for a decoder of Protocol Buffers.
+        let object = message
+            .ok_or_else(|| "could not be read".to_owned())
+            .and_then(|message| decode(&message.encode_to_vec()))
+            .map_err(|message| vec![error(root.at, "", message)])?;
+        let at = self.position(root.at);
+        Ok(Document { object, at, notes: self.notes, source_map })
+    }
+
     fn position(&self, at: Mark) -> Position {
         Position { source: self.source.clone(), line: at.0, column: at.1 }
     }
@@ -186,11 +214,13 @@ impl Reader<'_> {
 
     /// Whether messages must not show the values here.
     fn secret(&self) -> bool {
-        self.kind.has_data() && self.path.starts_with("data")
+        self.kind.is_some_and(|kind| kind.has_data()) && self.path.starts_with("data")
     }
 
     fn envelope(&mut self, entries: &[Entry<'_>]) {
-        for (key, expected) in [("apiVersion", API_VERSION), ("kind", self.kind.name())] {
+        for (key, expected) in
+            [("apiVersion", API_VERSION), ("kind", self.kind.map_or(POLICY_TEST, |kind| kind.name()))]
+        {
             if let Some(entry) = member(entries, key)
                 && let Some(Scalar::Text(text)) = scalar::scalar(&entry.value)
                 && text != expected
@@ -277,7 +307,9 @@ impl Reader<'_> {
         let node = &*entry.value;
         if node.is_null() {
             let empty = match field.kind() {
-                _ if self.path == "metadata.name" && self.kind != Kind::ClusterConfig => ": every resource has a name",
+                _ if self.path == "metadata.name" && self.kind != Some(Kind::ClusterConfig) => {
+                    ": every resource has a name"
+                }
                 _ if field.is_list() => "; write `[]` for an empty list or leave the key out",
                 Type::Message(_) => "; write `{}` for an empty one or leave the key out",
                 _ => "; leave the key out",
@@ -336,7 +368,7 @@ impl Reader<'_> {
         let Type::Message(descriptor) = of else {
             if !self.secret() {
                 self.note(misplaced::in_text(node));
-            } else if self.kind == Kind::Secret {
+            } else if self.kind == Some(Kind::Secret) {
                 self.note(misplaced::invisible(node));
             }
             return match scalar::value(of, node, self.secret()) {
@@ -363,6 +395,10 @@ impl Reader<'_> {
                         None
                     }
                 }
+            }
+            "octelium.control.v1.PolicyTest.Request" if let Some(Scalar::Text(text)) = scalar::scalar(node) => {
+                let request = policy_test::Request { request: text.to_owned(), ..Default::default() };
+                self.transcoded(descriptor, node, &request)
             }
             "google.protobuf.Struct" => {
                 let value = self.free_struct(node, 1)?;
@@ -452,38 +488,4 @@ impl Reader<'_> {
 
 fn is_free_form(field: &FieldDescriptor) -> bool {
     matches!(field.kind(), Type::Message(message) if message.full_name() == "google.protobuf.Struct")
-}
-
-/// A duration that is written as text, like `1m30s`.
-fn text_duration(node: &Node<'_>) -> Result<meta::Duration, String> {
-    let time = match scalar::scalar(node) {
-        Some(Scalar::Text(text)) => duration::parse(text),
-        _ => None,
-    };
-    let expected = "expected a duration like `90s`, `1m30s`, `30d` or `{seconds: 90}`";
-    let time = time.ok_or_else(|| format!("{expected}, found {}", found(node, false)))?;
-    let stored = duration::from_std(time);
-    match duration::to_std(&stored) == Some(time) {
-        true => Ok(stored),
-        false => Err(format!("{} can't be stored exactly; use larger units", found(node, false))),
-    }
-}
-
-/// RFC 3339, from year 1 to 9999.
-fn timestamp(node: &Node<'_>) -> Result<prost_types::Timestamp, String> {
-    const EXPECTED: &str = "expected a time like `2026-01-31T12:00:00Z`";
-    let Some(Scalar::Text(text)) = scalar::scalar(node) else {
-        return Err(format!("{EXPECTED}, found {}", found(node, false)));
-    };
-    let time = chrono::DateTime::parse_from_rfc3339(text).map_err(|_| format!("{EXPECTED}, found {}", quote(text)))?;
-    let timestamp = prost_types::Timestamp {
-        seconds: time.timestamp(),
-        // A leap second is cut to the end of the second before it.
-        nanos: i32::try_from(time.timestamp_subsec_nanos().min(999_999_999)).unwrap_or_default(),
-    };
-    if crate::validate::is_valid_timestamp(&timestamp) {
-        Ok(timestamp)
-    } else {
-        Err(format!("{} is out of range; expected the years 1 to 9999", quote(text)))
-    }
 }

@@ -9,10 +9,10 @@ use crate::{Kind, suggest::did_you_mean, validate};
 const DEPTH_MAX: usize = 3;
 
 /// The end of the error message for `key` in the message at `path`. Empty if there is nothing to suggest.
-pub(super) fn hint(kind: Kind, message: &MessageDescriptor, path: &str, key: &str) -> String {
+pub(super) fn hint(kind: Option<Kind>, message: &MessageDescriptor, path: &str, key: &str) -> String {
     if path == "metadata" && key == "namespace" {
         return match kind {
-            Kind::Service => "; the Namespace is part of a Service's name, like `name: web.prod`".to_owned(),
+            Some(Kind::Service) => "; the Namespace is part of a Service's name, like `name: web.prod`".to_owned(),
             _ => "; only Services belong to a Namespace".to_owned(),
         };
     }

@@ -2,7 +2,10 @@
 
 use std::io;
 
-use octelium_api::explain::{EnumValue, Explanation, Member, explain};
+use octelium_api::{
+    explain::{EnumValue, Explanation, Member, explain},
+    manifest::POLICY_TEST,
+};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -47,8 +50,11 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
 
 fn find(path: &str) -> Result<Explanation, UsageError> {
     let (kind, members) = path.split_once('.').map_or((path, None), |(kind, members)| (kind, Some(members)));
-    let kind = kinds::parse(kind).map_err(|error| UsageError(format!("`{kind}`: {error}")))?;
-    let path = members.map_or_else(|| kind.name().to_owned(), |members| format!("{kind}.{members}"));
+    let kind = match kind.eq_ignore_ascii_case(POLICY_TEST) {
+        true => POLICY_TEST,
+        false => kinds::parse(kind).map_err(|error| UsageError(format!("`{kind}`: {error}")))?.name(),
+    };
+    let path = members.map_or_else(|| kind.to_owned(), |members| format!("{kind}.{members}"));
     explain(&path).map_err(UsageError)
 }
 
@@ -140,7 +146,7 @@ fn wrap(out: &mut String, text: &str, indent: usize, columns: usize) {
 }
 
 fn value(explanation: &Explanation, recursive: bool) -> Value {
-    let mut value = json!({ "kind": explanation.kind.name(), "path": explanation.path, "type": explanation.r#type });
+    let mut value = json!({ "kind": explanation.kind, "path": explanation.path, "type": explanation.r#type });
     let Some(object) = value.as_object_mut() else { return value };
     facts(object, &explanation.text, &explanation.one_of, explanation.unsupported.as_deref());
     if !explanation.values.is_empty() {
