@@ -15,6 +15,7 @@ pub mod router;
 pub mod sessions;
 pub mod subject;
 pub mod supervisor;
+pub mod traffic;
 pub mod usage;
 pub mod view;
 
@@ -43,6 +44,8 @@ pub struct Views {
     pub budgets: budgets::Budgets,
     /// The usage of models that this node hasn't put into the log yet.
     pub usage: Arc<usage::Ledger>,
+    /// The figures of this node's requests.
+    pub traffic: Arc<traffic::Traffic>,
     /// What other nodes say of themselves. Hints: nothing is decided by them.
     pub peers: Arc<membership::Peers>,
     /// The responses that cache plugins have stored on this node.
@@ -58,6 +61,7 @@ impl Views {
             limiter: rate_limiter::Limiter::default(),
             budgets: budgets::Budgets::default(),
             usage: Arc::default(),
+            traffic: Arc::default(),
             peers: Arc::default(),
             cache: Arc::new(cache::Store::new(cache::Store::BYTES_DEFAULT)),
         }

@@ -159,12 +159,17 @@ impl Target {
 }
 
 impl Route {
-    /// The models of the default configuration, and of each that a rule names.
-    pub fn models(&self) -> impl Iterator<Item = &Arc<Models>> {
+    /// The default configuration, and each that a rule names.
+    pub fn configs(&self) -> impl Iterator<Item = &Arc<EffectiveConfig>> {
         let named = self.rules.iter().filter_map(|rule| match &rule.choice {
             Choice::Named(config) => config.as_ref(),
             Choice::Generated(_) => None,
         });
-        self.config.iter().chain(named).filter_map(|config| config.models.as_ref())
+        self.config.iter().chain(named)
+    }
+
+    /// The models of those configurations.
+    pub fn models(&self) -> impl Iterator<Item = &Arc<Models>> {
+        self.configs().filter_map(|config| config.models.as_ref())
     }
 }

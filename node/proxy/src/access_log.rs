@@ -17,6 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use octelium_actors::traffic::Traffic;
 use octelium_api::Reference;
 use octelium_http1::MalformedRequest;
 use octelium_telemetry::{
@@ -32,7 +33,7 @@ use super::{
     respond::Code,
     response_guard::ResponseSummary,
     share::{self, Owner, Rates},
-    telemetry::{self, unix_nanos},
+    telemetry::{self, traffic::Counter, unix_nanos},
 };
 
 /// A worker hands its buffer over at this size, or after [`FLUSH_EVERY`].
@@ -63,6 +64,7 @@ pub struct AccessLog(Rc<Inner>);
 
 struct Inner {
     counts: Arc<Counts>,
+    counter: Counter,
     /// `None`: nobody wants JSON lines.
     sink: Option<Box<dyn Sink>>,
     /// For usual records, and for excess ones.
@@ -97,18 +99,21 @@ impl AccessLog {
     /// worker, and `region` is that of this node.
     pub fn new(
         counts: Arc<Counts>,
+        traffic: Arc<Traffic>,
         sink: Option<Box<dyn Sink>>,
         recorder: Recorder,
         region: Option<Reference>,
     ) -> Self {
         let (buffers, rates, is_cut, warned_at) = Default::default();
-        Self(Rc::new(Inner { counts, sink, buffers, rates, is_cut, warned_at, recorder, region }))
+        let counter = Counter::new(traffic);
+        Self(Rc::new(Inner { counts, counter, sink, buffers, rates, is_cut, warned_at, recorder, region }))
     }
 
     /// Hands over what is buffered.
     pub fn flush(&self) {
         self.0.flush();
         self.0.recorder.flush();
+        self.0.counter.flush();
         self.0.rates.borrow_mut().leak(Instant::now());
     }
 
@@ -125,6 +130,7 @@ impl AccessLog {
     /// Records a request whose head was malformed.
     pub fn refused(&self, id: Id, peer: &Peer, malformed: &MalformedRequest) {
         self.0.counts.ended(Some(malformed.status.as_u16()), Some(Code::RequestMalformed));
+        self.0.counter.malformed();
         let now = Now::read().time;
         let is_excess = self.is_excess(Owner { caller: share::address_key(&peer.ip), service: share::key("") });
         self.write(is_excess, |out| record::refused(out, id, now, peer, malformed));
@@ -151,6 +157,12 @@ impl AccessLog {
                 "an HTTP/2 connection has reached http2StreamsMax, so its further requests wait; raise the setting or use more connections"
             );
         }
+    }
+
+    /// Counts requests for the node's figures.
+    #[inline]
+    pub(super) fn counter(&self) -> &Counter {
+        &self.0.counter
     }
 
     /// Whether the node stops and cuts incomplete responses.

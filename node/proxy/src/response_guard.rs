@@ -15,6 +15,7 @@ use super::{
     grpc::status::Status,
     protocol,
     respond::{Code, Rejection},
+    telemetry::traffic::Stopwatch,
 };
 
 /// What the record of an exchange says of the response.
@@ -41,6 +42,7 @@ pub(crate) struct Guarded {
     log: AccessLog,
     pub(crate) exchange: Exchange,
     pub(crate) summary: ResponseSummary,
+    stopwatch: Stopwatch,
     body: Body,
     deadline: Option<Instant>,
     /// Made when the deadline is first checked.
@@ -59,6 +61,7 @@ impl ResponseGuard {
                 log,
                 exchange: make(),
                 summary: ResponseSummary::default(),
+                stopwatch: Stopwatch::start(),
                 body: Body::empty(),
                 deadline: None,
                 timer: None,
@@ -93,6 +96,7 @@ impl ResponseGuard {
 impl Guarded {
     fn record_head(&mut self, response: &Response) {
         self.summary.status = Some(response.status.as_u16());
+        self.stopwatch.responded();
         let is_logged = self.log.is_on();
         if is_logged {
             self.summary.content_type = response.headers.get("content-type").map(<[u8]>::to_vec);
@@ -154,6 +158,7 @@ impl Drop for Guarded {
         }
         protocol::finish(&mut self.exchange);
         self.log.exchange(&self.exchange, &self.summary);
+        self.log.counter().ended(&mut self.exchange, &self.summary, &self.stopwatch);
     }
 }
 

@@ -5,6 +5,7 @@ mod mcp;
 pub mod metrics;
 mod spans;
 pub mod timeline;
+pub(crate) mod traffic;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -162,7 +162,13 @@ async fn run(
     mut draining: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let recorder = Recorder::new(parts.telemetry.clone());
-    let access_log = AccessLog::new(parts.log.counts(), parts.log.sink(), recorder, parts.region.clone());
+    let access_log = AccessLog::new(
+        parts.log.counts(),
+        parts.views.traffic.clone(),
+        parts.log.sink(),
+        recorder,
+        parts.region.clone(),
+    );
     let in_flight = Rc::new(InFlight::new(parts.views.clone(), parts.view_age.clone()));
     let pool = Pool::new(parts.pool.clone());
     let dialer = Rc::new(Dialer::new(parts.resolve.clone()));
@@ -257,6 +263,7 @@ async fn flush_and_sweep(server: Rc<Server>, index: usize) {
         in_flight.tick(Now::read().unix);
         if now >= gauges_due {
             gauges_due = now + GAUGES_EVERY;
+            server.parts.views.traffic.set_avoided(index, forwarder.endpoints.avoided(now.into_std()));
             if access_log.options().metrics {
                 server.parts.gauges[index].publish(forwarder);
             }

@@ -63,7 +63,7 @@ fn forwarder(sealing: SealingKey) -> Forwarder {
         endpoints: Default::default(),
         kubernetes: Arc::default(),
         connect_timeout: Duration::from_secs(60),
-        access_log: AccessLog::new(Arc::default(), None, Recorder::new(Arc::default()), None),
+        access_log: AccessLog::new(Arc::default(), Arc::default(), None, Recorder::new(Arc::default()), None),
     }
 }
 

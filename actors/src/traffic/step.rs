@@ -1,0 +1,213 @@
+//! The requests of one step of time, by Service and tool. It is bounded by giving up names, never counts.
+//!
+//! Nodes exchange these messages: never change or reuse a tag.
+
+use std::{cmp::Reverse, hash::BuildHasher};
+
+use hashbrown::{DefaultHashBuilder, HashTable, hash_table::Entry};
+use prost::Message;
+
+use super::{Ending, Tally};
+
+/// Stands for the tools whose names aren't kept.
+pub const OTHER: &str = "(other)";
+/// The rows of an open step.
+pub(super) const ROWS_MAX: usize = 512;
+/// Of those, the tools that no server has listed, as a server may answer to any name. Calls that failed get only the first few.
+const UNLISTED_MAX: usize = 128;
+const UNSERVED_MAX: usize = 32;
+const TOOL_BYTES_MAX: usize = 128;
+const CAUSES_MAX: usize = 8;
+/// The size of a step that has ended.
+pub(super) const STEP_BYTES_MAX: usize = 32 << 10;
+/// What of that isn't rows: an encoded [`Tally`] at its longest.
+const REST_BYTES_MAX: usize = 1 << 10;
+
+/// A step as it is kept.
+#[derive(Clone, PartialEq, Message)]
+pub struct Step {
+    /// In no order.
+    #[prost(message, repeated, tag = "1")]
+    pub rows: Vec<Row>,
+    /// The requests of the Services that found no room.
+    #[prost(message, required, tag = "2")]
+    pub rest: Tally,
+    /// Whether a row found no room.
+    #[prost(bool, tag = "3")]
+    pub is_partial: bool,
+}
+
+/// The requests to a Service, or the calls of one of its tools. A call is in both rows.
+#[derive(Clone, PartialEq, Message)]
+pub struct Row {
+    /// Empty for requests that reached none.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// Empty in the Service's own row.
+    #[prost(string, tag = "2")]
+    pub tool: String,
+    /// How they ended.
+    #[prost(message, required, tag = "3")]
+    pub tally: Tally,
+    /// The main causes of refusals and errors.
+    #[prost(message, repeated, tag = "4")]
+    pub causes: Vec<Cause>,
+    /// Whether a caller may have made the tool's name up.
+    #[prost(bool, tag = "5")]
+    pub is_unlisted: bool,
+}
+
+/// Requests that were refused, or failed, for the same reason.
+#[derive(Clone, PartialEq, Message)]
+pub struct Cause {
+    /// An error code or a status.
+    #[prost(string, tag = "1")]
+    pub code: String,
+    /// Otherwise they are refusals.
+    #[prost(bool, tag = "2")]
+    pub is_error: bool,
+    /// How many.
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+}
+
+impl Row {
+    /// An empty row.
+    pub fn new(service: &str, tool: &str) -> Self {
+        Self { service: service.to_owned(), tool: tool.to_owned(), ..Self::default() }
+    }
+
+    /// Whether it is of a tool that no server has listed, and of which no call has succeeded.
+    pub fn may_be_made_up(&self) -> bool {
+        self.is_unlisted && self.tally.requests == self.tally.refused + self.tally.errors
+    }
+
+    /// Counts a cause. If there are too many, the rarest gives way to a more frequent one.
+    pub fn blame(&mut self, cause: &Cause) {
+        let is_same = |known: &&mut Cause| known.code == cause.code && known.is_error == cause.is_error;
+        if let Some(known) = self.causes.iter_mut().find(is_same) {
+            known.requests += cause.requests;
+        } else if self.causes.len() < CAUSES_MAX {
+            self.causes.push(cause.clone());
+        } else if let Some(rarest) = self.causes.iter_mut().min_by_key(|known| known.requests)
+            && rarest.requests < cause.requests
+        {
+            rarest.clone_from(cause);
+        }
+    }
+
+    /// Adds another row to this one.
+    pub fn add(&mut self, other: &Self) {
+        self.tally.add(&other.tally);
+        self.is_unlisted &= other.is_unlisted;
+        other.causes.iter().for_each(|cause| self.blame(cause));
+    }
+}
+
+impl Step {
+    /// Keeps the busiest rows for as long as they `fit`. Names that may be made up displace no others.
+    fn keep(&mut self, mut fit: impl FnMut(&Row) -> bool) {
+        self.rows.sort_unstable_by_key(|row| (row.is_unlisted, Reverse(row.tally.requests)));
+        let kept = self.rows.iter().take_while(|row| fit(row)).count();
+        self.is_partial |= kept < self.rows.len();
+        self.rows.drain(kept..).filter(|row| row.tool.is_empty()).for_each(|row| self.rest.add(&row.tally));
+    }
+}
+
+/// An open step.
+#[derive(Default)]
+pub struct Table {
+    rows: HashTable<Row>,
+    hasher: DefaultHashBuilder,
+    unlisted: usize,
+    rest: Row,
+    is_partial: bool,
+}
+
+impl Table {
+    /// The row of a Service. Those that come first get the room, and busy ones tend to.
+    pub fn service(&mut self, service: &str) -> &mut Row {
+        let has_room = self.rows.len() < ROWS_MAX;
+        match entry(&mut self.rows, &self.hasher, (service, "")) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) if has_room => place.insert(Row::new(service, "")).into_mut(),
+            Entry::Vacant(_) => {
+                self.is_partial = true;
+                &mut self.rest
+            }
+        }
+    }
+
+    /// The row for a call of a tool, if there is room for it.
+    pub fn tool(&mut self, service: &str, tool: &str, is_listed: bool, ending: Ending) -> Option<&mut Row> {
+        let unlisted_max = if ending == Ending::Served { UNLISTED_MAX } else { UNSERVED_MAX };
+        let is_known =
+            || self.rows.find(self.hasher.hash_one((service, tool)), |row| key(row) == (service, tool)).is_some();
+        let is_fit = (1..=TOOL_BYTES_MAX).contains(&tool.len());
+        let tool = if is_fit && (is_listed || self.unlisted < unlisted_max || is_known()) { tool } else { OTHER };
+        let has_room = self.rows.len() < ROWS_MAX;
+        match entry(&mut self.rows, &self.hasher, (service, tool)) {
+            Entry::Occupied(known) => Some(known.into_mut()),
+            Entry::Vacant(place) if has_room => {
+                let is_unlisted = !is_listed && tool != OTHER;
+                self.unlisted += usize::from(is_unlisted);
+                Some(place.insert(Row { is_unlisted, ..Row::new(service, tool) }).into_mut())
+            }
+            Entry::Vacant(_) => {
+                self.is_partial = true;
+                None
+            }
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Adds a shorter step, and keeps the busiest rows of both.
+    pub(super) fn absorb(&mut self, other: &Self) {
+        self.rest.add(&other.rest);
+        self.is_partial |= other.is_partial;
+        for row in &other.rows {
+            entry(&mut self.rows, &self.hasher, key(row)).and_modify(|sum| sum.add(row)).or_insert_with(|| row.clone());
+        }
+        if self.rows.len() > ROWS_MAX {
+            let (mut step, mut room) = (std::mem::take(self).into_step(), 0..ROWS_MAX);
+            step.keep(|_| room.next().is_some());
+            (self.rest.tally, self.is_partial) = (step.rest, step.is_partial);
+            for row in step.rows {
+                let hasher = &self.hasher;
+                self.rows.insert_unique(hasher.hash_one(key(&row)), row, |row| hasher.hash_one(key(row)));
+            }
+        }
+    }
+
+    pub(super) fn to_step(&self) -> Step {
+        Step { rows: self.rows.iter().cloned().collect(), rest: self.rest.tally.clone(), is_partial: self.is_partial }
+    }
+
+    fn into_step(self) -> Step {
+        Step { rows: self.rows.into_iter().collect(), rest: self.rest.tally, is_partial: self.is_partial }
+    }
+
+    /// The encoded [`Step`].
+    pub(super) fn close(self) -> Vec<u8> {
+        let (mut step, mut bytes) = (self.into_step(), REST_BYTES_MAX);
+        step.keep(|row| {
+            bytes += row.encoded_len() + 3; // with its tag and length
+            bytes <= STEP_BYTES_MAX
+        });
+        step.encode_to_vec()
+    }
+}
+
+/// A Service and a tool.
+type Key<'a> = (&'a str, &'a str);
+
+fn key(row: &Row) -> Key<'_> {
+    (&row.service, &row.tool)
+}
+
+fn entry<'a>(rows: &'a mut HashTable<Row>, hasher: &DefaultHashBuilder, wanted: Key<'_>) -> Entry<'a, Row> {
+    rows.entry(hasher.hash_one(wanted), |row| key(row) == wanted, |row| hasher.hash_one(key(row)))
+}

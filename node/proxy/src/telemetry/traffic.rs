@@ -1,0 +1,229 @@
+//! Counts a worker's requests for the node's [`Traffic`]. A request only appends a sample to a buffer. Names are looked up, and a
+//! lock is taken, when that is handed over.
+
+use std::{cell::RefCell, sync::Arc};
+
+use octelium_actors::{
+    router::Route,
+    traffic::{Cause, Ending, Latency, Table, Traffic},
+};
+use octelium_api::name::API_SERVICE;
+use octelium_http1::clock;
+use octelium_mcp::Method;
+use octelium_telemetry::truncate;
+use tokio::time::Instant;
+
+use crate::{Now, exchange::Exchange, grpc, mcp, respond::Code, response_guard::ResponseSummary};
+
+/// A full buffer is handed over before its time.
+const SAMPLES_MAX: usize = 1024;
+
+/// Times an exchange by the readings that the worker makes anyway, about one in each round.
+pub(crate) struct Stopwatch {
+    started: Instant,
+    /// Until the response's head. What follows depends on the caller, and may be a stream.
+    waited: Option<Latency>,
+}
+
+impl Stopwatch {
+    #[inline]
+    pub fn start() -> Self {
+        Self { started: clock::now(), waited: None }
+    }
+
+    #[inline]
+    pub fn responded(&mut self) {
+        self.waited = Some(self.elapsed());
+    }
+
+    #[inline]
+    fn elapsed(&self) -> Latency {
+        clock::now().saturating_duration_since(self.started).into()
+    }
+}
+
+/// How a request ended, and why.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Served,
+    /// With the index of the code.
+    Rejected(Ending, u16),
+    Status(Ending, u16),
+    GrpcError(u16),
+}
+
+impl Verdict {
+    #[inline]
+    fn of(exchange: &Exchange, response: &ResponseSummary) -> Self {
+        if let Some(rejection) = &exchange.outcome.rejection {
+            return Self::Rejected(ending_of(rejection.code), rejection.code as u16);
+        }
+        match (response.status, &response.grpc_status) {
+            (_, Some(status)) if grpc::status::is_server_error(status.code) => Self::GrpcError(status.code as u16),
+            (Some(status @ 500..), _) => Self::Status(Ending::Error, status),
+            // The cache's responses are the upstream's.
+            (Some(status @ 400..), _) if exchange.outcome.is_from_plugin && !exchange.outcome.effects.has_cache => {
+                Self::Status(Ending::Refused, status)
+            }
+            _ => Self::Served,
+        }
+    }
+
+    fn ending(self) -> Ending {
+        match self {
+            Self::Served => Ending::Served,
+            Self::Rejected(ending, _) | Self::Status(ending, _) => ending,
+            Self::GrpcError(_) => Ending::Error,
+        }
+    }
+
+    fn code(self) -> Option<String> {
+        match self {
+            Self::Served | Self::Rejected(Ending::Served, _) => None,
+            Self::Rejected(_, index) => Code::ALL.get(usize::from(index)).map(|code| code.text().to_owned()),
+            Self::Status(_, status) => Some(format!("HTTP {status}")),
+            Self::GrpcError(code) => Some(format!("gRPC {}", grpc::status::name(code.into()))),
+        }
+    }
+}
+
+fn ending_of(code: Code) -> Ending {
+    match code {
+        // A provider's 400, like that of any upstream.
+        Code::UpstreamRefused => Ending::Served,
+        Code::UpstreamRateLimited => Ending::Error,
+        Code::GuardBlocked | Code::ServiceDisabled => Ending::Refused,
+        _ if code.status().is_server_error() => Ending::Error,
+        _ => Ending::Refused,
+    }
+}
+
+struct Sample {
+    route: Option<Arc<Route>>,
+    verdict: Verdict,
+    latency: Option<Latency>,
+}
+
+impl Sample {
+    #[inline]
+    fn group(&self) -> (usize, Verdict) {
+        (self.route.as_ref().map_or(0, |route| Arc::as_ptr(route).addr()), self.verdict)
+    }
+}
+
+struct ToolCall {
+    route: Arc<Route>,
+    name: Box<str>,
+    is_listed: bool,
+    ending: Ending,
+    latency: Latency,
+}
+
+/// One worker's samples.
+pub(crate) struct Counter {
+    traffic: Arc<Traffic>,
+    samples: RefCell<Vec<Sample>>,
+    /// Each of these has a sample too.
+    calls: RefCell<Vec<ToolCall>>,
+}
+
+impl Counter {
+    pub fn new(traffic: Arc<Traffic>) -> Self {
+        Self { traffic, samples: RefCell::default(), calls: RefCell::default() }
+    }
+
+    /// Counts an exchange, after its record was written: this takes its route.
+    #[inline]
+    pub fn ended(&self, exchange: &mut Exchange, response: &ResponseSummary, stopwatch: &Stopwatch) {
+        let (verdict, route) = (Verdict::of(exchange, response), exchange.request.route.take());
+        match (&route, exchange.request.protocol.mcp()) {
+            // The gateway's own pages.
+            (None, _) if exchange.outcome.rejection.is_none() => return,
+            (Some(route), Some(call)) => self.called(route, call, (verdict.ending(), response.is_complete), stopwatch),
+            _ => {}
+        }
+        self.push(Sample { route, verdict, latency: stopwatch.waited });
+    }
+
+    /// Counts a request whose head couldn't be read.
+    pub fn malformed(&self) {
+        let verdict = Verdict::Rejected(Ending::Refused, Code::RequestMalformed as u16);
+        self.push(Sample { route: None, verdict, latency: None });
+    }
+
+    #[inline(never)]
+    fn called(
+        &self,
+        route: &Arc<Route>,
+        call: &mcp::Call,
+        (ending, is_complete): (Ending, bool),
+        stopwatch: &Stopwatch,
+    ) {
+        let Some(message) = call.message.get().filter(|message| message.method == Method::CallTool) else { return };
+        let report = call.report.borrow();
+        let ending = match ending {
+            Ending::Served if report.is_tool_error || report.error_code.is_some() => Ending::Error,
+            ending => ending,
+        };
+        let is_listed = call.target.borrow().as_ref().is_some_and(|target| target.is_listed());
+        // If the caller has left or a plugin has answered, no server has confirmed the name.
+        let is_unconfirmed = ending == Ending::Served && !is_listed && !(is_complete && report.sent.is_some());
+        let name = if is_unconfirmed { Box::default() } else { truncate(&message.name()).into() };
+        // A tool's result may come long after the head.
+        let latency = stopwatch.elapsed();
+        self.calls.borrow_mut().push(ToolCall { route: route.clone(), name, is_listed, ending, latency });
+    }
+
+    #[inline]
+    fn push(&self, sample: Sample) {
+        let mut samples = self.samples.borrow_mut();
+        samples.push(sample);
+        if samples.len() >= SAMPLES_MAX {
+            drop(samples);
+            self.flush();
+        }
+    }
+
+    /// Hands over what is buffered.
+    pub fn flush(&self) {
+        let (mut samples, mut calls) = (self.samples.borrow_mut(), self.calls.borrow_mut());
+        if samples.is_empty() {
+            return;
+        }
+        samples.sort_unstable_by_key(Sample::group);
+        self.traffic.add(Now::read().unix.unsigned_abs(), |table| {
+            samples.chunk_by(|one, other| one.group() == other.group()).for_each(|alike| add(table, alike));
+            calls.iter().for_each(|call| add_call(table, call));
+        });
+        samples.clear();
+        calls.clear();
+    }
+}
+
+/// Adds samples with the same route and verdict.
+fn add(table: &mut Table, alike: &[Sample]) {
+    let Some(Sample { route, verdict, .. }) = alike.first() else { return };
+    let (service, ending) = (route.as_ref().map_or("", |route| &route.reference.name), verdict.ending());
+    // Whoever watches would mostly see their own calls.
+    if service == API_SERVICE && ending != Ending::Refused {
+        return;
+    }
+    let (row, requests) = (table.service(service), alike.len() as u64);
+    row.tally.count(ending, requests);
+    if let Some(code) = verdict.code() {
+        row.blame(&Cause { code, is_error: ending == Ending::Error, requests });
+    }
+    if ending != Ending::Refused {
+        alike.iter().filter_map(|sample| sample.latency).for_each(|latency| row.tally.time(latency));
+    }
+}
+
+fn add_call(table: &mut Table, call: &ToolCall) {
+    let Some(row) = table.tool(&call.route.reference.name, &call.name, call.is_listed, call.ending) else {
+        return;
+    };
+    row.tally.count(call.ending, 1);
+    if call.ending != Ending::Refused {
+        row.tally.time(call.latency);
+    }
+}
