@@ -2042,6 +2042,9 @@ pub struct ListRateLimitsRequest {
     /// So many at most, up to 1 000; 0: 100.
     #[prost(uint32, tag = "2")]
     pub limit: u32,
+    /// Only budgets, as the log has them. No node is asked, so the last second may be missing.
+    #[prost(bool, tag = "3")]
+    pub only_budgets: bool,
 }
 impl ::prost::Name for ListRateLimitsRequest {
     const NAME: &'static str = "ListRateLimitsRequest";
@@ -2226,6 +2229,12 @@ pub struct SummarizeUsageRequest {
     pub key: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub model: ::prost::alloc::string::String,
+    /// Keeps only so many combinations of names, the costliest, and adds up the rest as `(other)`. Days stay apart. 0: all.
+    #[prost(uint32, tag = "9")]
+    pub top: u32,
+    /// Doesn't ask the nodes for what they haven't recorded yet.
+    #[prost(bool, tag = "10")]
+    pub skip_latest: bool,
 }
 impl ::prost::Name for SummarizeUsageRequest {
     const NAME: &'static str = "SummarizeUsageRequest";
@@ -2420,7 +2429,7 @@ impl ::prost::Name for ToolPreview {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTargetsRequest {
-    /// The name of a Service.
+    /// The name of a Service; empty: all that serve models.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
 }
@@ -2479,6 +2488,8 @@ pub struct TargetState {
     /// The cause of the last failure.
     #[prost(string, tag = "9")]
     pub last_failure: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub service: ::prost::alloc::string::String,
 }
 impl ::prost::Name for TargetState {
     const NAME: &'static str = "TargetState";
@@ -2488,6 +2499,276 @@ impl ::prost::Name for TargetState {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.TargetState".into()
+    }
+}
+/// Allowed calls of the control API and the gateway's own pages aren't counted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetTrafficRequest {
+    /// How far to look back, at most 86 400. It chooses the step: 5 seconds up to 300, a minute up to 3 600, otherwise 15 minutes.
+    /// 0: 300 during the first 15 minutes of the node that answers, then 3 600.
+    #[prost(uint32, tag = "1")]
+    pub since_seconds: u32,
+    /// Names of at most 200 Services to count; empty: all requests, those for unknown hosts included.
+    #[prost(string, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for GetTrafficRequest {
+    const NAME: &'static str = "GetTrafficRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.GetTrafficRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.GetTrafficRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetTrafficResponse {
+    /// When the first step began, and the length of each. The last step is still running.
+    #[prost(message, optional, tag = "1")]
+    pub started_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(uint32, tag = "2")]
+    pub step_seconds: u32,
+    /// The oldest first, without gaps.
+    #[prost(message, repeated, tag = "3")]
+    pub steps: ::prost::alloc::vec::Vec<Figures>,
+    #[prost(message, optional, tag = "4")]
+    pub total: ::core::option::Option<Figures>,
+    /// Those with requests, the busiest first, at most 200 of each.
+    #[prost(message, repeated, tag = "5")]
+    pub services: ::prost::alloc::vec::Vec<ServiceFigures>,
+    #[prost(message, repeated, tag = "6")]
+    pub tools: ::prost::alloc::vec::Vec<ToolFigures>,
+    #[prost(message, repeated, tag = "7")]
+    pub causes: ::prost::alloc::vec::Vec<Cause>,
+    /// A node had no room for some quiet Services or tools, whose figures are too low. Those of all requests are complete.
+    #[prost(bool, tag = "8")]
+    pub is_partial: bool,
+    /// How many nodes answered, and the IDs of those that didn't or are too old to count.
+    #[prost(uint32, tag = "9")]
+    pub nodes: u32,
+    #[prost(string, repeated, tag = "10")]
+    pub missing_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long the oldest of those nodes has been counting. A restart loses a node's figures.
+    #[prost(uint64, tag = "11")]
+    pub counted_seconds: u64,
+    /// How much of the last step has passed.
+    #[prost(uint32, tag = "12")]
+    pub last_step_milliseconds: u32,
+    /// A sentence for each export of telemetry that fails, or has just dropped something.
+    #[prost(string, repeated, tag = "13")]
+    pub failing_exports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for GetTrafficResponse {
+    const NAME: &'static str = "GetTrafficResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.GetTrafficResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.GetTrafficResponse".into()
+    }
+}
+/// Requests count when they end.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Figures {
+    #[prost(uint64, tag = "1")]
+    pub requests: u64,
+    /// The gateway turned the caller away: by authentication, a policy, a limit, a guard or a plugin.
+    #[prost(uint64, tag = "2")]
+    pub refused: u64,
+    /// The gateway or the upstream failed. Of a tool also: its result is an error.
+    #[prost(uint64, tag = "3")]
+    pub errors: u64,
+    /// Estimated percentiles of the time until the response began, without refusals; 0 if there are none.
+    #[prost(uint64, tag = "4")]
+    pub p50_microseconds: u64,
+    #[prost(uint64, tag = "5")]
+    pub p95_microseconds: u64,
+    #[prost(uint64, tag = "6")]
+    pub p99_microseconds: u64,
+}
+impl ::prost::Name for Figures {
+    const NAME: &'static str = "Figures";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Figures".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Figures".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceFigures {
+    /// Empty for requests that reached no Service.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub total: ::core::option::Option<Figures>,
+    /// The requests of each step.
+    #[prost(uint64, repeated, tag = "3")]
+    pub requests: ::prost::alloc::vec::Vec<u64>,
+}
+impl ::prost::Name for ServiceFigures {
+    const NAME: &'static str = "ServiceFigures";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ServiceFigures".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ServiceFigures".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ToolFigures {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// As callers see it, or `(other)` for names that no server has listed or answered to.
+    #[prost(string, tag = "2")]
+    pub tool: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub total: ::core::option::Option<Figures>,
+}
+impl ::prost::Name for ToolFigures {
+    const NAME: &'static str = "ToolFigures";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ToolFigures".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ToolFigures".into()
+    }
+}
+/// Why requests to a Service were refused or failed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Cause {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// An error code of the gateway, or `HTTP 503`, `gRPC UNAVAILABLE` and the like for the response of an upstream or a plugin.
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+    /// Whether they are errors. Otherwise they are refusals.
+    #[prost(bool, tag = "4")]
+    pub is_error: bool,
+}
+impl ::prost::Name for Cause {
+    const NAME: &'static str = "Cause";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Cause".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Cause".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListServiceHealthRequest {
+    /// Names of at most 200 Services; empty: those that are degraded or failing, at most 200.
+    #[prost(string, repeated, tag = "1")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for ListServiceHealthRequest {
+    const NAME: &'static str = "ListServiceHealthRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListServiceHealthRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListServiceHealthRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListServiceHealthResponse {
+    /// In the order of the request, or the worst first.
+    #[prost(message, repeated, tag = "1")]
+    pub services: ::prost::alloc::vec::Vec<ServiceHealth>,
+    /// As in GetTrafficResponse.
+    #[prost(string, repeated, tag = "2")]
+    pub missing_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for ListServiceHealthResponse {
+    const NAME: &'static str = "ListServiceHealthResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListServiceHealthResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListServiceHealthResponse".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceHealth {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(enumeration = "service_health::State", tag = "2")]
+    pub state: i32,
+    /// What is wrong, a short sentence each.
+    #[prost(string, repeated, tag = "3")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Its requests that weren't refused, and the errors among them.
+    #[prost(uint64, tag = "4")]
+    pub requests: u64,
+    #[prost(uint64, tag = "5")]
+    pub errors: u64,
+}
+/// Nested message and enum types in `ServiceHealth`.
+pub mod service_health {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// It had no request that wasn't refused.
+        Idle = 0,
+        Healthy = 1,
+        /// At least 5 % of its requests failed, or an endpoint or a model's target is left out.
+        Degraded = 2,
+        /// At least 5 % failed, and all of the latest ones.
+        Failing = 3,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Idle => "IDLE",
+                Self::Healthy => "HEALTHY",
+                Self::Degraded => "DEGRADED",
+                Self::Failing => "FAILING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "IDLE" => Some(Self::Idle),
+                "HEALTHY" => Some(Self::Healthy),
+                "DEGRADED" => Some(Self::Degraded),
+                "FAILING" => Some(Self::Failing),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for ServiceHealth {
+    const NAME: &'static str = "ServiceHealth";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ServiceHealth".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ServiceHealth".into()
     }
 }
 /// Selects the responses that match `path`, `tag` and `key`; an empty one matches all. Each has at most 1024 bytes.
@@ -3235,6 +3516,26 @@ pub mod control_service_server {
             request: tonic::Request<super::ListTargetsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListTargetsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Requests, refusals, errors and latency of all nodes over the last 24 hours at most. It needs no access log, and names no callers.
+        async fn get_traffic(
+            &self,
+            request: tonic::Request<super::GetTrafficRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetTrafficResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// How Services and their upstreams are doing, by the requests of the last five minutes on all nodes.
+        async fn list_service_health(
+            &self,
+            request: tonic::Request<super::ListServiceHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListServiceHealthResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -4351,6 +4652,97 @@ pub mod control_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListTargetsSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/GetTraffic" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetTrafficSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::GetTrafficRequest>
+                    for GetTrafficSvc<T> {
+                        type Response = super::GetTrafficResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetTrafficRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::get_traffic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetTrafficSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/ListServiceHealth" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListServiceHealthSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::ListServiceHealthRequest>
+                    for ListServiceHealthSvc<T> {
+                        type Response = super::ListServiceHealthResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListServiceHealthRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::list_service_health(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListServiceHealthSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

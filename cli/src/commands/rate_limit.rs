@@ -77,7 +77,8 @@ impl CounterFilter {
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Get { filter, limit, out } => {
-            let request = ListRateLimitsRequest { selector: Some(filter.selector()), limit: *limit };
+            let request =
+                ListRateLimitsRequest { selector: Some(filter.selector()), limit: *limit, only_budgets: false };
             let found = cluster.control(async |control| control.list_rate_limits(request.clone()).await).await?;
             if let Some(format) = out {
                 return Ok(output::result(&output::document(&document(&found), *format)?)?);

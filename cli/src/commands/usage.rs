@@ -60,6 +60,9 @@ struct Get {
     /// Only requests for this model
     #[arg(long, value_name = "NAME")]
     model: Option<String>,
+    /// Only the N costliest, and the rest as `(other)`
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    top: Option<u32>,
     /// Print the result in this format
     #[arg(short, long, visible_alias = "output", value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
     out: Format,
@@ -84,7 +87,8 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     let [since, until, service, user, group, key, model] =
         [&get.since, &get.until, &get.service, &get.user, &get.group, &get.key, &get.model]
             .map(|text| text.clone().unwrap_or_default());
-    let request = SummarizeUsageRequest { by: get.by.clone(), since, until, service, user, group, key, model };
+    let (by, top) = (get.by.clone(), get.top.unwrap_or_default());
+    let request = SummarizeUsageRequest { by, since, until, service, user, group, key, model, top, skip_latest: false };
     let found = cluster.control(async |control| control.summarize_usage(request.clone()).await).await?;
     for warning in &found.warnings {
         output::warning(warning);

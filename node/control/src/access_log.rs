@@ -28,7 +28,7 @@ const POSITIONS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 256;
 const WINDOW_MILLISECONDS: u64 = 60_000;
 /// A node that didn't answer isn't asked for this long, or every page would wait for it.
-const SKIP_SILENT: Duration = Duration::from_secs(10);
+pub(crate) const SKIP_SILENT: Duration = Duration::from_secs(10);
 const NO_RECORDS: &str = "a node keeps no recent records: with `accessLog: off`, set `recentRecordsBytesMax`";
 
 /// The nodes that didn't answer, and when.

@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     Inner, access_log, apply, backup, cache, certificates, grpc::actor, lock, login::Logins, models, nodes,
-    rate_limits, rejection::Rejection, serve::serve, tools, usage, user_tokens, wait,
+    rate_limits, rejection::Rejection, serve::serve, tools, traffic, usage, user_tokens, wait,
 };
 
 const SERVICE: &str = "octelium.control.v1.ControlService";
@@ -158,6 +158,22 @@ serve!(impl ControlService for ControlApi {
     ) -> Result<Response<api::ListTargetsResponse>, Status> {
         actor(&request, SERVICE, "ListTargets")?;
         Ok(Response::new(models::targets(&self.0, request.get_ref()).await?))
+    }
+
+    async fn get_traffic(
+        &self,
+        request: Request<api::GetTrafficRequest>,
+    ) -> Result<Response<api::GetTrafficResponse>, Status> {
+        actor(&request, SERVICE, "GetTraffic")?;
+        Ok(Response::new(traffic::get(&self.0, request.get_ref()).await?))
+    }
+
+    async fn list_service_health(
+        &self,
+        request: Request<api::ListServiceHealthRequest>,
+    ) -> Result<Response<api::ListServiceHealthResponse>, Status> {
+        actor(&request, SERVICE, "ListServiceHealth")?;
+        Ok(Response::new(traffic::health::list(&self.0, request.get_ref()).await?))
     }
 
     async fn preview_tools(

@@ -43,6 +43,7 @@ mod serve;
 mod store;
 pub mod sweep;
 mod tools;
+mod traffic;
 mod upgrade;
 mod upstreams;
 mod usage;
@@ -176,8 +177,10 @@ impl Control {
         replica.inspected_by({
             let for_workers = for_workers.clone();
             let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
+            let node = replica.node_id();
             move |question| {
                 access_log::answer(recent.get().map(Box::as_ref), question, (clock.wall)())
+                    .or_else(|| traffic::answer(&views, node, recent.get().map(Box::as_ref), question))
                     .or_else(|| cache::answer(&views, question))
                     .or_else(|| models::answer(&views, question))
                     .or_else(|| for_workers.get()?(question))

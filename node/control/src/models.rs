@@ -1,7 +1,7 @@
 //! Shows the prices of models, and how their targets are doing on all nodes.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -25,7 +25,7 @@ use crate::{Inner, list, rejection::Rejection};
 
 /// The most rows of a list, so that it fits into a message between nodes.
 const ROWS_MAX: usize = 5_000;
-/// Begins a question for targets; the uid of a Service follows. It is as long as the id of a rate limit's counter, so that
+/// Begins a question for targets; the uid of a Service follows, or nothing for all. It is as long as the id of a rate limit's counter, so that
 /// the two kinds of question can't be confused.
 const QUESTION: &[u8; 16] = b"targets of model";
 
@@ -120,12 +120,12 @@ fn row(model: &str, provider: &str, price: Option<(&Price, Source)>, config: Opt
     }
 }
 
-/// Answers another node's question for targets; `None` if it is another question.
-pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
-    let route = route_of(views, question.strip_prefix(QUESTION)?);
-    let targets = route.iter().flat_map(|route| targets_of(route)).map(|(model, target)| {
+/// The targets of a Service, as this node sees them.
+pub(crate) fn states_of(route: &Route) -> impl Iterator<Item = TargetState> {
+    targets_of(route).map(|(model, target)| {
         let (health, cooling) = (&target.health, target.health.cooling());
         TargetState {
+            service: route.reference.name.clone(),
             name: model.name.to_string(),
             config: target.config.name.to_string(),
             model: target.model_for(&model.name).to_owned(),
@@ -136,26 +136,40 @@ pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
             cooling_milliseconds: cooling.unwrap_or_default().as_millis() as u64,
             last_failure: health.last_failure.load().as_deref().map_or("", |cause| cause.name()).to_owned(),
         }
-    });
-    Some(ListTargetsResponse { targets: targets.collect(), nodes: 1, silent_nodes: 0 }.encode_to_vec())
+    })
 }
 
-/// The targets of a Service, summed over the nodes that answer.
+/// Answers another node's question for targets; `None` if it is another question.
+pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
+    let uid = question.strip_prefix(QUESTION)?;
+    let routes = views.routes.load_full();
+    let asked =
+        routes.hosts.values().filter(|route| route.llm.is_some() && (uid.is_empty() || route.uid.as_bytes() == uid));
+    let by_name: BTreeMap<_, _> = asked.map(|route| (&route.reference.name, route)).collect();
+    let targets = by_name.values().flat_map(|route| states_of(route)).take(ROWS_MAX).collect();
+    Some(ListTargetsResponse { targets, nodes: 1, silent_nodes: 0 }.encode_to_vec())
+}
+
+/// The targets of a Service, or of all, summed over the nodes that answer.
 ///
 /// # Errors
 /// If there is no such Service, or it serves no models.
 pub(crate) async fn targets(inner: &Inner, request: &ListTargetsRequest) -> Result<ListTargetsResponse, Rejection> {
-    let (route, mut silent) = (find(inner, &request.service)?, BTreeSet::new());
-    let answers = inner.store.replica.inspect(&[QUESTION, route.uid.as_bytes()].concat(), &mut silent).await;
+    let route = (!request.service.is_empty()).then(|| find(inner, &request.service)).transpose()?;
+    let (uid, mut silent) = (route.as_ref().map_or("", |route| &route.uid), BTreeSet::new());
+    let answers = inner.store.replica.inspect(&[QUESTION, uid.as_bytes()].concat(), &mut silent).await;
     let mut all = ListTargetsResponse { silent_nodes: silent.len() as u64, ..ListTargetsResponse::default() };
+    // Older nodes name no Service.
+    let is_same = |one: &TargetState, other: &TargetState| {
+        (route.is_some() || one.service == other.service)
+            && (&one.name, &one.config, &one.model) == (&other.name, &other.config, &other.model)
+    };
     for node in answers.into_iter().filter_map(|answer| ListTargetsResponse::decode(answer).ok()) {
         all.nodes += node.nodes;
         for (index, target) in node.targets.into_iter().enumerate() {
             // A node that lags behind a change has other targets.
             match all.targets.get_mut(index) {
-                Some(sum) if (&sum.name, &sum.config, &sum.model) == (&target.name, &target.config, &target.model) => {
-                    add(sum, target)
-                }
+                Some(sum) if is_same(sum, &target) => add(sum, target),
                 _ => all.targets.push(target),
             }
         }

@@ -82,11 +82,14 @@ pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Resu
         some if some <= LIST_MAX => some,
         some => return Err(Rejection::at("limit", format!("{some} is more than {LIST_MAX}"))),
     };
-    flush_budgets(inner).await;
+    if !request.only_budgets {
+        flush_budgets(inner).await;
+    }
     let (state, now) = (inner.store.replica.state(), inner.store.replica.about_log_time());
     let selector = Selector::of(&state, request.selector.as_ref())?;
+    let of_requests = state.grants().counters().take_while(|_| !request.only_budgets);
     let mut counters: Vec<(CounterDigest, RateLimit)> =
-        state.grants().counters().map(|(id, counter)| (*id, shown(id, counter, now))).collect();
+        of_requests.map(|(id, counter)| (*id, shown(id, counter, now))).collect();
     counters.extend(state.budgets().iter().map(|(id, account)| (*id, shown_budget(id, account, now))));
     counters.retain(|(_, shown)| shown.used > 0 || shown.held > 0);
     counters.sort_by(|(_, a), (_, b)| fullness(b).total_cmp(&fullness(a)).then_with(|| b.used.cmp(&a.used)));

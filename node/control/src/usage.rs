@@ -1,7 +1,8 @@
 //! Reports what requests to models have used, after all nodes have put their latest sums into the log.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    cmp::Reverse,
+    collections::{BTreeSet, HashMap, HashSet},
     time::Duration,
 };
 
@@ -64,7 +65,7 @@ pub(crate) async fn flush(inner: &Inner) -> Vec<String> {
 /// If a column or a day is unknown, or there are too many rows.
 pub(crate) async fn get(inner: &Inner, request: SummarizeUsageRequest) -> Result<SummarizeUsageResponse, Rejection> {
     let query = Query::new(request)?;
-    let warnings = flush(inner).await;
+    let warnings = if query.request.skip_latest { Vec::new() } else { flush(inner).await };
     let state = inner.store.state();
     let summing = tokio::task::spawn_blocking(move || query.run(state.usage(), warnings));
     summing.await.map_err(|_| Rejection::new(Code::Unavailable, "the node stops"))?
@@ -101,26 +102,36 @@ impl Query {
     }
 
     fn run(&self, usage: &usage::Usage, mut warnings: Vec<String>) -> Result<SummarizeUsageResponse, Rejection> {
-        let SummarizeUsageRequest { by, group: only, .. } = &self.request;
-        let is_by_group = by.iter().any(|column| column == "group");
-        let (mut total, mut rows) = (Sums::default(), BTreeMap::<Vec<String>, Sums>::new());
+        let SummarizeUsageRequest { by, group: only, top, .. } = &self.request;
+        let [is_by_day, is_by_group] = ["day", "group"].map(|name| by.iter().any(|column| column == name));
+        let (mut total, mut rows) = (Sums::default(), Rows::new());
         let of_days = usage.since(self.since).take_while(|(labels, _)| labels.day <= self.until);
         for (labels, sums) in of_days.filter(|(labels, _)| self.selects(labels)) {
             total.add(sums);
-            let mut groups: BTreeSet<&str> = labels.groups.iter().map(String::as_str).collect();
-            groups.retain(|group| is_by_group && (only.is_empty() || group == only));
+            let is_wanted = |group: &&str| is_by_group && (only.is_empty() || group == only);
+            let mut groups: BTreeSet<&str> = labels.groups.iter().map(String::as_str).filter(is_wanted).collect();
             if groups.is_empty() {
                 groups.insert("");
             }
             for group in groups {
-                rows.entry(by.iter().map(|column| cell(column, labels, group)).collect()).or_default().add(sums);
+                let names = std::array::from_fn(|at| by.get(at).map_or("", |column| cell(column, labels, group)));
+                rows.entry((names, if is_by_day { labels.day } else { 0 })).or_default().add(sums);
             }
+        }
+        if *top > 0 {
+            rows = keep_costliest(rows, *top as usize);
         }
         if self.since < usage.detailed_since() {
             let first = date(usage.detailed_since());
             warnings.push(format!("to make room, usage before {first} has `{OTHER}` in place of some names"));
         }
-        let rows = rows.into_iter().map(|(names, sums)| shown(names, sums)).collect();
+        let named = |((names, day), sums): (Key<'_>, Sums)| {
+            let names =
+                by.iter().zip(names).map(|(column, name)| if column == "day" { date(day) } else { name.to_owned() });
+            shown(names.collect(), sums)
+        };
+        let mut rows: Vec<_> = rows.into_iter().map(named).collect();
+        rows.sort_unstable_by(|one, other| one.names.cmp(&other.names));
         let response = SummarizeUsageResponse { rows, total: Some(shown(Vec::new(), total)), warnings };
         match response.encoded_len() <= RESPONSE_BYTES_MAX {
             true => Ok(response),
@@ -129,15 +140,38 @@ impl Query {
     }
 }
 
-fn cell(column: &str, labels: &Labels, group: &str) -> String {
+/// A name for each column of the query, which is empty for `day`, and the day.
+type Key<'a> = ([&'a str; COLUMNS.len()], u32);
+type Rows<'a> = HashMap<Key<'a>, Sums>;
+
+fn cell<'a>(column: &str, labels: &'a Labels, group: &'a str) -> &'a str {
     match column {
-        "day" => date(labels.day),
-        "service" => labels.service.clone(),
-        "user" => labels.user.clone(),
-        "key" => labels.key.clone(),
-        "model" => labels.model.clone(),
-        _ => group.to_owned(),
+        "service" => &labels.service,
+        "user" => &labels.user,
+        "key" => &labels.key,
+        "model" => &labels.model,
+        "group" => group,
+        _ => "",
     }
+}
+
+/// Gives up all names but the `count` that cost the most over all days. Models without a price rank by their tokens.
+fn keep_costliest(rows: Rows<'_>, count: usize) -> Rows<'_> {
+    let mut totals = HashMap::<_, Sums>::new();
+    rows.iter().for_each(|((names, _), sums)| totals.entry(*names).or_default().add(sums));
+    let rank = |(names, sums): (_, Sums)| {
+        (Reverse((sums.micro_dollars, sums.input_tokens.saturating_add(sums.output_tokens))), names)
+    };
+    let mut ranked: Vec<_> = totals.into_iter().map(rank).collect();
+    if ranked.len() <= count {
+        return rows;
+    }
+    let kept: HashSet<_> = ranked.select_nth_unstable(count).0.iter().map(|(_, names)| *names).collect();
+    let mut folded = Rows::new();
+    for ((names, day), sums) in rows {
+        folded.entry((if kept.contains(&names) { names } else { [OTHER; COLUMNS.len()] }, day)).or_default().add(&sums);
+    }
+    folded
 }
 
 fn shown(names: Vec<String>, sums: Sums) -> Usage {
@@ -196,6 +230,13 @@ mod tests {
         let red =
             SummarizeUsageRequest { group: "red".into(), service: "ai".into(), ..SummarizeUsageRequest::default() };
         assert_eq!(run(&["group", "user"], red).unwrap().0, ["red/ann=1", "red/bob=10"]);
+    }
+
+    #[test]
+    fn all_but_the_costliest_are_added_up_for_each_day() {
+        let (rows, total) = run(&["day", "user"], SummarizeUsageRequest { top: 1, ..Default::default() }).unwrap();
+        assert_eq!(rows, ["2026-12-01/(other)=1", "2026-12-02/=100", "2026-12-02/(other)=10"]);
+        assert_eq!(total, 111);
     }
 
     #[test]

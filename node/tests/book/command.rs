@@ -81,7 +81,7 @@ impl Command {
 
     /// Whether it reads something that lags behind requests, such as access records or counters.
     pub fn observes(&self) -> bool {
-        self.calls_any("octeliumctl", &["logs", "top", "stats", "status", "usage"])
+        self.calls_any("octeliumctl", &["logs", "top", "traffic", "stats", "status", "usage"])
             || self.calls("octeliumctl", &["ratelimit", "get"])
             || self.calls("octelium-node", &["status"])
             || ["access.log", "/metrics"].iter().any(|source| self.text.contains(source))

@@ -95,7 +95,7 @@ fn count(value: &Value) -> u64 {
 }
 
 async fn counters(api: &Api) -> Vec<RateLimit> {
-    let request = ListRateLimitsRequest { selector: None, limit: 1000 };
+    let request = ListRateLimitsRequest { limit: 1000, ..Default::default() };
     api.control().list_rate_limits(request).await.map(|found| found.into_inner().rate_limits).unwrap_or_default()
 }
 

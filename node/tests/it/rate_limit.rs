@@ -220,7 +220,7 @@ async fn counters_are_listed_by_name_and_reset() {
     assert_eq!(statuses(&cluster, "limited", "/", &bob, 1).await, [200]);
 
     let list = async |selector: RateLimitSelector| {
-        let request = ListRateLimitsRequest { selector: Some(selector), limit: 0 };
+        let request = ListRateLimitsRequest { selector: Some(selector), ..Default::default() };
         cluster.api.control().list_rate_limits(request).await.map(tonic::Response::into_inner)
     };
     let all = list(RateLimitSelector::default()).await.unwrap();

@@ -2,6 +2,7 @@
 
 mod commands;
 mod failures;
+mod figures;
 mod own;
 mod prometheus;
 mod spans;

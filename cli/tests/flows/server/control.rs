@@ -211,6 +211,20 @@ impl control::control_service_server::ControlService for Cluster {
         Err(Status::unimplemented("tested with a real node"))
     }
 
+    async fn get_traffic(
+        &self,
+        _: Request<control::GetTrafficRequest>,
+    ) -> Result<Response<control::GetTrafficResponse>, Status> {
+        Err(Status::unimplemented("tested with a real node"))
+    }
+
+    async fn list_service_health(
+        &self,
+        _: Request<control::ListServiceHealthRequest>,
+    ) -> Result<Response<control::ListServiceHealthResponse>, Status> {
+        Err(Status::unimplemented("tested with a real node"))
+    }
+
     async fn get_cache_stats(
         &self,
         _: Request<control::GetCacheStatsRequest>,

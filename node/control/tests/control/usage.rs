@@ -44,7 +44,7 @@ async fn a_budget_keeps_its_name_over_a_restart_and_is_reset_by_it() {
     };
     let selector = Some(RateLimitSelector { plugin: "key-day".into(), key: "ci-agent".into(), service: String::new() });
     let check = async |cluster: &Cluster| {
-        let request = ListRateLimitsRequest { selector: selector.clone(), limit: 0 };
+        let request = ListRateLimitsRequest { selector: selector.clone(), ..Default::default() };
         let found = cluster.extra().list_rate_limits(request).await.unwrap().into_inner().rate_limits;
         let shown = (found[0].used, found[0].held, found[0].limit, found[0].unit(), found[0].period.as_str());
         assert_eq!(shown, (130, 0, 100, rate_limit::Unit::MicroDollars, "1970-01-01"));
