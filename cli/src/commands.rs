@@ -30,6 +30,7 @@ mod restore;
 mod session;
 mod token;
 mod top;
+mod traffic;
 mod update;
 mod upstream;
 mod usage;
@@ -163,6 +164,8 @@ enum Command {
     Logs(logs::Arguments),
     /// Show the traffic of the last minute by Service, User and error
     Top(top::Arguments),
+    /// Show the requests, errors and latency of up to 24 hours by Service and tool, and unhealthy Services
+    Traffic(traffic::Arguments),
     /// Show, drain or remove nodes
     Cluster(cluster::Arguments),
     /// Show or reset the counters of strict rate limits and budgets
@@ -306,6 +309,7 @@ async fn command(
         Command::Session(arguments) => Box::pin(session::run(cluster, arguments)).await?,
         Command::Cluster(arguments) => Box::pin(cluster::run(cluster, arguments)).await?,
         Command::Logs(arguments) => Box::pin(logs::run(cluster, arguments)).await?,
+        Command::Traffic(arguments) => Box::pin(traffic::run(cluster, arguments)).await?,
         Command::Top(arguments) => Box::pin(top::run(cluster, arguments)).await?,
         Command::RateLimit(arguments) => Box::pin(rate_limit::run(cluster, arguments)).await?,
         Command::Price(arguments) => Box::pin(price::run(cluster, arguments)).await?,
