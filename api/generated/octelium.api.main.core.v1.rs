@@ -10658,11 +10658,14 @@ impl ::prost::Name for Device {
     }
 }
 /// Which Users to list.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUserOptions {
     /// Page and order.
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name or email contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListUserOptions {
     const NAME: &'static str = "ListUserOptions";
@@ -10703,6 +10706,12 @@ pub struct ListServiceOptions {
     /// Those of this Region only.
     #[prost(message, optional, tag = "3")]
     pub region_ref: ::core::option::Option<super::super::meta::v1::ObjectReference>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
+    /// Those of this mode only.
+    #[prost(enumeration = "service::spec::Mode", tag = "10001")]
+    pub mode: i32,
 }
 impl ::prost::Name for ListServiceOptions {
     const NAME: &'static str = "ListServiceOptions";
@@ -10723,6 +10732,12 @@ pub struct ListSessionOptions {
     /// Those of this User only.
     #[prost(message, optional, tag = "2")]
     pub user_ref: ::core::option::Option<super::super::meta::v1::ObjectReference>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
+    /// Only those that hold a tunnel open.
+    #[prost(bool, tag = "10001")]
+    pub is_connected: bool,
 }
 impl ::prost::Name for ListSessionOptions {
     const NAME: &'static str = "ListSessionOptions";
@@ -10760,6 +10775,9 @@ pub struct ListCredentialOptions {
     /// Those of this User only.
     #[prost(message, optional, tag = "2")]
     pub user_ref: ::core::option::Option<super::super::meta::v1::ObjectReference>,
+    /// Only those whose name or User's name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListCredentialOptions {
     const NAME: &'static str = "ListCredentialOptions";

@@ -955,6 +955,34 @@ impl ::prost::Name for PollDeviceLoginResponse {
         "/octelium.control.v1.PollDeviceLoginResponse".into()
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetConsoleLinkRequest {}
+impl ::prost::Name for GetConsoleLinkRequest {
+    const NAME: &'static str = "GetConsoleLinkRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.GetConsoleLinkRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.GetConsoleLinkRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsoleLink {
+    /// Its fragment is a secret.
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ConsoleLink {
+    const NAME: &'static str = "ConsoleLink";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ConsoleLink".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ConsoleLink".into()
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckIdentityProviderRequest {
     #[prost(string, tag = "1")]
@@ -2042,7 +2070,7 @@ pub struct ListRateLimitsRequest {
     /// So many at most, up to 1 000; 0: 100.
     #[prost(uint32, tag = "2")]
     pub limit: u32,
-    /// Only budgets, as the log has them. No node is asked, so the last second may be missing.
+    /// Only budgets in force, as the log has them: the present period, and no shadows. No node is asked, so the last second may be missing.
     #[prost(bool, tag = "3")]
     pub only_budgets: bool,
 }
@@ -2928,6 +2956,15 @@ pub struct ReadAccessLogRequest {
     /// Where to go on: the last `next` of each `ring`, at most 1 000. Other rings are read from their oldest record.
     #[prost(btree_map = "fixed64, uint64", tag = "2")]
     pub positions: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// Reads backwards instead: the newest so many records of each node, at most 1 000. `positions` don't apply.
+    #[prost(uint32, tag = "3")]
+    pub newest: u32,
+    /// With `newest`: only records that contain this text, in any case of its letters. At most 256 bytes.
+    #[prost(string, tag = "4")]
+    pub text: ::prost::alloc::string::String,
+    /// With `newest`: only requests that ended before this time.
+    #[prost(message, optional, tag = "5")]
+    pub before: ::core::option::Option<::prost_types::Timestamp>,
 }
 impl ::prost::Name for ReadAccessLogRequest {
     const NAME: &'static str = "ReadAccessLogRequest";
@@ -3401,6 +3438,14 @@ pub mod control_service_server {
             tonic::Response<super::RollbackResponse>,
             tonic::Status,
         > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// A link that opens the console in a browser, once and within 5 minutes. That browser acts as the calling Session, for as long as the
+        /// call's access token is valid.
+        async fn get_console_link(
+            &self,
+            request: tonic::Request<super::GetConsoleLinkRequest>,
+        ) -> std::result::Result<tonic::Response<super::ConsoleLink>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// Tests an IdentityProvider from the node that answers. Not a read: it sends the client secret to the provider.
@@ -4102,6 +4147,52 @@ pub mod control_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RollbackSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/GetConsoleLink" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetConsoleLinkSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::GetConsoleLinkRequest>
+                    for GetConsoleLinkSvc<T> {
+                        type Response = super::ConsoleLink;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetConsoleLinkRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::get_console_link(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetConsoleLinkSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -349,6 +349,39 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// A link that opens the console in a browser, once and within 5 minutes. That browser acts as the calling Session, for as long as the
+        /// call's access token is valid.
+        pub async fn get_console_link(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::GetConsoleLinkRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::ConsoleLink>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/GetConsoleLink",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "GetConsoleLink",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Tests an IdentityProvider from the node that answers. Not a read: it sends the client secret to the provider.
         pub async fn check_identity_provider(
             &mut self,

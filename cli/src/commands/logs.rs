@@ -109,7 +109,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 }
 
 async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let request = ReadAccessLogRequest { filter: Some(arguments.filter.message()?), positions: BTreeMap::new() };
+    let request = ReadAccessLogRequest { filter: Some(arguments.filter.message()?), ..Default::default() };
     let mut reader = Reader { request, form: arguments.out, lines: Vec::new(), warnings: Vec::new() };
     reader.catch_up(cluster).await?;
     if reader.lines.is_empty() && !arguments.follow {

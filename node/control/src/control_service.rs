@@ -60,6 +60,14 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(lock::set(&self.0, &actor, request.get_ref()).await?))
     }
 
+    async fn get_console_link(
+        &self,
+        request: Request<api::GetConsoleLinkRequest>,
+    ) -> Result<Response<api::ConsoleLink>, Status> {
+        actor(&request, SERVICE, "GetConsoleLink")?;
+        Ok(Response::new(Logins(self.0.clone()).get_console_link(request.extensions().get()).await?))
+    }
+
     async fn check_identity_provider(
         &self,
         request: Request<api::CheckIdentityProviderRequest>,

@@ -44,10 +44,20 @@ trait Narrow {
     fn narrow(&self, _: &State) -> Result<Owners, Rejection> {
         Ok(Owners::default())
     }
+
+    /// Whether a resource of those owners is wanted.
+    fn wants(&self, _: &Object) -> bool {
+        true
+    }
 }
 
 impl Narrow for ListNamespaceOptions {}
-impl Narrow for ListUserOptions {}
+impl Narrow for ListUserOptions {
+    fn wants(&self, object: &Object) -> bool {
+        let Object::User(User { spec: Some(spec), .. }) = object else { return self.search.is_empty() };
+        contains(object.name(), &self.search) || contains(&spec.email, &self.search)
+    }
+}
 impl Narrow for ListGroupOptions {}
 impl Narrow for ListPolicyOptions {}
 impl Narrow for ListSecretOptions {}
@@ -58,24 +68,48 @@ impl Narrow for ListRegionOptions {}
 
 /// Lists that can be narrowed to what belongs to one resource.
 macro_rules! narrow {
-    ($($options:ident by $($reference:ident ($kind:ident, $path:literal)),*;)*) => {
+    ($($options:ident by $($reference:ident ($kind:ident, $path:literal)),* $(where $wants:path)?;)*) => {
         $(impl Narrow for $options {
             fn narrow(&self, state: &State) -> Result<Owners, Rejection> {
                 let mut owners = Owners::default();
                 $(owners.extend(list::filter(state, Kind::$kind, self.$reference.as_ref(), $path)?);)*
                 Ok(owners)
             }
+
+            $(fn wants(&self, object: &Object) -> bool {
+                $wants(self, object)
+            })?
         })*
     };
 }
 
 narrow! {
-    ListServiceOptions by namespace_ref (Namespace, "namespaceRef"), region_ref (Region, "regionRef");
-    ListCredentialOptions by user_ref (User, "userRef");
-    ListSessionOptions by user_ref (User, "userRef");
+    ListServiceOptions by namespace_ref (Namespace, "namespaceRef"), region_ref (Region, "regionRef") where wants_service;
+    ListCredentialOptions by user_ref (User, "userRef") where wants_credential;
+    ListSessionOptions by user_ref (User, "userRef") where wants_session;
     ListDeviceOptions by user_ref (User, "userRef");
     ListAuthenticatorOptions by user_ref (User, "userRef");
     ListGatewayOptions by region_ref (Region, "regionRef");
+}
+
+fn wants_service(options: &ListServiceOptions, object: &Object) -> bool {
+    let has_mode = || matches!(object, Object::Service(Service { spec: Some(spec), .. }) if spec.mode == options.mode);
+    contains(object.name(), &options.search) && (options.mode == 0 || has_mode())
+}
+
+fn wants_credential(options: &ListCredentialOptions, object: &Object) -> bool {
+    contains(object.name(), &options.search)
+        || matches!(object, Object::Credential(Credential { spec: Some(spec), .. }) if contains(&spec.user, &options.search))
+}
+
+fn wants_session(options: &ListSessionOptions, object: &Object) -> bool {
+    let is_connected = || matches!(object, Object::Session(Session { status: Some(it), .. }) if it.is_connected);
+    (!options.is_connected || is_connected()) && contains(object.name(), &options.search)
+}
+
+/// In any case of their letters.
+fn contains(text: &str, part: &str) -> bool {
+    part.is_empty() || text.as_bytes().windows(part.len()).any(|window| window.eq_ignore_ascii_case(part.as_bytes()))
 }
 
 impl CoreApi {
@@ -211,7 +245,9 @@ macro_rules! service {
                 let query = Query { caller, what: (stringify!($list), asked.as_ref().to_vec()) };
                 let newest = self.0.store.state();
                 let page = self.0.pages.read(query, common, &newest, &[Kind::$listed], |state| {
-                    Ok(list::all(state, Kind::$listed, &options.narrow(state)?))
+                    let mut all = list::all(state, Kind::$listed, &options.narrow(state)?);
+                    all.retain(|stored| options.wants(&stored.object));
+                    Ok(all)
                 })?;
                 let items = page.items().iter().map(|stored| token_end::shown(&newest, &stored.object));
                 Ok(Response::new($page {

@@ -8,6 +8,7 @@ mod browser;
 mod cached;
 mod check;
 mod codes;
+mod console;
 mod device_code;
 mod factors;
 pub(crate) mod issuers;
@@ -38,6 +39,7 @@ pub use self::{
     approval::Callback,
     browser::{Browser, LoggedIn},
     codes::TotpOffer,
+    console::{Borrowed, CallingToken},
     device_code::DeviceRequest,
     factors::{Factor, Registered},
     issuers::{Asserted, KubernetesDocument, TokenRefusal},

@@ -21,7 +21,7 @@ fn two(page: u32, state: u64) -> CommonListOptions {
 }
 
 async fn users(api: &Api, common: CommonListOptions) -> Result<(Vec<String>, ListResponseMeta), Status> {
-    let list = api.core().list_user(ListUserOptions { common: Some(common) }).await?.into_inner();
+    let list = api.core().list_user(ListUserOptions { common: Some(common), ..Default::default() }).await?.into_inner();
     let names = list.items.into_iter().map(|user| user.metadata.unwrap().name).collect();
     Ok((names, list.list_response_meta.unwrap()))
 }

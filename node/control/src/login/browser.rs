@@ -81,12 +81,17 @@ pub(super) fn set_info(status: &mut session::Status, info: &Info) {
 impl Logins {
     /// The Session of the domain's cookie. This node catches up first: the step before may have reached another one.
     pub async fn session(&self, cookie: &[u8]) -> Result<Option<Arc<SessionEntry>>, Refusal> {
+        Ok(self.idle_session(cookie).await?.inspect(|entry| self.report_use(entry)))
+    }
+
+    /// The same for a request that doesn't count as a use.
+    pub async fn idle_session(&self, cookie: &[u8]) -> Result<Option<Arc<SessionEntry>>, Refusal> {
         let Some(cookie) = SessionCookie::open(&self.sealer(), "", &self.0.store.domain, cookie) else {
             return Ok(None);
         };
         self.0.store.catch_up_views().await?;
         let is_current = |entry: &Arc<SessionEntry>| entry.status().is_some_and(|it| !cookie.is_outdated(it, true));
-        Ok(self.valid(cookie.session).filter(is_current))
+        Ok(self.peek(cookie.session).filter(is_current))
     }
 
     /// The cookie that replaces the browser's, once it has shown a factor.
@@ -95,10 +100,19 @@ impl Logins {
     }
 
     pub(crate) fn valid(&self, uid: u128) -> Option<Arc<SessionEntry>> {
+        self.peek(uid).inspect(|entry| self.report_use(entry))
+    }
+
+    /// Restarts the Session's `idleTimeout`.
+    pub fn report_use(&self, entry: &SessionEntry) {
+        let uses = &self.0.store.views.sessions.key_uses;
+        entry.last_use.iter().for_each(|last| uses.report_session(entry.uid, last, self.now_unix()));
+    }
+
+    pub(super) fn peek(&self, uid: u128) -> Option<Arc<SessionEntry>> {
         let now = self.now_unix();
         let entry = self.0.store.views.sessions.get(uid).filter(|entry| gate::ended(entry, now).is_none())?;
         entry.tokens.first().filter(|token| now < token.until_unix)?;
-        entry.last_use.iter().for_each(|last| self.0.store.views.sessions.key_uses.report_session(uid, last, now));
         Some(entry)
     }
 

@@ -17,7 +17,10 @@ use crate::support::{Cluster, by_name, code, put, workload};
 
 fn common(page: u32, items_per_page: u32, order: Option<(Type, Mode)>) -> ListUserOptions {
     let order_by = order.map(|(r#type, mode)| OrderBy { r#type: r#type.into(), mode: mode.into() });
-    ListUserOptions { common: Some(CommonListOptions { page, items_per_page, order_by, ..Default::default() }) }
+    ListUserOptions {
+        common: Some(CommonListOptions { page, items_per_page, order_by, ..Default::default() }),
+        ..Default::default()
+    }
 }
 
 async fn names(cluster: &Cluster, options: ListUserOptions) -> Vec<String> {
