@@ -28,6 +28,7 @@ mod price;
 mod rate_limit;
 mod restore;
 mod session;
+mod test;
 mod token;
 mod top;
 mod traffic;
@@ -40,7 +41,7 @@ pub mod whoami;
 use anyhow::Context;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource};
 use clap_complete::ArgValueCandidates;
-use octelium_api::manifest::Document;
+use octelium_files::Manifests;
 
 use crate::{
     UsageError,
@@ -121,6 +122,8 @@ enum Command {
     Apply(apply::Arguments),
     /// Show what `apply` would change
     Diff(diff::Arguments),
+    /// Run PolicyTests against the cluster, with the manifests beside them planned but not applied
+    Test(test::Arguments),
     /// List resources, or print one
     Get(get::Arguments),
     /// Show the details of resources
@@ -237,7 +240,11 @@ pub fn parse() -> Arguments {
 /// If any part of it failed or was refused.
 pub async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let done = dispatch(&arguments).await;
-    if matches!(arguments.command, Command::Diff(_)) { done.map_err(diff::failure) } else { done }
+    done.map_err(|error| match &arguments.command {
+        Command::Diff(_) => exit::apart_from_one(error, "cannot compare"),
+        Command::Test(arguments) => test::failure(arguments, error),
+        _ => error,
+    })
 }
 
 async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
@@ -258,10 +265,11 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
         _ => {}
     }
     // Manifests are validated before any cluster is selected.
-    let documents = match &arguments.command {
+    let manifests = match &arguments.command {
         Command::Apply(arguments) => arguments.selection.read()?,
         Command::Diff(arguments) => arguments.selection.read()?,
-        _ => Vec::new(),
+        Command::Test(arguments) => test::read(arguments)?,
+        _ => Manifests::default(),
     };
     let mut cluster = open()?;
     let logout = arguments.logout || config::flag("OCTELIUM_LOGOUT")?;
@@ -275,7 +283,7 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
         return token::run(&mut cluster).await;
     }
     cluster.end_with_process(arguments.command.handles_interrupts())?;
-    let done = Box::pin(command(&mut cluster, arguments, documents, logout)).await;
+    let done = Box::pin(command(&mut cluster, arguments, manifests, logout)).await;
     cluster.end_temporary_session().await;
     done
 }
@@ -284,14 +292,15 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
 async fn command(
     cluster: &mut Cluster,
     arguments: &Arguments,
-    documents: Vec<Document>,
+    manifests: Manifests,
     logout: bool,
 ) -> anyhow::Result<()> {
     let mut differs = false;
     match &arguments.command {
-        Command::Diff(arguments) => differs = Box::pin(diff::run(cluster, arguments, documents)).await?,
+        Command::Diff(arguments) => differs = Box::pin(diff::run(cluster, arguments, manifests.documents)).await?,
+        Command::Test(arguments) => differs = Box::pin(test::run(cluster, arguments, manifests)).await?,
         Command::Describe(arguments) => Box::pin(describe::run(cluster, arguments)).await?,
-        Command::Apply(arguments) => Box::pin(apply::run(cluster, arguments, documents)).await?,
+        Command::Apply(arguments) => Box::pin(apply::run(cluster, arguments, manifests.documents)).await?,
         Command::Get(arguments) => Box::pin(get::run(cluster, arguments)).await?,
         Command::Edit(arguments) => Box::pin(edit::run(cluster, arguments)).await?,
         Command::Create(arguments) => Box::pin(create::run(cluster, arguments)).await?,

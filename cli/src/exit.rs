@@ -8,7 +8,7 @@ use crate::{UsageError, channel, output, rpc};
 pub const HELP: &str = "\
 Exit codes:
   0  Success
-  1  The command failed or was refused; `diff` found differences
+  1  The command failed or was refused; `diff` found differences; a test failed
   2  The arguments, the environment or config.yaml are invalid
   3  The resource does not exist
   4  You are not logged in, or the Session or token is invalid
@@ -58,7 +58,7 @@ impl Error {
     }
 }
 
-/// `diff` found differences. The exit code is 1, and no message is printed.
+/// `diff` found differences, or a test failed. The exit code is 1, and no message is printed.
 #[derive(Debug, thiserror::Error)]
 #[error("there are differences")]
 pub struct Differences;
@@ -92,6 +92,14 @@ impl Failures {
         let Some(first) = self.0.first() else { return Ok(()) };
         let exit = if self.0.iter().all(|exit| exit == first) { *first } else { Exit::Failed };
         Err(Error::new(exit, summary).into())
+    }
+}
+
+/// Keeps exit code 1 for [`Differences`]: any other failure that would have it gets 2, and `context`.
+pub fn apart_from_one(error: anyhow::Error, context: &str) -> anyhow::Error {
+    match of(&error) {
+        Exit::Failed if !error.is::<Differences>() => error.context(Error::new(Exit::Usage, context)),
+        _ => error,
     }
 }
 

@@ -1,39 +1,13 @@
 //! Reads the manifests that a command line names.
 
-mod list;
-mod sources;
-
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
-use octelium_api::{
-    Kind,
-    manifest::{self, Document, Limits},
-};
+use octelium_api::Kind;
+use octelium_files::count;
+pub use octelium_files::{DOCUMENTS_MAX, DotFiles, Manifests};
 
-use crate::{
-    UsageError,
-    commands::apply::{check::located, count},
-    output,
-    targets::Namespace,
-};
-pub use sources::DotFiles;
-
-/// The most changes in one request to the server.
-pub const DOCUMENTS_MAX: usize = 100_000;
-/// The most skipped files that a note lists.
-const SKIPPED_SHOWN: usize = 10;
-
-/// The content of the files.
-#[derive(Debug, Default)]
-pub struct Manifests {
-    /// The manifests that could be read.
-    pub documents: Vec<Document>,
-    /// The errors in the others, as `file:line:column: path: message`.
-    pub errors: Vec<String>,
-    /// The arguments that contain no manifest.
-    pub empty: Vec<String>,
-}
+use crate::{UsageError, output, targets::Namespace};
 
 /// Reads files, directories and stdin (`-`). Services without a Namespace are put into `namespace`.
 ///
@@ -41,35 +15,13 @@ pub struct Manifests {
 /// If a file can't be read, or there are too many manifests.
 pub fn read(paths: &[PathBuf], dot_files: DotFiles, namespace: &Namespace) -> anyhow::Result<Manifests> {
     check(paths)?;
-    let limits =
-        Limits { bytes_max: 128 << 20, documents_max: DOCUMENTS_MAX, nodes_max: 20_000_000, ..Limits::default() };
-    let mut all = Manifests::default();
-    for path in paths {
-        let (sources, skipped) = sources::read(path, dot_files, limits.bytes_max)?;
-        note_skipped(&skipped);
-        // Counting the separators is much faster than parsing.
-        let marks: usize =
-            sources.iter().map(|source| source.text.lines().filter(|line| line.starts_with("---")).count()).sum();
-        if marks > DOCUMENTS_MAX + sources.len() {
-            bail!("about {marks} manifests are too many: the limit is {DOCUMENTS_MAX}; nothing was sent");
-        }
-        let before = (all.documents.len(), all.errors.len());
-        for source in sources {
-            match manifest::parse(&source.name, &list::items(&source.text).unwrap_or(source.text), &limits) {
-                Ok(documents) => all.documents.extend(documents),
-                Err(errors) => all.errors.extend(errors.iter().map(ToString::to_string)),
-            }
-        }
-        if before == (all.documents.len(), all.errors.len()) {
-            all.empty.push(sources::name(path));
-        }
-    }
+    let mut all = octelium_files::read(paths, dot_files)?;
+    all.notes.iter().for_each(|note| output::note(note));
     for document in &mut all.documents {
-        document.notes.iter().for_each(|note| output::note(&format!("{}: {}", note.at, note.text)));
         if namespace.name.is_some() && document.object.kind() == Kind::Service {
             match namespace.service(document.object.name()) {
                 Ok(name) => document.object.metadata_mut().name = name,
-                Err(error) => all.errors.push(located(document, "metadata.name", &error.0)),
+                Err(error) => all.errors.push(document.located("metadata.name", &error.0)),
             }
         }
     }
@@ -99,13 +51,9 @@ fn check(paths: &[PathBuf]) -> Result<(), UsageError> {
     }
 }
 
-fn note_skipped(skipped: &[PathBuf]) {
-    if skipped.is_empty() {
-        return;
+/// Says that the tests among the manifests are left out.
+pub fn note_tests(manifests: &Manifests) {
+    if !manifests.tests.is_empty() {
+        output::note(&format!("{} skipped; `octeliumctl test` runs tests", count(manifests.tests.len(), "PolicyTest")));
     }
-    let mut names: Vec<_> = skipped.iter().take(SKIPPED_SHOWN).map(|path| path.display().to_string()).collect();
-    if skipped.len() > SKIPPED_SHOWN {
-        names.push(format!("and {} more", skipped.len() - SKIPPED_SHOWN));
-    }
-    output::note(&format!("skipped names that start with a dot: {}; pass one with -f to read it", names.join(", ")));
 }

@@ -10,6 +10,7 @@ use std::{
 use clap::ValueEnum;
 pub use octelium_api::portable::without_secrets;
 use octelium_api::{API_VERSION, Object, manifest};
+pub use octelium_files::plain;
 use serde_json::{Value, json};
 
 /// An output format for programs.
@@ -112,30 +113,9 @@ fn tell(label: &str, text: &str, colour: Colour) {
     writeln!(io::stderr(), "{}: {}", paint(label, colour, coloured), plain(text)).ok();
 }
 
-/// `text` with its control characters escaped. Anybody who may name a resource could use them to control a terminal.
-pub fn plain(text: &str) -> Cow<'_, str> {
-    let steers = |c: char| (c.is_control() && c != '\n' && c != '\t') || is_bidi_override(c);
-    if !text.contains(steers) {
-        return Cow::Borrowed(text);
-    }
-    Cow::Owned(text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
-        if steers(c) {
-            out.extend(c.escape_unicode())
-        } else {
-            out.push(c)
-        }
-        out
-    }))
-}
-
 /// Arbitrary text: unchanged in a pipe, and with its control characters escaped in a terminal.
 pub fn any(text: &str) -> Cow<'_, str> {
     if io::stdout().is_terminal() { plain(text) } else { Cow::Borrowed(text) }
-}
-
-/// Characters that show the text after them in another order than it is.
-fn is_bidi_override(c: char) -> bool {
-    matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// `value` in `format`, ending with a line break.

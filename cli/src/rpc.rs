@@ -163,36 +163,9 @@ fn words(code: Code) -> &'static str {
     }
 }
 
-/// Splits `changes[3].spec.port` into the change's index and the path in its resource.
-pub fn change_of(field: &str) -> Option<(usize, &str)> {
-    let (index, path) = field.strip_prefix("changes[")?.split_once(']')?;
-    let index = index.parse().ok()?;
-    match path.strip_prefix('.') {
-        Some(path) => Some((index, path)),
-        None if path.is_empty() => Some((index, "")),
-        None => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_field_names_the_change_and_the_path_in_it() {
-        for (field, expected) in [
-            ("changes[3].spec.config.upstream.url", Some((3, "spec.config.upstream.url"))),
-            ("changes[12]", Some((12, ""))),
-            ("changes[0].spec.rules[1].effect", Some((0, "spec.rules[1].effect"))),
-            ("changes[x].spec", None),
-            ("changes[-1].spec", None),
-            ("changes[1]spec", None),
-            ("spec.port", None),
-            ("", None),
-        ] {
-            assert_eq!(change_of(field), expected, "{field}");
-        }
-    }
 
     #[test]
     fn what_an_earlier_attempt_may_have_done_is_told() {

@@ -15,9 +15,10 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 25] = [
+const ROOMS: [(&str, &[&str]); 26] = [
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "plugins", "policy"]),
     ("api", &[]),
+    ("api/files", &["api"]),
     ("api/guard", &["llm"]),
     ("api/http", &[]),
     ("api/llm", &[]),
@@ -50,7 +51,7 @@ const ROOMS: [(&str, &[&str]); 25] = [
             "tunnel",
         ],
     ),
-    ("cli", &["api", "tunnel"]),
+    ("cli", &["api", "files", "tunnel"]),
     ("consensus", &["api"]),
     ("k8s", &["api", "consensus", "control"]),
     (
@@ -60,6 +61,7 @@ const ROOMS: [(&str, &[&str]); 25] = [
             "api",
             "consensus",
             "control",
+            "files",
             "http",
             "http1",
             "http2",

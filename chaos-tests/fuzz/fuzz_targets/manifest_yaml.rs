@@ -11,14 +11,19 @@ use octelium_api::{
 };
 
 fuzz_target!(|text: &str| {
-    let documents = match manifest::parse("fuzz", text, &Limits::default()) {
+    let documents = match manifest::parse_all("fuzz", text, &Limits::default()) {
         Ok(documents) => documents,
         Err(errors) => {
             assert!(!errors.is_empty(), "a refusal has a reason");
             return errors.iter().for_each(|error| assert!(!error.to_string().is_empty()));
         }
     };
-    for document in documents {
+    for test in &documents.tests {
+        for violation in validate::policy_test::check(&test.object) {
+            assert!(!test.located(&violation.path, &violation.message).is_empty());
+        }
+    }
+    for document in documents.resources {
         let violations = validate::check(&document.object, UNIX_EPOCH + Duration::from_secs(1_769_860_800));
         for violation in violations.into_iter().chain(validate::unsupported(&document.object)) {
             assert!(!document.locate(&violation.path).to_string().is_empty());

@@ -1,6 +1,5 @@
 //! `apply`: creates and updates resources from manifests. Either all of them change or none does.
 
-pub mod check;
 pub(super) mod prune;
 pub(super) mod report;
 mod selection;
@@ -16,6 +15,8 @@ use octelium_api::{
     manifest::Document,
     status::FieldViolation,
 };
+use octelium_files::{change_of, put};
+pub use octelium_files::{check, count};
 use prost::Message;
 
 use crate::{
@@ -23,11 +24,10 @@ use crate::{
     manifests::DOCUMENTS_MAX,
     output::{self, Format},
     progress::Progress,
-    rpc::{self, change_of},
+    rpc,
     session::Cluster,
     time::parse_span,
 };
-use check::located;
 use report::{Report, Target};
 pub use selection::Selection;
 
@@ -39,7 +39,7 @@ const ONE_CHANGE_BYTES: usize = 4 << 20;
 const ASKED_AGAIN_MAX: usize = 5;
 /// The shortest time after which a failed request is repeated. One that failed sooner was already retried by [`Cluster`].
 const LOST_AFTER: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: usize = 1 << 30;
+pub const ANSWER_BYTES_MAX: usize = 1 << 30;
 /// From this number on, progress is shown.
 const DOCUMENTS_MANY: usize = 20;
 
@@ -123,15 +123,8 @@ pub async fn change(
     pruned: &[Object],
     dry_run: bool,
 ) -> anyhow::Result<Report> {
-    if documents.len() + pruned.len() > DOCUMENTS_MAX {
-        bail!("{} and {} to delete are too many at once", count(documents.len(), "resource"), pruned.len());
-    }
-    let targets: Vec<_> = documents.iter().map(Target::from).chain(pruned.iter().map(Target::from)).collect();
-    let changes: Vec<_> = documents.iter().map(put).chain(pruned.iter().map(prune::change)).collect();
+    let (changes, targets) = changes(documents, pruned)?;
     let bytes = changes.iter().map(Message::encoded_len).sum::<usize>();
-    if bytes > CHANGES_BYTES_MAX {
-        bail!("{} MiB are too much: the limit is {} MiB; nothing was sent", bytes >> 20, CHANGES_BYTES_MAX >> 20);
-    }
     let request = ApplyRequest {
         dry_run,
         changes,
@@ -141,6 +134,23 @@ pub async fn change(
         ..ApplyRequest::default()
     };
     submit(cluster, request, documents, targets).await
+}
+
+/// The changes that write `documents` and delete `pruned`, and their targets.
+///
+/// # Errors
+/// If they are too many or too large for one request.
+pub fn changes(documents: &[Document], pruned: &[Object]) -> anyhow::Result<(Vec<Change>, Vec<Target>)> {
+    if documents.len() + pruned.len() > DOCUMENTS_MAX {
+        bail!("{} and {} to delete are too many at once", count(documents.len(), "resource"), pruned.len());
+    }
+    let targets: Vec<_> = documents.iter().map(Target::from).chain(pruned.iter().map(Target::from)).collect();
+    let changes: Vec<_> = documents.iter().map(put).chain(pruned.iter().map(prune::change)).collect();
+    let bytes = changes.iter().map(Message::encoded_len).sum::<usize>();
+    if bytes > CHANGES_BYTES_MAX {
+        bail!("{} MiB are too much: the limit is {} MiB; nothing was sent", bytes >> 20, CHANGES_BYTES_MAX >> 20);
+    }
+    Ok((changes, targets))
 }
 
 /// Sends the request and prints the server's warnings. `targets` has one entry for each change, and `documents` are the
@@ -211,20 +221,18 @@ fn is_overtaken(error: &anyhow::Error) -> bool {
     })
 }
 
-fn put(document: &Document) -> Change {
-    Change {
-        kind: document.object.kind().name().to_owned(),
-        change: Some(change::Change::Put(document.object.encode())),
-        ..Change::default()
+/// Takes the violations from the server's error, and prints each with its position.
+pub fn with_positions(mut error: anyhow::Error, documents: &[Document], targets: &[Target]) -> anyhow::Error {
+    for violation in error.downcast_mut::<rpc::Error>().map(rpc::Error::take_violations).unwrap_or_default() {
+        output::diagnostic(&locate(&violation, documents, targets));
     }
+    error
 }
 
-/// Prints each violation with its position, and adds to the error whether anything was changed.
-fn explain(mut error: anyhow::Error, documents: &[Document], targets: &[Target], may_divide: bool) -> anyhow::Error {
-    let Some(rpc_error) = error.downcast_mut::<rpc::Error>() else { return error };
-    for violation in &rpc_error.take_violations() {
-        output::diagnostic(&locate(violation, documents, targets));
-    }
+/// The same, and adds to the error whether anything was changed.
+fn explain(error: anyhow::Error, documents: &[Document], targets: &[Target], may_divide: bool) -> anyhow::Error {
+    let error = with_positions(error, documents, targets);
+    let Some(rpc_error) = error.downcast_ref::<rpc::Error>() else { return error };
     if rpc_error.is_unsent() {
         error.context("nothing was sent")
     } else if may_divide && rpc_error.code() == tonic::Code::Aborted {
@@ -240,16 +248,11 @@ fn explain(mut error: anyhow::Error, documents: &[Document], targets: &[Target],
 fn locate(violation: &FieldViolation, documents: &[Document], targets: &[Target]) -> String {
     let Some((index, path)) = change_of(&violation.field) else { return violation.to_string() };
     match (documents.get(index), targets.get(index)) {
-        (Some(document), _) => located(document, path, &violation.description),
+        (Some(document), _) => document.located(path, &violation.description),
         // A resource to delete has no manifest.
         (None, Some(target)) => format!("{} {}: {}", target.kind, target.name, violation.description),
         (None, None) => violation.to_string(),
     }
-}
-
-/// `1 error`, `2 errors`.
-pub fn count(number: usize, what: &str) -> String {
-    if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
 }
 
 #[cfg(test)]

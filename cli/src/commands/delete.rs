@@ -74,6 +74,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 fn described(arguments: &Arguments) -> anyhow::Result<Vec<Id>> {
     let read = manifests::read(&arguments.filename, DotFiles::Skip, &arguments.words.namespace)?;
     manifests::reject(&read.errors)?;
+    manifests::note_tests(&read);
     if let Some(path) = read.empty.first() {
         bail!("{path} contains no manifests; nothing was deleted");
     }

@@ -1,14 +1,13 @@
 //! `diff`: prints what `apply` would change.
 
-use octelium_api::manifest::Document;
+mod impact;
+
+use std::time::Duration;
+
+use octelium_api::{control::ReplayAccessLogRequest, manifest::Document};
 
 use super::apply::{self, Selection};
-use crate::{
-    exit::{self, Exit},
-    lockout::Forced,
-    output,
-    session::Cluster,
-};
+use crate::{lockout::Forced, output, session::Cluster, time::parse_span};
 
 /// The text below the help.
 const EXIT_CODES: &str = "Exit codes: 0 if nothing differs, 1 if something differs, 2 or more if the command failed.";
@@ -19,6 +18,12 @@ const EXIT_CODES: &str = "Exit codes: 0 if nothing differs, 1 if something diffe
 pub struct Arguments {
     #[command(flatten)]
     pub selection: Selection,
+    /// Also show which recent requests would be denied or allowed after the change
+    #[arg(long)]
+    impact: bool,
+    /// With --impact: replay only requests of this last span, such as 10m. Default: all that the nodes keep
+    #[arg(long, requires = "impact", value_name = "SPAN", value_parser = parse_span)]
+    since: Option<Duration>,
 }
 
 /// Prints the differences and returns whether there are any.
@@ -35,15 +40,14 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Do
     let report = apply::change(cluster, &arguments.selection, &documents, &pruned, true).await?;
     let text = report.differences(output::coloured());
     output::result(&text)?;
-    Ok(!text.is_empty())
-}
-
-/// Keeps exit code 1 for "something differs": a failure that would have it gets 2.
-pub fn failure(error: anyhow::Error) -> anyhow::Error {
-    match exit::of(&error) {
-        Exit::Failed if !error.is::<exit::Differences>() => {
-            error.context(exit::Error::new(Exit::Usage, "cannot compare"))
-        }
-        _ => error,
+    if arguments.impact && !text.is_empty() {
+        let (changes, targets) = apply::changes(&documents, &pruned)?;
+        let since_milliseconds = arguments.since.map_or(0, |since| since.as_millis().try_into().unwrap_or(u64::MAX));
+        let request = ReplayAccessLogRequest { changes, take_over: arguments.selection.take_over, since_milliseconds };
+        let replay = cluster.control_patiently(async |control| control.replay_access_log(request.clone()).await).await;
+        let replay = replay.map_err(|error| apply::with_positions(error, &documents, &targets))?;
+        output::result(&format!("\n{}", impact::text(&replay, output::coloured())))?;
+        replay.warnings.iter().for_each(|warning| output::warning(warning));
     }
+    Ok(!text.is_empty())
 }

@@ -19,6 +19,7 @@ use octelium_api::{
     manifest::{self, Document, Limits},
     status::FieldViolation,
 };
+use octelium_files::change_of;
 use tempfile::TempPath;
 
 use super::apply::check;
@@ -28,8 +29,7 @@ use crate::{
     kinds::{self, full_name},
     lockout, names,
     output::{self, plain},
-    portable, prompt,
-    rpc::{self, change_of},
+    portable, prompt, rpc,
     session::Cluster,
     targets::Words,
 };

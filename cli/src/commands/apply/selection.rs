@@ -1,14 +1,14 @@
-//! The flags that `apply` and `diff` share: which manifests to read, and which resources to prune.
+//! The flags that `apply`, `diff` and `test` share: which manifests to read, and which resources to prune.
 
 use std::{path::PathBuf, time::SystemTime};
 
 use anyhow::bail;
-use octelium_api::{Kind, manifest::Document};
+use octelium_api::Kind;
 
 use super::{check, count};
 use crate::{
     UsageError, kinds,
-    manifests::{self, DOCUMENTS_MAX, DotFiles},
+    manifests::{self, DOCUMENTS_MAX, DotFiles, Manifests},
     output,
     selector::Selector,
     targets::Namespace,
@@ -60,17 +60,27 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Reads the manifests and validates them as far as possible without a server.
+    /// [`Self::read_all`], for a command that skips the tests.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read(&self) -> anyhow::Result<Manifests> {
+        let manifests = self.read_all()?;
+        manifests::note_tests(&manifests);
+        Ok(manifests)
+    }
+
+    /// Reads the manifests and tests, and validates them as far as possible without a server.
     ///
     /// # Errors
     /// If the flags contradict each other, the input is empty, or a manifest is invalid. All errors are printed.
-    pub fn read(&self) -> anyhow::Result<Vec<Document>> {
+    pub fn read_all(&self) -> anyhow::Result<Manifests> {
         let owner = self.owner()?;
         self.check_selector()?;
         // With --prune, skipping a file would delete its resources.
         let dot_files = if self.prune { DotFiles::Read } else { DotFiles::Skip };
         let paths = [self.filename.as_slice(), &self.paths].concat();
-        let manifests::Manifests { mut documents, mut errors, empty } =
+        let Manifests { mut documents, tests, mut errors, empty, .. } =
             manifests::read(&paths, dot_files, &self.namespace)?;
         let found = documents.len();
         documents.retain(|document| self.takes(document.object.kind()));
@@ -83,6 +93,7 @@ impl Selection {
             }
         }
         errors.extend(check::errors(&documents, SystemTime::now()));
+        errors.extend(check::test_errors(&tests));
         if documents.len() > DOCUMENTS_MAX {
             errors.push(format!("{} resources are too many: the limit is {DOCUMENTS_MAX}", documents.len()));
         }
@@ -95,7 +106,7 @@ impl Selection {
             empty.iter().for_each(|path| output::warning(&format!("{path} contains no manifests")));
             bail!("nothing was sent; pass --allow-empty if empty input is expected");
         }
-        Ok(documents)
+        Ok(Manifests { documents, tests, ..Manifests::default() })
     }
 
     /// Whether manifests of this kind are used.

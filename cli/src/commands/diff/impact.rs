@@ -1,0 +1,67 @@
+//! `diff --impact`: what a change would do to the requests that were made lately.
+
+use std::time::Duration;
+
+use octelium_api::{
+    control::{Impact, ReplayAccessLogResponse, impact::Effect},
+    name::DEFAULT_NAMESPACE,
+};
+use octelium_files::count;
+use prost_types::Timestamp;
+
+use crate::{
+    output::{Colour, paint, plain},
+    time,
+};
+
+/// The period that was covered, a line with an example for each impact, and the sums.
+pub fn text(replay: &ReplayAccessLogResponse, coloured: bool) -> String {
+    let nodes = count(replay.nodes as usize, "node");
+    let (Some(since), Some(until)) = (replay.since, replay.until) else {
+        return format!("Impact: unknown, as there is no recent request to replay on {nodes}\n");
+    };
+    let period = time::span(Duration::from_secs(until.seconds.abs_diff(since.seconds)));
+    let (since, until) = (Timestamp { nanos: 0, ..since }, Timestamp { nanos: 0, ..until });
+    let requests = count(replay.requests as usize, "request");
+    let mut text = format!("Impact on {requests} at {nodes}, from {since} to {until} ({period}):\n");
+    let mut sums = Vec::new();
+    for (effect, sign, colour, outcome) in [
+        (Effect::Denied, '-', Colour::Red, "would now be denied"),
+        (Effect::Allowed, '+', Colour::Green, "would now be allowed"),
+        (Effect::Unknown, '?', Colour::Yellow, "can't be judged"),
+    ] {
+        let impacts = || replay.impacts.iter().filter(|impact| impact.effect() == effect);
+        for impact in impacts() {
+            let why = match impact.unknown.join(", ") {
+                unknown if unknown.is_empty() => unknown,
+                unknown => format!(": the records don't tell {unknown}"),
+            };
+            text += &paint(&plain(&format!("{sign} {} {outcome}{why}", subject(impact))), colour, coloured);
+            text += "\n";
+            if let Some(example) = &impact.example {
+                // Callers have chosen these texts. With a line break they could write a line of the report.
+                let lines = [
+                    format!("such as {} (decision {})", example.request, example.decision_id),
+                    example.summary.clone(),
+                ];
+                text.extend(lines.iter().map(|line| format!("    {}\n", plain(&line.replace('\n', " ")))));
+            }
+        }
+        sums.push(format!("{} {outcome}", impacts().map(|impact| impact.requests).sum::<u64>()));
+    }
+    text + &format!("{}, {} unchanged\n", sums.join(", "), replay.unchanged)
+}
+
+fn subject(Impact { user, service, requests, example, .. }: &Impact) -> String {
+    let requests = *requests as usize;
+    if example.is_none() {
+        return count(requests, "more request");
+    }
+    let of = if user.is_empty() { "without a User".to_owned() } else { format!("of `{user}`") };
+    let to = match service.rsplit_once('.') {
+        Some((name, DEFAULT_NAMESPACE)) => format!("`{name}`"),
+        _ if service.is_empty() => "an unknown host".to_owned(),
+        _ => format!("`{service}`"),
+    };
+    format!("{} {of} to {to}", count(requests, "request"))
+}
