@@ -3,14 +3,16 @@
 
 use octelium_actors::login::is_offered;
 use octelium_api::{
-    Object, config,
+    Kind, Object, config,
     core::credential,
+    core::service::Spec,
     core::service::spec::{
         Config,
         config::{
             Type,
             http::auth::{self, bearer, custom::value},
         },
+        dynamic_config::rule,
     },
     llm, login, mcp,
 };
@@ -25,7 +27,8 @@ const LOGIN: &str = "the log-in of people";
 pub(crate) async fn check_members(replica: &Replica, state: &State, writes: &[Write]) -> Result<(), Rejection> {
     let unconfirmed = |write: &Write| {
         let Write::Put { object, .. } = write else { return None };
-        newer_feature(object).filter(|feature| *feature != LOGIN || !has_logins(state, object))
+        let feature = newer_feature(object).filter(|feature| *feature != LOGIN || !has_logins(state, object));
+        feature.or_else(|| adds_shadow(state, object).then_some("`isShadow`"))
     };
     if let Some(feature) = writes.iter().find_map(unconfirmed)
         && let Err(Error::Members { reason }) = replica.check_upgraded().await
@@ -40,6 +43,35 @@ pub(crate) async fn check_members(replica: &Replica, state: &State, writes: &[Wr
 fn has_logins(state: &State, object: &Object) -> bool {
     let stored = state.get(object.kind(), object.uid());
     is_offered(state) || stored.is_some_and(|stored| newer_feature(&stored.object) == Some(LOGIN))
+}
+
+/// An older node would enforce a shadow. Log-ins write Users and Credentials, and Sessions with a Credential's rules, and must
+/// not wait for a member that is away: it was asked when these got their shadows.
+fn adds_shadow(state: &State, object: &Object) -> bool {
+    let has_some = |kind, uid: &str| state.get(kind, uid).is_some_and(|stored| has_shadow(&stored.object));
+    let is_known = || match object {
+        Object::Policy(_) | Object::Service(_) => false,
+        Object::Session(_) if object.owners().any(|uid| has_some(Kind::Credential, uid)) => true,
+        _ => has_some(object.kind(), object.uid()),
+    };
+    has_shadow(object) && !is_known()
+}
+
+fn has_shadow(object: &Object) -> bool {
+    let own = if let Object::Policy(policy) = object { policy.spec.as_ref() } else { None };
+    let mut policies = own.into_iter().chain(object.inline_policies().iter().filter_map(|inline| inline.spec.as_ref()));
+    policies.any(|policy| policy.rules.iter().any(|rule| rule.is_shadow))
+        || matches!(object, Object::Service(service) if service.spec.as_ref().is_some_and(has_shadow_plugin))
+}
+
+/// Models and MCP servers are held back as a whole.
+fn has_shadow_plugin(spec: &Spec) -> bool {
+    let is_written = |config: &Config| matches!(&config.r#type, Some(Type::Http(http)) if http.plugins.iter().any(|plugin| plugin.is_shadow));
+    let mut rules = spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.rules);
+    config::all(spec).any(|(_, config)| is_written(config))
+        || rules.any(|rule| {
+            matches!(&rule.r#type, Some(rule::Type::Eval(text) | rule::Type::Opa(text)) if text.contains("isShadow"))
+        })
 }
 
 fn newer_feature(object: &Object) -> Option<&'static str> {
@@ -90,5 +122,36 @@ fn has_secret_eval(config: &Config) -> bool {
             custom.value.as_ref().is_some_and(|value| matches!(value.r#type, Some(value::Type::FromSecretEval(_))))
         }
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use octelium_api::manifest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_shadow_is_found_wherever_it_can_stand() {
+        for is_shadow in [false, true] {
+            let rules = json!({ "rules": [{ "effect": "ALLOW", "isShadow": is_shadow }] });
+            let inline = json!({ "authorization": { "inlinePolicies": [{ "spec": rules }] } });
+            let http = json!({ "http": { "plugins": [{ "isShadow": is_shadow }] } });
+            let made = if is_shadow { "{'http': {'plugins': [{'isShadow': true}]}}" } else { "{}" };
+            let own = [
+                (Kind::Policy, rules),
+                (Kind::Service, json!({ "config": http })),
+                (Kind::Service, json!({ "dynamicConfig": { "configs": [http] } })),
+                (Kind::Service, json!({ "dynamicConfig": { "rules": [{ "eval": made }] } })),
+            ];
+            let of_callers = [Kind::User, Kind::Group, Kind::Credential, Kind::Session, Kind::Device];
+            let owners = of_callers.into_iter().chain([Kind::Service, Kind::Namespace, Kind::ClusterConfig]);
+            for (kind, spec) in own.into_iter().chain(owners.map(|kind| (kind, inline.clone()))) {
+                let document = json!({ "kind": kind.name(), "metadata": { "name": "default" }, "spec": spec });
+                let object = manifest::from_json(kind, &document).unwrap();
+                assert_eq!(adds_shadow(&State::default(), &object), is_shadow, "{document}");
+            }
+        }
     }
 }
