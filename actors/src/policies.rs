@@ -61,6 +61,16 @@ impl Collected {
     }
 }
 
+/// A shadow rule that this node can't compile, as for want of a cargo feature, must deny nobody.
+fn compile(mut spec: core::policy::Spec, origin: Origin) -> Result<Policy, Vec<octelium_policy::Error>> {
+    Policy::compile(&spec, origin.clone(), "spec").or_else(|errors| {
+        spec.rules.retain(|rule| !rule.is_shadow);
+        let real = Policy::compile(&spec, origin, "spec")?;
+        tracing::error!(?errors, "a shadow rule does not compile here: those of its policy are left out");
+        Ok(real)
+    })
+}
+
 impl PolicyCache {
     /// Collects what `names` and `inline` contribute, parents included. A Policy that is missing or does not compile
     /// contributes a denial: it could have denied, so leaving it out would widen access.
@@ -117,7 +127,7 @@ impl PolicyCache {
         }
         // Compiled without the lock: each actor has its own kinds of owners, and neither should wait for the other.
         let origin = Origin::Inline { owner: owner.clone().into(), name: policy.name.clone() };
-        let compiled = match Policy::compile(&policy.spec.clone().unwrap_or_default(), origin, "spec") {
+        let compiled = match compile(policy.spec.clone().unwrap_or_default(), origin) {
             Ok(policy) => Arc::new(policy),
             Err(errors) => {
                 tracing::error!(policy = policy.name, errors = ?errors, "an inline policy does not compile: its owner is denied");
@@ -147,7 +157,7 @@ impl PolicyCache {
     fn compile(stored: &Stored) -> Arc<Policy> {
         let Object::Policy(resource) = &stored.object else { return Self::deny("not a Policy") };
         let spec = resource.spec.clone().unwrap_or_default();
-        match Policy::compile(&spec, Origin::Named(stored.object.reference().into()), "spec") {
+        match compile(spec, Origin::Named(stored.object.reference().into())) {
             Ok(policy) => Arc::new(policy),
             Err(errors) => {
                 tracing::error!(

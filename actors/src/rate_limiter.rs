@@ -24,6 +24,7 @@ use counters::{Bounds, LocalCounters, WaitOutcome};
 use octelium_consensus::{boot_time_ns, state::grants::CounterDigest};
 use smallvec::SmallVec;
 
+pub use octelium_plugins::shadow::{SUFFIX as SHADOW_SUFFIX, counter_name};
 pub use shares::Owner;
 pub(crate) use shares::Shares;
 

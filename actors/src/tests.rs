@@ -152,6 +152,7 @@ pub(crate) fn route() -> Route {
         reads: Reads::default(),
         body: router::Body { buffer: false, json: false, bytes_max: 0 },
         pre_auth: Box::default(),
+        pre_auth_shadows: Box::default(),
         revision: 0,
         config: None,
         cors: None,

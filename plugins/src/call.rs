@@ -42,6 +42,8 @@ pub(crate) struct Settings {
     pub sees_edits: bool,
     /// `onError: ALLOW`.
     pub allows_errors: bool,
+    /// `isShadow`.
+    pub is_shadow: bool,
 }
 
 /// The request's body as it was before the running plugin.
@@ -58,7 +60,7 @@ pub struct Call<'a, H> {
     pub host: H,
     /// What the plugins leave. It lies outside, so that a phase that is cut off keeps what was done.
     pub(crate) effects: &'a mut Effects,
-    body: &'a mut Body,
+    pub(crate) body: &'a mut Body,
     /// Of the running plugin.
     pub(crate) settings: Settings,
     earlier_body: EarlierBody,

@@ -39,9 +39,11 @@ pub struct Source<'a> {
     pub path: &'a str,
     /// When the plugin runs.
     pub phase: Phase,
+    /// Whether it only records what it would do.
+    pub is_shadow: bool,
 }
 
-/// The plugins of a phase, in the order in which they run. `path` is that of their list. Adds to `violations` what is wrong.
+/// The plugins of a phase, in the order in which they run, [shadows](crate::shadow::split) included. `path` is that of their list. Adds to `violations` what is wrong.
 pub fn compile(http: &Http, phase: Phase, path: &str, violations: &mut Vec<Violation>) -> Vec<Plugin> {
     let is_as_written = http.plugin_order() == PluginOrder::AsWritten;
     let is_pre_auth = |block: &Block| block.phase() == plugin::Phase::PreAuth;
@@ -67,11 +69,13 @@ pub fn compile(http: &Http, phase: Phase, path: &str, violations: &mut Vec<Viola
 
 /// `place`: its place in the list, if plugins run as written.
 fn plugin(block: &Block, phase: Phase, place: Option<u16>, path: &str) -> Result<Plugin, Vec<Violation>> {
-    let step = Step::compile(block.r#type.as_ref(), Source { name: &block.name, path, phase })?;
+    let step =
+        Step::compile(block.r#type.as_ref(), Source { name: &block.name, path, phase, is_shadow: block.is_shadow })?;
     let settings = Settings {
         rank: place.unwrap_or_else(|| step.rank()) + if phase == Phase::PostAuth { POST_AUTH_RANK } else { 0 },
         sees_edits: place.is_some(),
         allows_errors: block.on_error() == plugin::OnError::Allow,
+        is_shadow: block.is_shadow,
     };
     let condition = Condition::compile(&block.condition.clone().unwrap_or_default(), &format!("{path}.condition"));
     Ok(Plugin { name: block.name.as_str().into(), condition: condition.map_err(violations)?, step, settings })

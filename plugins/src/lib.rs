@@ -25,6 +25,7 @@ pub mod pools;
 pub mod rate_limit;
 mod response;
 mod run;
+pub mod shadow;
 mod step;
 
 use std::sync::Arc;

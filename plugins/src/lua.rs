@@ -62,7 +62,7 @@ impl PluginType for Lua {
     type Block = plugin::Lua;
     type Input = ();
 
-    fn compile(block: &plugin::Lua, Source { name, path, phase }: Source<'_>) -> Result<Self, Vec<Violation>> {
+    fn compile(block: &plugin::Lua, Source { name, path, phase, .. }: Source<'_>) -> Result<Self, Vec<Violation>> {
         let violation = |member: &str, message: &str| {
             vec![Violation { path: format!("{path}{member}"), message: message.to_owned() }]
         };

@@ -17,6 +17,7 @@ use octelium_policy::{EvalError, Expression, Reads, Value};
 use crate::{
     Answer, Call, Caller, Host, Plugin, RequestView, Responding, ResponseStep, Source, Spent, Verdict,
     compile::{fixed_response, violations},
+    shadow::{self, Shadow},
     step::{InDoubt, PluginType, Step},
 };
 
@@ -41,7 +42,9 @@ pub struct RateLimit {
     /// How requests are counted.
     pub mode: Mode,
     /// What is counted together.
-    key: Key,
+    pub(crate) key: Key,
+    /// Whether it only records what it would do.
+    pub is_shadow: bool,
     /// Whether requests go on while nobody can say if the limit is reached.
     allows_unavailable: bool,
     /// Its item of `RateLimit-Policy`.
@@ -156,16 +159,20 @@ impl PluginType for RateLimit {
 
     const IN_DOUBT: InDoubt = InDoubt::Run;
 
-    fn compile(block: &plugin::RateLimit, Source { name, path, .. }: Source<'_>) -> Result<Self, Vec<Violation>> {
+    fn compile(
+        block: &plugin::RateLimit,
+        Source { name, path, is_shadow, .. }: Source<'_>,
+    ) -> Result<Self, Vec<Violation>> {
         let violation = |member: &str, message: String| vec![Violation { path: format!("{path}.{member}"), message }];
         let limit = u64::try_from(block.limit).ok().filter(|limit| *limit > 0);
         let limit = limit.ok_or_else(|| violation("limit", "must be 1 or more".to_owned()))?;
         let window = block.window.as_ref().ok_or_else(|| violation("window", "missing".to_owned()))?;
         let window = duration::checked(window).map_err(|error| violation("window", error.to_string()))?;
         let key = Key::compile(block.key.as_ref(), path)?;
+        let counter = shadow::counter_name(name, is_shadow);
         let (mode, counter) = match block.mode() {
-            rate_limit::Mode::Unset | rate_limit::Mode::Strict => (Mode::Strict, name.into()),
-            rate_limit::Mode::Local => (Mode::Local, name.into()),
+            rate_limit::Mode::Unset | rate_limit::Mode::Strict => (Mode::Strict, counter),
+            rate_limit::Mode::Local => (Mode::Local, counter),
             rate_limit::Mode::Smooth => {
                 // Rounded up, so that the rate is never above the limit.
                 let period = Duration::from_nanos_u128(window.as_nanos().div_ceil(limit.into()));
@@ -173,7 +180,10 @@ impl PluginType for RateLimit {
                     return Err(violation("burst", "would take more than 100 years to come back".to_owned()));
                 }
                 // A backlog is a time, which means nothing at another pace.
-                (Mode::Smooth(Pace { period, burst: block.burst }), format!("{name}\n{limit}+{}", block.burst).into())
+                (
+                    Mode::Smooth(Pace { period, burst: block.burst }),
+                    format!("{counter}\n{limit}+{}", block.burst).into(),
+                )
             }
         };
         // Structured fields have integers of at most 15 digits (RFC 9651 §3.3.1).
@@ -186,6 +196,7 @@ impl PluginType for RateLimit {
             window,
             mode,
             key,
+            is_shadow,
             allows_unavailable: block.on_unavailable() == rate_limit::OnUnavailable::Allow,
             policy: HeaderValue::from_str(&policy)
                 .map_err(|_| violation("limit", "can't stand in a header".to_owned()))?,
@@ -206,14 +217,10 @@ impl PluginType for RateLimit {
         match call.host.spend(self, &key).await {
             Spent::Admitted { remaining, reset } => call.on_response(self.headers(remaining, reset)),
             Spent::Unavailable if self.allows_unavailable => {}
-            Spent::Unavailable => {
-                let cause = format!("plugin `{}`: it isn't known whether the limit is reached", self.name);
-                return Err(Rejection::new(Code::RateLimitUnavailable, cause));
-            }
+            Spent::Unavailable => return Err(self.unavailable()),
             Spent::Exceeded { retry_after } => {
                 call.on_response(self.headers(0, retry_after));
-                let rejection = Rejection::new(Code::RateLimited, &self.cause);
-                return Err(rejection.with_response(self.refusal.clone(), Some(retry_after)));
+                return Err(self.exceeded().with_response(self.refusal.clone(), Some(retry_after)));
             }
         }
         Ok(Verdict::Pass)
@@ -221,6 +228,17 @@ impl PluginType for RateLimit {
 }
 
 impl RateLimit {
+    /// Why a request is refused once the limit is reached.
+    pub fn exceeded(&self) -> Rejection {
+        Rejection::new(Code::RateLimited, &self.cause)
+    }
+
+    /// Why it is refused while that isn't known.
+    pub fn unavailable(&self) -> Rejection {
+        let cause = format!("plugin `{}`: it isn't known whether the limit is reached", self.name);
+        Rejection::new(Code::RateLimitUnavailable, cause)
+    }
+
     /// Tells the caller of the limit.
     fn headers(&self, remaining: u64, reset: Duration) -> RateLimitHeaders {
         RateLimitHeaders { policy: self.policy.clone(), remaining, reset }
@@ -281,24 +299,30 @@ fn network(ip: &str) -> String {
 ///
 /// # Errors
 /// A sentence, if one contradicts a written limit of its name and window.
-pub fn separate_counters<'b>(plugins: &mut [Plugin], written: impl Iterator<Item = &'b Block>) -> Result<(), String> {
+pub fn separate_counters<'b>(
+    plugins: &mut [Plugin],
+    shadows: &mut [Arc<Shadow>],
+    written: impl Iterator<Item = &'b Block>,
+) -> Result<(), String> {
     let written: HashMap<_, _> = written
         .filter_map(|block| match &block.r#type {
             Some(Type::RateLimit(limit)) => {
                 let window = limit.window.as_ref().and_then(duration::to_std)?;
-                Some(((block.name.as_str(), window), limit.limit))
+                Some(((block.name.as_str(), window, block.is_shadow), limit.limit))
             }
             _ => None,
         })
         .collect();
-    for Plugin { name, step, .. } in plugins {
+    // Nobody else has them yet.
+    let shadows = shadows.iter_mut().filter_map(Arc::get_mut).map(|shadow| &mut shadow.plugin);
+    for Plugin { name, step, .. } in plugins.iter_mut().chain(shadows) {
         let Step::RateLimit(limit) = step else { continue };
-        match written.get(&(&**name, limit.window)) {
-            None => limit.counter = format!("{}\n{}", limit.counter, limit.limit).into(),
+        match written.get(&(&**name, limit.window, limit.is_shadow)) {
             Some(written) if u64::try_from(*written) == Ok(limit.limit) => {}
-            Some(written) => {
+            Some(written) if !limit.is_shadow => {
                 return Err(format!("its plugin `{name}` has another limit than the written one: {written}"));
             }
+            _ => limit.counter = format!("{}\n{}", limit.counter, limit.limit).into(),
         }
     }
     Ok(())

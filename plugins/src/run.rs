@@ -5,11 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use octelium_http::{Code, Rejection};
+use octelium_http::{Body, Code, Rejection};
 use octelium_policy::{Budget, Context};
 
 use crate::{
-    Call, Caller, EditError, Host, Plugin, RequestView, Verdict,
+    Call, Caller, EditError, Host, Plugin, RequestEdits, RequestView, Verdict,
     path::split_target,
     step::{InDoubt, Input},
 };
@@ -63,7 +63,7 @@ fn prepare(plugin: &Plugin, service: &str, view: &mut RequestView<'_>) -> Result
     }
 }
 
-fn holds(plugin: &Plugin, service: &str, view: &mut RequestView<'_>) -> Result<bool, Rejection> {
+pub(crate) fn holds(plugin: &Plugin, service: &str, view: &mut RequestView<'_>) -> Result<bool, Rejection> {
     let (Plugin { name, condition, settings, .. }, in_doubt) = (plugin, plugin.step.in_doubt());
     let holds = match in_doubt {
         InDoubt::Skip => condition.holds_for_every_reading(view.context, &mut view.budget),
@@ -78,7 +78,8 @@ fn holds(plugin: &Plugin, service: &str, view: &mut RequestView<'_>) -> Result<b
     })
 }
 
-/// Runs those of `plugins` that were selected, one after the other; the first that answers or refuses is the last.
+/// Runs those of `plugins` that were selected, one after the other; the first that answers or refuses is the last. `reach` is told
+/// the place of each before it runs, and at last that of the end.
 ///
 /// # Errors
 /// The refusal.
@@ -86,10 +87,12 @@ pub async fn run<H: Host>(
     plugins: &[Plugin],
     selected: Vec<Selected>,
     call: &mut Call<'_, H>,
+    mut reach: impl FnMut(usize, &RequestEdits, &mut Body),
 ) -> Result<Verdict, Rejection> {
     let mut budget = Budget::default();
     for Selected { index, mut input } in selected {
         let Some(plugin) = plugins.get(index) else { continue };
+        reach(index, &call.effects.edits, call.body);
         call.begin(plugin.settings);
         if input.is_none() {
             input = call.snapshot().with_context(plugin.reads(), |context| {
@@ -124,6 +127,7 @@ pub async fn run<H: Host>(
             call.effects.steps.degraded().set(true);
         }
     }
+    reach(plugins.len(), &call.effects.edits, call.body);
     Ok(Verdict::Pass)
 }
 

@@ -169,6 +169,12 @@ impl Policy {
         self.shadowed.as_deref()
     }
 
+    /// Its shadow rules, each with its effect and what it reads.
+    pub fn shadow_rules(&self) -> impl Iterator<Item = (&RuleId, Effect, Reads)> {
+        let all = self.shadowed().into_iter().flat_map(|policy| &policy.rules);
+        all.filter(|rule| rule.id.is_shadow).map(|rule| (&*rule.id, rule.effect, rule.condition.reads()))
+    }
+
     /// The rules that count in `ctx`.
     pub(crate) fn for_context(&self, ctx: &Context<'_>) -> &Self {
         self.shadowed().filter(|_| ctx.with_shadows).unwrap_or(self)

@@ -31,6 +31,13 @@ impl Owner {
         Self { service: service as u16 % BUCKETS, caller: caller as u16 % BUCKETS }
     }
 
+    /// Its twin for shadow limits and budgets, which takes nothing of its share, and nothing of a pool that is half full.
+    #[must_use]
+    pub fn of_shadow(self, is_shadow: bool) -> Self {
+        let offset = if is_shadow { BUCKETS } else { 0 };
+        Self { service: self.service + offset, caller: self.caller + offset }
+    }
+
     /// An owner that shares no bucket by chance.
     #[cfg(test)]
     pub(super) fn numbered(service: u16, caller: u16) -> Self {
@@ -47,7 +54,7 @@ pub(crate) struct Shares {
 
 impl Shares {
     pub(crate) fn new(pool_size: usize) -> Self {
-        let buckets = || (0..BUCKETS).map(|_| AtomicU32::new(0)).collect();
+        let buckets = || (0..2 * BUCKETS).map(|_| AtomicU32::new(0)).collect();
         Self { services: buckets(), callers: buckets(), little: pool_size.div_ceil(LITTLE) }
     }
 
@@ -58,6 +65,7 @@ impl Shares {
     /// Whether the owner may take one more of a pool, or of a shard of it, in which `used` of `max` are taken.
     pub(crate) fn admits(&self, owner: Owner, used: usize, max: usize) -> bool {
         let [service, caller] = self.buckets(owner).map(|held| (held.load(Relaxed) as usize) < self.little);
+        let max = if owner.service < BUCKETS { max } else { max / 2 };
         let free = max.saturating_sub(used);
         free > 0 && (caller || free > max / 4) && (service || free > max / 8)
     }

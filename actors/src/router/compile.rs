@@ -19,7 +19,9 @@ use octelium_api::{
 };
 use octelium_consensus::{State, Stored};
 use octelium_http::{FixedResponse, Timeouts};
-use octelium_plugins::{Phase, Plugin, cache, compression::Compression, json_schema, path::PathRewrite, rate_limit};
+use octelium_plugins::{
+    Phase, Plugin, cache, compression::Compression, json_schema, path::PathRewrite, rate_limit, shadow,
+};
 use octelium_policy::{Condition, Expression, PathIndex, Reads};
 use parking_lot::Mutex;
 use url::Url;
@@ -83,7 +85,7 @@ pub fn route(
     let mut violations = Vec::new();
     let (config, rules) = configs(service, &spec, upstreams, &mut violations);
     let cors = cors(&spec, &mut violations);
-    let pre_auth = pre_auth(service, &spec, &mut violations);
+    let (pre_auth, pre_auth_shadows) = shadow::split(pre_auth(service, &spec, &mut violations));
 
     let authorization = spec.authorization.clone().unwrap_or_default();
     let mut collected = policy_cache.collect(
@@ -161,7 +163,8 @@ pub fn route(
         body,
         llm,
         mcp: mcp::service(&spec).map(Box::new),
-        pre_auth: pre_auth.into(),
+        pre_auth,
+        pre_auth_shadows,
         revision: state.index(),
         cache: cache::Scope::of(service, stored.created_index, state.index()).map(Arc::new),
         config,
@@ -408,7 +411,7 @@ pub fn generated(service: &Service, value: &serde_json::Value) -> Result<Effecti
     }
     let named = written.dynamic_config.iter().flat_map(|dynamic| &dynamic.configs);
     let blocks = written.config.iter().chain(named).filter_map(http_of).flat_map(|http| &http.plugins);
-    rate_limit::separate_counters(&mut config.plugins, blocks)?;
+    rate_limit::separate_counters(&mut config.plugins, &mut config.shadows, blocks)?;
     cache::separate_entries(&mut config.plugins, value);
     Ok(config)
 }
@@ -427,6 +430,8 @@ pub(super) fn effective(
     if let Some(UpstreamAuth::Invalid(message)) = &auth {
         violations.push(Violation { path: format!("{path}.http.auth"), message: message.clone() });
     }
+    let (plugins, shadows) =
+        shadow::split(http.map(|http| steps(http, &format!("{path}.http"), violations)).unwrap_or_default());
     EffectiveConfig {
         name: if config.name.is_empty() { "default".into() } else { config.name.as_str().into() },
         upstream: endpoints.first().map(|(upstream, _)| upstream.clone()),
@@ -442,7 +447,8 @@ pub(super) fn effective(
         headers: http
             .and_then(|http| http.header.as_ref())
             .map(|block| HeaderRules::compile(block, &format!("{path}.http.header"), violations)),
-        plugins: http.map(|http| steps(http, &format!("{path}.http"), violations)).unwrap_or_default().into(),
+        plugins,
+        shadows,
         direct: direct(http).map(|direct| direct.map(Box::new)).unwrap_or_else(|message| {
             violations.push(Violation { path: format!("{path}.http.response.direct"), message });
             None

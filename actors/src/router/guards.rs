@@ -37,6 +37,9 @@ use super::{
     sending,
 };
 
+/// Some guards of a configuration.
+pub type Guards = Box<[Arc<Guard>]>;
+
 /// A guard.
 pub struct Guard {
     /// Its plugin's name.
@@ -100,13 +103,13 @@ impl Guard {
     }
 }
 
-/// Compiles the guards of the configuration at `path`, which has its parent merged in.
+/// Compiles the guards of the configuration at `path`, which has its parent merged in: the real ones, and the shadows.
 pub(super) fn compile<'a>(
     written: impl Iterator<Item = Written<'a>>,
     (service, spec, upstreams): (&Service, &Spec, &Upstreams),
     path: &str,
     found: &mut Vec<Violation>,
-) -> Box<[Arc<Guard>]> {
+) -> [Guards; 2] {
     let one = |written: Written<'_>| {
         let path = format!("{path}.{}", written.path);
         let condition =
@@ -129,8 +132,11 @@ pub(super) fn compile<'a>(
             external: written.external.map(|block| external(block, service, spec, upstreams)),
         }))
     };
-    let all = written.filter(|written| !written.is_disabled).map(one);
-    all.filter_map(|guard: Result<_, Vec<Violation>>| guard.map_err(|errors| found.extend(errors)).ok()).collect()
+    let mut all: [Vec<Arc<Guard>>; 2] = Default::default();
+    for written in written.filter(|written| !written.is_disabled) {
+        all[usize::from(written.is_shadow)].extend(one(written).map_err(|errors: Vec<Violation>| found.extend(errors)));
+    }
+    all.map(Into::into)
 }
 
 fn violations(errors: Vec<octelium_policy::Error>) -> Vec<Violation> {

@@ -62,6 +62,8 @@ pub struct Servers {
     pub is_federated: bool,
     /// The guards of their configuration.
     pub guards: Box<[Arc<Guard>]>,
+    /// Its shadow guards.
+    pub shadow_guards: Box<[Arc<Guard>]>,
     /// What the expressions of their configurations and of the guards read.
     pub reads: Reads,
 }
@@ -159,9 +161,10 @@ impl<'a> Compiler<'a> {
             named.map(|(_, one)| self.server(&sending::named(self.service, self.spec, &one.config, config), Some(one)));
         let all: Box<[_]> = named.chain(written.is_empty().then(|| self.server(&sending::own(config), None))).collect();
         let reads = all.iter().fold(Reads::default(), |reads, server| reads | server.config.reads());
-        let guards = guards::compile(guard::of_tools(config), (self.service, self.spec, self.upstreams), path, found);
+        let [guards, shadow_guards] =
+            guards::compile(guard::of_tools(config), (self.service, self.spec, self.upstreams), path, found);
         let reads = guards.iter().fold(reads, |reads, guard| reads | guard.reads());
-        Some(Arc::new(Servers { all, is_federated: !written.is_empty(), guards, reads }))
+        Some(Arc::new(Servers { all, is_federated: !written.is_empty(), guards, shadow_guards, reads }))
     }
 
     fn server(&self, config: &Config, written: Option<&block::Server>) -> Arc<Server> {

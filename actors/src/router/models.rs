@@ -53,6 +53,10 @@ pub struct Models {
     pub unsupported: Unsupported,
     /// Its guards.
     pub guards: Box<[Arc<Guard>]>,
+    /// Its shadow budgets.
+    pub shadow_limits: Box<[Arc<TokenLimit>]>,
+    /// Its shadow guards.
+    pub shadow_guards: Box<[Arc<Guard>]>,
     /// How long a stream may be silent before it gets a comment.
     pub keep_alive: Option<Duration>,
     /// Whether providers get a pseudonym of the User.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 use octelium_api::{Reference, core::service::spec::config::upstream::KubernetesService};
 use octelium_http::{FixedResponse, TimeLimit, Timeouts};
-use octelium_plugins::{Plugin, compression::Compression, path::PathRewrite};
+use octelium_plugins::{Plugin, compression::Compression, path::PathRewrite, shadow::Shadow};
 use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
 use super::{
@@ -41,6 +41,8 @@ pub struct Route {
     pub authentication: Option<Box<Authentication>>,
     /// Plugins that run before the caller is known; always of the default configuration.
     pub pre_auth: Box<[Plugin]>,
+    /// The shadows among them.
+    pub pre_auth_shadows: Box<[Arc<Shadow>]>,
     /// Rules of dynamicConfig, in order.
     pub rules: Box<[ConfigRule]>,
     /// How its request bodies are treated.
@@ -131,6 +133,8 @@ pub struct EffectiveConfig {
     pub upstream: Option<Arc<Upstream>>,
     /// Plugins that run once the request is allowed, in their order.
     pub plugins: Box<[Plugin]>,
+    /// The shadows among them. [`Self::reads`] leaves out these and all others.
+    pub shadows: Box<[Arc<Shadow>]>,
     /// A fixed response, which is given without an upstream.
     pub direct: Option<Box<FixedResponse>>,
     /// What the upstream is shown instead of the caller's credential; `None`: nothing.

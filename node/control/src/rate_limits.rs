@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use octelium_actors::{Views, rate_limiter::CounterId};
+use octelium_actors::{
+    Views,
+    rate_limiter::{CounterId, SHADOW_SUFFIX, counter_name},
+};
 use octelium_api::{
     Kind, Object,
     control::{
@@ -134,7 +137,7 @@ pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Resu
     Ok(ListRateLimitsResponse { rate_limits, total, is_partial, unnamed })
 }
 
-/// The budgets that count one User's requests, with the names of their Services and plugins.
+/// The real budgets that count one User's requests, with the names of their Services and plugins.
 pub(crate) fn budgets_of(inner: &Inner, user_uid: &str) -> Vec<RateLimit> {
     let (state, now) = (inner.store.replica.state(), inner.store.replica.about_log_time());
     let own = state.budgets().iter().filter(|(_, account)| account.name.key.strip_prefix("user:") == Some(user_uid));
@@ -143,7 +146,9 @@ pub(crate) fn budgets_of(inner: &Inner, user_uid: &str) -> Vec<RateLimit> {
         plugin: account.name.plugin.clone(),
         ..shown_budget(id, account, now)
     };
-    own.map(named).filter(|budget| budget.used > 0 || budget.held > 0).collect()
+    own.map(named)
+        .filter(|budget| (budget.used > 0 || budget.held > 0) && !budget.plugin.ends_with(SHADOW_SUFFIX))
+        .collect()
 }
 
 /// Empties the counters that were asked for.
@@ -259,7 +264,10 @@ impl Selector {
 
     fn matches(&self, state: &State, named: Option<&Named>) -> bool {
         let Some(named) = named else { return self.is_empty() };
-        let is_plugin = self.plugin.is_empty() || self.plugin == named.plugin || self.plugin == named.shared_as;
+        let is_plugin = self.plugin.is_empty()
+            || [&named.plugin, &named.shared_as]
+                .iter()
+                .any(|name| self.plugin == **name || self.plugin == name.trim_end_matches(SHADOW_SUFFIX));
         let is_key = || {
             let shown = readable(state, &named.key);
             self.key == named.key || self.key == shown || shown.split_once(':').is_some_and(|(_, key)| key == self.key)
@@ -316,10 +324,12 @@ fn shared_budgets(object: &Object, name: &str) -> Vec<String> {
     });
     let plugins = llms.flat_map(|llm| &llm.plugins).filter(|plugin| name.is_empty() || plugin.name == name);
     let shared = plugins.filter_map(|plugin| match plugin.r#type.as_ref()? {
-        llm::plugin::Type::TokenRateLimit(budget) => Some(budget.shared_as.clone()),
+        llm::plugin::Type::TokenRateLimit(budget) if !budget.shared_as.is_empty() => {
+            Some(counter_name(&budget.shared_as, plugin.is_shadow).to_string())
+        }
         _ => None,
     });
-    shared.filter(|shared_as| !shared_as.is_empty()).collect()
+    shared.collect()
 }
 
 #[allow(clippy::cast_precision_loss, reason = "it only orders them")]

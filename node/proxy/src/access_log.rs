@@ -14,7 +14,7 @@ use std::{
     cell::{Cell, RefCell},
     rc::Rc,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use octelium_actors::traffic::Traffic;
@@ -22,6 +22,7 @@ use octelium_api::Reference;
 use octelium_http1::MalformedRequest;
 use octelium_telemetry::{
     Options, Recorder,
+    metrics::Measurement,
     otlp::{LogRecord, SpanContext},
 };
 
@@ -171,16 +172,33 @@ impl AccessLog {
     }
 
     /// Records an exchange that has ended.
-    pub(super) fn exchange(&self, exchange: &Exchange, response: &ResponseSummary) {
+    pub(super) fn exchange(&self, exchange: &mut Exchange, response: &ResponseSummary) {
         self.0.counts.ended(response.status, exchange.outcome.rejection.as_ref().map(|rejection| rejection.code));
         let is_on = self.is_on();
         let is_excess = (is_on || exchange.request.timeline.is_on()) && self.is_excess(exchange.request.owner());
-        if is_on {
-            let record = Record { exchange, response, region: self.0.region.as_ref(), ended: Some(Now::read().time) };
-            self.write(is_excess, |out| record.write(out));
-            self.export(&record, FINAL_EVENT, is_excess);
+        let busy = exchange.outcome.shadows.as_ref().filter(|shadows| shadows.end()).cloned();
+        if is_on && busy.is_none() {
+            self.record(exchange, response, Now::read().time, is_excess);
         }
         telemetry::finish(&self.0.recorder, exchange, response, is_excess);
+        if let Some(shadows) = busy.filter(|_| is_on) {
+            let (log, exchange, response) = (self.clone(), exchange.take_for_record(), response.clone());
+            let ended = Now::read().time;
+            shadows.after_jobs(move || log.record(&exchange, &response, ended, is_excess));
+        }
+    }
+
+    fn record(&self, exchange: &Exchange, response: &ResponseSummary, ended: SystemTime, is_excess: bool) {
+        let record = Record { exchange, response, region: self.0.region.as_ref(), ended: Some(ended) };
+        self.write(is_excess, |out| record.write(out));
+        self.export(&record, FINAL_EVENT, is_excess);
+    }
+
+    /// Counts what a shadow would have done.
+    pub(crate) fn count_shadow(&self, labels: [&str; 4]) {
+        if self.options().metrics {
+            self.0.recorder.measure(&telemetry::metrics::SHADOWS, &labels, Measurement::default());
+        }
     }
 
     /// Marks an exchange as a stream, and exports its opening record. The file gets only the final one.

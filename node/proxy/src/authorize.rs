@@ -17,8 +17,11 @@ use super::{
     Now, Proxy, authenticate, bearer, browser,
     context::RequestContext,
     exchange::{Exchange, Request},
+    in_flight,
     respond::{Code, Rejection},
-    scrub, strip_credentials,
+    scrub,
+    shadow::rules::Rules,
+    strip_credentials,
     view_age::ViewAge,
 };
 
@@ -119,10 +122,17 @@ pub fn api_call(
     now: Now,
 ) -> Result<(), Rejection> {
     identify(proxy, exchange, Access::Session, routes, view_age, now)?;
-    let decision = {
+    let (decision, shadow) = {
         let (request, session) = (RequestContext::new(&exchange.request, Some(method)), exchange.session());
-        decide(api, session, &context_of(api, session.map(AsRef::as_ref), Some(&request), now.unix_nanos))
+        let entry = session.map(AsRef::as_ref);
+        let context = context_of(api, entry, Some(&request), now.unix_nanos);
+        let decision = decide(api, session, &context);
+        let rules = in_flight::reads(session, api).shadows.then(|| Rules::of(api, entry, &decision)).flatten();
+        (decision, rules.map(|rules| (rules.verdict(api, entry, &context), rules)))
     };
+    if let Some((verdict, rules)) = shadow {
+        rules.note(proxy, exchange, api, verdict);
+    }
     enforce(exchange, decision)
 }
 

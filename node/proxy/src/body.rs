@@ -102,17 +102,29 @@ impl Drop for Reservation {
 }
 
 /// Makes reservations for a request, also where only a copy of it is at hand.
-pub(crate) struct Reserver(Reservation);
+pub(crate) struct Reserver {
+    model: Reservation,
+    is_spare: bool,
+}
 
 impl Reserver {
     pub fn of(request: &exchange::Request) -> Self {
-        Self(Reservation::of(request))
+        Self { model: Reservation::of(request), is_spare: false }
+    }
+
+    /// One that makes [`Spare`] reservations, which take nothing from the share of a caller's address.
+    pub fn spare(owner: Owner) -> Self {
+        Self { model: Reservation { owner, in_all: Holding::default(), of_address: None }, is_spare: true }
     }
 
     /// An empty one.
     pub fn reserve(&self) -> Box<dyn octelium_plugins::Reservation> {
-        let of_address = self.0.of_address.as_ref().map(|(usage, _)| (usage.clone(), Holding::default()));
-        Box::new(Reservation { owner: self.0.owner, in_all: Holding::default(), of_address })
+        let of_address = self.model.of_address.as_ref().map(|(usage, _)| (usage.clone(), Holding::default()));
+        let reservation = Reservation { owner: self.model.owner, in_all: Holding::default(), of_address };
+        match self.is_spare {
+            true => Box::new(Spare { reservation, of_spare: Holding::default() }),
+            false => Box::new(reservation),
+        }
     }
 }
 

@@ -29,6 +29,7 @@ use super::{
     in_flight::RevocationGuard,
     protocol::Protocol,
     respond::{Code, ErrorFormat, Rejection},
+    shadow::Shadows,
     share::{self, Owner},
     telemetry::timeline::Timeline,
     trace::Trace,
@@ -184,6 +185,8 @@ pub struct Outcome {
     pub received_bytes: u64,
     /// Headers and bodies for the record, if the configuration asks for any.
     pub capture: Option<Box<Capture>>,
+    /// What shadows would have done, if there are any.
+    pub(crate) shadows: Option<Rc<Shadows>>,
     /// Set if it is a step of a person's log-in.
     pub login: Option<Box<LoginStep>>,
     /// Whether it is a WebSocket, an event stream or a forwarded gRPC call. These have an opening record.
@@ -271,6 +274,18 @@ impl Exchange {
             return self.request.charge_reserved();
         }
         Ok(())
+    }
+
+    /// Takes what its record needs, and leaves all that others may be waiting for.
+    pub(crate) fn take_for_record(&mut self) -> Self {
+        let upstream_session = self.request.upstream_session.take();
+        Self {
+            request: Request { upstream_session, buffered: None, ..self.request.copy() },
+            caller: self.caller.take(),
+            outcome: Outcome { effects: Effects::default(), endpoint: None, ..std::mem::take(&mut self.outcome) },
+            epoch: self.epoch,
+            guard: None,
+        }
     }
 
     /// The rules that the path goes through, each with the prefix that it removes.

@@ -5,10 +5,15 @@
 
 pub(crate) mod models;
 mod service;
+pub(crate) mod shadow;
 mod stream;
 pub(crate) mod tools;
 
-use std::{cell::RefCell, rc::Rc, sync::Arc};
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use http::header;
@@ -67,8 +72,12 @@ pub(crate) struct Guards {
     /// A copy of the request, on whose behalf services are asked, if there are any.
     cause: Option<(exchange::Request, Option<Caller>)>,
     all: Vec<Selected>,
+    /// What a [`shadow`] has done, and why its stream has ended. Real guards tell their call.
+    record: Record,
+    failure: Cell<Option<Rejection>>,
 }
 
+#[derive(Clone)]
 struct Selected {
     guard: Arc<Guard>,
     replacements: Arc<[Arc<str>]>,
@@ -121,6 +130,15 @@ impl Guards {
         {
             capture::guarded_request(exchange, &body);
         }
+        Ok((!all.is_empty()).then(|| Rc::new(Self::new(proxy, exchange, (route, routes), all))))
+    }
+
+    fn new(
+        proxy: &Rc<Proxy>,
+        exchange: &Exchange,
+        (route, routes): (&Arc<Route>, &Arc<Routes>),
+        all: Vec<Selected>,
+    ) -> Self {
         let request = &exchange.request;
         let cause = all.iter().filter_map(|one| one.guard.external.as_ref()).map(|external| external.config.reads());
         let cause = cause.reduce(|all, reads| all | reads).map(|reads| {
@@ -128,25 +146,25 @@ impl Guards {
             let buffered = request.buffered.clone().filter(|_| reads.body || reads.body_map || reads.texts);
             (exchange::Request { buffered, ..request.copy() }, exchange.caller.clone())
         });
-        Ok((!all.is_empty()).then(|| {
-            Rc::new(Self {
-                proxy: proxy.clone(),
-                route: route.clone(),
-                routes: routes.clone(),
-                protocol: request.protocol.clone(),
-                owner: request.owner(),
-                reserver: body::Reserver::of(request),
-                cause,
-                all,
-            })
-        }))
+        Self {
+            proxy: proxy.clone(),
+            route: route.clone(),
+            routes: routes.clone(),
+            protocol: request.protocol.clone(),
+            owner: request.owner(),
+            reserver: body::Reserver::of(request),
+            cause,
+            all,
+            record: Record::default(),
+            failure: Cell::new(None),
+        }
     }
 
     fn note(&self, guard: &Guard, leg: Leg, outcome: Outcome) {
         let mut entries = match &self.protocol {
             Protocol::Llm(call) => call.guards.0.borrow_mut(),
             Protocol::Mcp(call) => call.guards.0.borrow_mut(),
-            Protocol::Http | Protocol::Grpc(_) => return,
+            Protocol::Http | Protocol::Grpc(_) => self.record.0.borrow_mut(),
         };
         match entries.iter_mut().find(|(name, known, _)| *name == guard.name && *known == leg) {
             Some((.., known)) => *known = outcome.max(*known),

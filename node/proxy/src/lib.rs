@@ -43,6 +43,7 @@ pub mod respond;
 pub mod response_guard;
 pub mod scrub;
 pub mod secrets;
+mod shadow;
 pub mod share;
 mod sigv4;
 pub mod strip_credentials;

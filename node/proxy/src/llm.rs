@@ -18,6 +18,7 @@ mod plan;
 mod receive;
 pub(crate) mod refusal;
 mod relay;
+mod shadow;
 mod stream;
 pub(crate) mod view;
 
@@ -72,6 +73,13 @@ pub struct Call {
     pub(crate) guards: guard::Record,
 }
 
+impl Call {
+    /// Frees the texts. They are made again if a rule reads them.
+    pub(crate) fn drop_texts(&self) {
+        self.texts.take();
+    }
+}
+
 /// Answers an allowed request.
 pub(crate) async fn send(
     call: Rc<Call>,
@@ -90,13 +98,17 @@ pub(crate) async fn send(
         return Box::pin(list::respond(proxy, exchange, (route, routes), models, recognized)).await;
     }
     let read = admit::after_plugins(&call, recognized, exchange, route).await?;
+    let trials = guard::shadow::select(proxy, exchange, (route, routes), &models.shadow_guards);
     let answer = async |exchange: &mut Exchange, read: (Bytes, Rc<Prompt>)| {
+        guard::models::try_request(&trials, &read.0);
         answer(&call, proxy, exchange, (route, routes), (models, recognized), read, reads).await
     };
-    match Guards::select(proxy, exchange, (route, routes), &models.guards)? {
-        Some(guards) => Box::pin(guard::models::around(guards, (&call, recognized), exchange, read, answer)).await,
-        None => answer(exchange, read).await,
-    }
+    let mut response = match Guards::select(proxy, exchange, (route, routes), &models.guards)? {
+        Some(guards) => Box::pin(guard::models::around(guards, (&call, recognized), exchange, read, answer)).await?,
+        None => answer(exchange, read).await?,
+    };
+    guard::models::try_response(&trials, recognized, &mut response);
+    Ok(response)
 }
 
 /// The response in the caller's format: from the cache, or from a target.
@@ -119,12 +131,14 @@ async fn answer(
     };
     let wants_events = plan.prompt.is_stream && admit::wants_sse(recognized, &exchange.request);
     let (deadline, keep_alive) = (call.started + plan.model.timeout, models.keep_alive);
+    let shadows = (!models.shadow_limits.is_empty() && recognized.endpoint.is_metered())
+        .then(|| shadow::Budgets::select(proxy, exchange, route, &models.shadow_limits));
     let attempts = Attempts::new(call.clone(), proxy, exchange, (route, routes), plan, body, reads);
     // A stream may last for minutes, and only rules that are evaluated again would need the prompt.
-    call.texts.take();
+    call.drop_texts();
     exchange.request.buffered.take_if(|_| !(reads.body || reads.body_map || reads.texts));
 
-    let mut attempts = Box::pin(attempts.run(deadline));
+    let mut attempts = Box::pin(attempts.run(deadline, shadows));
     let outcome = match keep_alive.filter(|_| wants_events) {
         Some(silence) => in_flight::or_revoked(exchange, pin!(timeout(silence, &mut attempts))).await?.ok(),
         None => Some(in_flight::or_revoked(exchange, attempts.as_mut()).await?),

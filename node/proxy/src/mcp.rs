@@ -175,15 +175,20 @@ pub(crate) async fn send(
         return Err(Rejection::new(Code::UpstreamMissing, format!("config `{}` has no MCP servers", config.name)));
     };
     let guards = Guards::select(proxy, exchange, (route, routes), &servers.guards)?;
+    let trials = guard::shadow::select(proxy, exchange, (route, routes), &servers.shadow_guards);
     call.arguments.take();
     let message = admit::after_plugins(&call, exchange, route).await?;
+    let scopes = guard::tools::scopes(message.as_ref());
     let answer = async |exchange: &mut Exchange, message: Option<Message>| {
+        guard::tools::try_request(&trials, message.as_ref());
         dispatch(&call, proxy, exchange, (route, routes), (config, servers), message).await
     };
-    match guards {
-        Some(guards) => Box::pin(guard::tools::around(guards, exchange, message, answer)).await,
-        None => answer(exchange, message).await,
-    }
+    let mut response = match guards {
+        Some(guards) => Box::pin(guard::tools::around(guards, exchange, message, answer)).await?,
+        None => answer(exchange, message).await?,
+    };
+    guard::tools::try_response(&trials, scopes, &mut response);
+    Ok(response)
 }
 
 /// Brings a message to whoever answers it.

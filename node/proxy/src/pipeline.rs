@@ -15,6 +15,7 @@ use octelium_actors::{
 use octelium_http::{Body, Request, Response};
 use octelium_http1::{Handler, MalformedRequest};
 use octelium_plugins::{Plugin, Selected};
+use octelium_policy::Reads;
 use tokio::time::Instant;
 
 use super::{
@@ -30,7 +31,7 @@ use super::{
     in_flight, oauth, plugins, protocol,
     respond::{self, Code, Rejection},
     response_guard::ResponseGuard,
-    strip_credentials,
+    shadow, strip_credentials,
 };
 
 impl Handler for Connection {
@@ -131,7 +132,7 @@ async fn run(
     protocol::read(proxy, exchange, (route, routes), reads).await?;
     // The body may have taken a while.
     let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
-    let selected = decide(proxy, exchange, route, now)?;
+    let selected = decide(proxy, exchange, route, reads, now)?;
     let Some(config) = exchange.outcome.config.clone() else {
         return Err(Rejection::new(Code::UpstreamMissing, "no configuration applies"));
     };
@@ -184,7 +185,7 @@ async fn admit<'r>(
     // Before any rule: they may be about what the protocol reads in the path.
     protocol::check(proxy, &mut exchange.request, route, routes)?;
     // Plugins that need no caller run before the token is verified, which costs more.
-    if !route.pre_auth.is_empty()
+    if !(route.pre_auth.is_empty() && route.pre_auth_shadows.is_empty())
         && let Some(response) = Box::pin(plugins::pre_auth(proxy, exchange, route, routes, now)).await?
     {
         return Ok(Break(response));
@@ -203,7 +204,13 @@ async fn admit<'r>(
 }
 
 /// Gates, then policies, then which configuration: all on the same request. Returns the plugins that it passes.
-fn decide(proxy: &Proxy, exchange: &mut Exchange, route: &Arc<Route>, now: Now) -> Result<Vec<Selected>, Rejection> {
+fn decide(
+    proxy: &Proxy,
+    exchange: &mut Exchange,
+    route: &Arc<Route>,
+    reads: Reads,
+    now: Now,
+) -> Result<Vec<Selected>, Rejection> {
     let (decision, config, headers, selected) = if is_settled(route) {
         (access::ANONYMOUS, Ok(route.config.clone()), Ok(EvaluatedHeaders::default()), Ok(Vec::new()))
     } else {
@@ -222,6 +229,9 @@ fn decide(proxy: &Proxy, exchange: &mut Exchange, route: &Arc<Route>, now: Now) 
         };
         (decision, config, headers, selected)
     };
+    if reads.shadows {
+        shadow::rules::compare(proxy, exchange, route, &decision, now);
+    }
     // The rest may take long, and others need the room.
     body::drop_map(exchange);
     authorize::enforce(exchange, decision)?;
@@ -244,8 +254,11 @@ pub(crate) async fn serve(
     config: &Arc<EffectiveConfig>,
     (all, selected): (&[Plugin], Vec<Selected>),
 ) -> Result<Response, Rejection> {
-    if !selected.is_empty()
-        && let Some(response) = Box::pin(plugins::on_request(proxy, exchange, route, routes, all, selected)).await?
+    // A copy that a cache sends has no record.
+    let shadows: &[_] = if exchange.outcome.is_background { &[] } else { &config.shadows };
+    if !(selected.is_empty() && shadows.is_empty())
+        && let Some(response) =
+            Box::pin(plugins::on_request(proxy, exchange, route, routes, (all, shadows), selected)).await?
     {
         return Ok(response);
     }

@@ -23,10 +23,12 @@ use octelium_plugins::{
     Timer, Verdict,
     cache::{Environment, Revalidation},
     rate_limit::{Mode, RateLimit, sharer, whole_seconds},
+    shadow::Shadow,
 };
 use octelium_policy::Context;
 use tokio::time::{Instant, timeout_at};
 
+pub(crate) use self::snapshot::edit_head;
 use super::{
     Now, Proxy, authorize, body, canonicalize, compress,
     context::RequestContext,
@@ -34,6 +36,7 @@ use super::{
     header_rules, in_flight,
     respond::{self, Code, Rejection},
     scrub,
+    shadow::{Shadows, limits::Limits},
     telemetry::timeline::Operation,
 };
 
@@ -68,6 +71,10 @@ pub async fn pre_auth(
     routes: &Arc<Routes>,
     now: Now,
 ) -> Result<Option<Response>, Rejection> {
+    let all = (&*route.pre_auth, &*route.pre_auth_shadows);
+    if route.pre_auth.is_empty() {
+        return on_request(proxy, exchange, route, routes, all, Vec::new()).await;
+    }
     // Plugins may wait. Until the User is known, the caller's address stands for it.
     exchange.charge()?;
     compress::before_authentication(exchange, route);
@@ -82,7 +89,7 @@ pub async fn pre_auth(
         let seen = octelium_actors::context_of(route, None, Some(&context), now.unix_nanos);
         select(&route.pre_auth, route, None, &seen)
     };
-    let response = on_request(proxy, exchange, route, routes, &route.pre_auth, selected?).await?;
+    let response = on_request(proxy, exchange, route, routes, all, selected?).await?;
     if let Some(received) = received {
         exchange.request.headers = received;
     }
@@ -102,9 +109,10 @@ pub async fn on_request(
     exchange: &mut Exchange,
     route: &Arc<Route>,
     routes: &Arc<Routes>,
-    plugins: &[Plugin],
+    (plugins, left): (&[Plugin], &[Arc<Shadow>]),
     selected: Vec<Selected>,
 ) -> Result<Option<Response>, Rejection> {
+    let shadows = (!left.is_empty()).then(|| Shadows::of(proxy, exchange, route));
     // Plugins may read it, while the guard looks at the rest of the request.
     let mut body = std::mem::take(&mut exchange.request.body);
     let Exchange { request, caller, outcome, guard, .. } = exchange;
@@ -112,10 +120,17 @@ pub async fn on_request(
     let (guard, caller, config) = (guard.as_mut(), caller.as_ref(), config.as_ref());
     let watched = in_flight::Watched { request, caller, is_decided: decision.is_some() };
     let session = caller.map(|caller| &caller.session);
+    let mut limits = shadows.map(|shadows| Limits { proxy, routes, request, session, shadows, left });
+    let reach = |place, edits: &RequestEdits, body: &mut Body| {
+        if let Some(limits) = &mut limits {
+            limits.reach(place, edits, body);
+        }
+    };
     let mut call =
         Call::new(PluginHost { proxy, route, routes, caller, session, request, config, evaluated }, &mut body, effects);
     let result =
-        in_flight::until_revoked(guard, watched, pin!(octelium_plugins::run(plugins, selected, &mut call))).await;
+        in_flight::until_revoked(guard, watched, pin!(octelium_plugins::run(plugins, selected, &mut call, reach)))
+            .await;
     exchange.request.body = body;
     let verdict = result??;
     exchange.outcome.is_from_plugin = !matches!(verdict, Verdict::Pass);
@@ -189,6 +204,43 @@ pub fn refusal(ConfiguredResponse { fixed, retry_after }: &ConfiguredResponse, r
         response.headers.append(&header::RETRY_AFTER, &HeaderValue::from(seconds));
     }
     !fixed.body.is_empty() || response.headers.contains_key(header::CONTENT_TYPE) || !fixed.status.is_client_error()
+}
+
+/// Takes a token of a limit for a request.
+pub(crate) async fn spend(
+    proxy: &Proxy,
+    route: &Route,
+    (request, session): (&exchange::Request, Option<&Arc<SessionEntry>>),
+    limit: &RateLimit,
+    key: &str,
+) -> Spent {
+    let owner = || owner(route, session, request).of_shadow(limit.is_shadow);
+    let local = || CounterId::local(&route.reference.uid, &limit.counter, key, limit.window);
+    let result = match limit.mode {
+        Mode::Smooth(pace) => proxy.local_limits.spend_smoothly(local(), pace, owner),
+        Mode::Local => proxy.local_limits.spend(local(), limit.limit, limit.window, owner),
+        Mode::Strict => {
+            let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
+            let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
+            match proxy.views.limiter.try_spend(counter, rule) {
+                Some(admission) => Ok(admission),
+                // Boxed: few requests wait, and none of the others needs the room.
+                None => {
+                    let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
+                    request.timeline.begin(|| Operation::LimitWait);
+                    let spent = Box::pin(proxy.views.limiter.spend(counter, rule, proxy.rate_limit_wait, name)).await;
+                    let is_unanswered = matches!(spent, Err(SpendError::Unavailable));
+                    request.timeline.end(is_unanswered.then_some(Code::RateLimitUnavailable).into());
+                    spent
+                }
+            }
+        }
+    };
+    match result {
+        Ok(admission) => Spent::Admitted { remaining: admission.remaining, reset: admission.reset },
+        Err(SpendError::Exceeded { retry_after }) => Spent::Exceeded { retry_after },
+        Err(SpendError::Unavailable) => Spent::Unavailable,
+    }
 }
 
 /// The gateway, for the plugins of one request.
@@ -267,37 +319,8 @@ impl Host for PluginHost<'_> {
         ))
     }
 
-    async fn spend(&mut self, limit: &RateLimit, key: &str) -> Spent {
-        let Self { proxy, route, request, session, .. } = self;
-        let owner = || owner(route, *session, request);
-        let local = || CounterId::local(&route.reference.uid, &limit.counter, key, limit.window);
-        let result = match limit.mode {
-            Mode::Smooth(pace) => proxy.local_limits.spend_smoothly(local(), pace, owner),
-            Mode::Local => proxy.local_limits.spend(local(), limit.limit, limit.window, owner),
-            Mode::Strict => {
-                let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
-                let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
-                match proxy.views.limiter.try_spend(counter, rule) {
-                    Some(admission) => Ok(admission),
-                    // Boxed: few requests wait, and none of the others needs the room.
-                    None => {
-                        let name =
-                            || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
-                        request.timeline.begin(|| Operation::LimitWait);
-                        let spent =
-                            Box::pin(proxy.views.limiter.spend(counter, rule, proxy.rate_limit_wait, name)).await;
-                        let is_unanswered = matches!(spent, Err(SpendError::Unavailable));
-                        request.timeline.end(is_unanswered.then_some(Code::RateLimitUnavailable).into());
-                        spent
-                    }
-                }
-            }
-        };
-        match result {
-            Ok(admission) => Spent::Admitted { remaining: admission.remaining, reset: admission.reset },
-            Err(SpendError::Exceeded { retry_after }) => Spent::Exceeded { retry_after },
-            Err(SpendError::Unavailable) => Spent::Unavailable,
-        }
+    fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent> {
+        spend(self.proxy, self.route, (self.request, self.session), limit, key)
     }
 
     async fn json<T: Send + 'static>(

@@ -157,7 +157,7 @@ impl Drop for Guarded {
                 Some(Rejection::new(Code::RequestTimeout, "the node stopped after drainTimeout"));
         }
         protocol::finish(&mut self.exchange);
-        self.log.exchange(&self.exchange, &self.summary);
+        self.log.exchange(&mut self.exchange, &self.summary);
         self.log.counter().ended(&mut self.exchange, &self.summary, &self.stopwatch);
     }
 }

@@ -111,7 +111,7 @@ impl<'a> Compiler<'a> {
 
     fn compile(&mut self, config: &Config, path: &str) -> Result<Models, Vec<Violation>> {
         let (none, mut found) = (Llm::default(), Vec::new());
-        let guards =
+        let [guards, shadow_guards] =
             guards::compile(guard::of_models(config), (self.service, self.spec, self.upstreams), path, &mut found);
         let path = &format!("{path}.http.llm");
         let block = llm::block(config).unwrap_or(&none);
@@ -137,6 +137,7 @@ impl<'a> Compiler<'a> {
                 limits.extend(limit.map(Arc::new).map_err(|errors| found.extend(errors)));
             }
         }
+        let (shadow_limits, limits): (Vec<_>, Vec<_>) = limits.into_iter().partition(|limit| limit.is_shadow);
         let has_table = self.spec.config.as_ref().and_then(llm::block).is_some_and(|block| block.prices.is_some());
         let money = limits.iter().find(|limit| limit.is_money()).filter(|_| !has_table);
         let mut providers = HashMap::new();
@@ -175,6 +176,8 @@ impl<'a> Compiler<'a> {
             limits: limits.into(),
             caches: caches.into(),
             guards,
+            shadow_limits: shadow_limits.into(),
+            shadow_guards,
             unsupported: block.unsupported(),
             keep_alive: (!keep_alive.is_zero()).then_some(keep_alive),
             has_pseudonyms: block.caller_id() == CallerId::Pseudonym,

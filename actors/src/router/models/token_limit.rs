@@ -18,7 +18,7 @@ use octelium_api::{
     validate::Violation,
 };
 use octelium_http::FixedResponse;
-use octelium_plugins::rate_limit::Key;
+use octelium_plugins::{rate_limit::Key, shadow::counter_name};
 use octelium_policy::{Condition, Reads, zones};
 
 use super::{compile::violations, prices};
@@ -31,6 +31,8 @@ pub const OUTPUT_DEFAULT: u64 = 4096;
 pub struct TokenLimit {
     /// What is counted, and how much there is.
     pub budget: Budget,
+    /// Whether it only records what it would do.
+    pub is_shadow: bool,
     /// For which requests.
     pub condition: Condition,
     /// Whose requests count together.
@@ -67,14 +69,15 @@ impl TokenLimit {
         let headers = block.headers.iter().map(|header| (header.key.as_str(), header.value.as_str()));
         Ok(Self {
             budget: Budget {
-                plugin: plugin.name.as_str().into(),
-                shared_as: (!block.shared_as.is_empty()).then(|| block.shared_as.as_str().into()),
+                plugin: counter_name(&plugin.name, plugin.is_shadow),
+                shared_as: (!block.shared_as.is_empty()).then(|| counter_name(&block.shared_as, plugin.is_shadow)),
                 unit,
                 limit,
                 period: period(block, &path).map_err(|error| vec![error])?,
                 is_local: block.mode() == rate_limit::Mode::Local,
                 warn_at: block.warn_at.iter().map(|percent| *percent as u8).collect(),
             },
+            is_shadow: plugin.is_shadow,
             condition: condition.map_err(violations)?,
             key: Key::compile(block.key.as_ref(), &path)?,
             scope: block.scope(),
@@ -102,7 +105,8 @@ impl TokenLimit {
         self.budget.unit == Unit::MicroDollars
     }
 
-    pub(super) fn reads(&self) -> Reads {
+    /// What its expressions read.
+    pub fn reads(&self) -> Reads {
         self.condition.reads() | self.key.reads()
     }
 }

@@ -20,6 +20,7 @@ use crate::{
     protocol::Protocol,
     respond::Code,
     response_guard::ResponseSummary,
+    shadow::{Finding, Kind, Verdict},
 };
 
 /// The longest cause that is written: it may repeat what a caller sent.
@@ -62,6 +63,11 @@ impl Record<'_> {
         });
         if let Some(rejection) = &outcome.rejection {
             error(out, rejection.code, &rejection.cause);
+        }
+        if let Some(findings) = outcome.shadows.as_ref().map(|shadows| shadows.findings.borrow())
+            && !findings.is_empty()
+        {
+            out.objects("shadow", &findings, |out, finding| shadow(out, finding));
         }
         if let Some(login) = &outcome.login {
             out.object("login", |out| {
@@ -266,6 +272,21 @@ fn details(
             }
         });
     });
+}
+
+fn shadow(out: &mut impl Members, Finding { kind, name, verdict }: &Finding) {
+    out.plain("type", kind.name().as_bytes());
+    out.text("name", name);
+    out.plain("result", verdict.name().as_bytes());
+    if let Kind::Guard(leg) = kind {
+        out.plain("leg", leg.name().as_bytes());
+    }
+    match verdict {
+        Verdict::Decided { reason: would, .. } => out.object("reason", |out| reason(out, would)),
+        Verdict::Denied(cause) | Verdict::Modified(cause) | Verdict::Unknown(cause) => {
+            out.text("cause", &cause[..cause.floor_char_boundary(CAUSE_BYTES_MAX)]);
+        }
+    }
 }
 
 fn error(out: &mut impl Members, code: Code, cause: &str) {

@@ -9,7 +9,11 @@ use octelium_guard::{Scopes, Shape};
 use octelium_http::Response;
 use octelium_llm::{Endpoint, Framing, Prompt, Protocol, Recognized};
 
-use super::{Guards, Leg, Outcome, Selected, has_type, stream};
+use super::{
+    Guards, Leg, Outcome, Selected, has_type,
+    shadow::{self, Trial},
+    stream,
+};
 use crate::{
     access_log::capture,
     body,
@@ -60,11 +64,24 @@ pub(crate) async fn around(
     if !is_settled {
         capture::guarded_request(exchange, &kept);
     }
-    in_flight::or_revoked(exchange, pin!(Box::pin(guarded(guards.clone(), call, route, response)))).await?
+    in_flight::or_revoked(exchange, pin!(Box::pin(guarded(guards.clone(), route, response)))).await?
+}
+
+/// Shows shadows the request as the real guards have left it.
+pub(crate) fn try_request(trials: &[Trial], body: &Bytes) {
+    shadow::request(trials, body, request_shape);
+}
+
+/// The same for the response.
+pub(crate) fn try_response(trials: &[Trial], route: &Recognized, response: &mut Response) {
+    shadow::response(trials, response, |guards, copy| {
+        let route = route.clone();
+        async move { guarded(guards, &route, copy).await }
+    });
 }
 
 /// The verdict of a service that is asked while the model works.
-fn in_parallel<'a>(
+pub(super) fn in_parallel<'a>(
     guards: &'a Guards,
     Selected { guard, .. }: &'a Selected,
     body: Bytes,
@@ -81,12 +98,7 @@ fn in_parallel<'a>(
     })
 }
 
-async fn guarded(
-    guards: Rc<Guards>,
-    call: &Call,
-    route: &Recognized,
-    response: Response,
-) -> Result<Response, Rejection> {
+async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Response) -> Result<Response, Rejection> {
     let is_success = response.status.is_success();
     let is_media = ["audio/", "image/", "application/octet-stream"].iter().any(|start| has_type(&response, start));
     let has_no_text = matches!(route.endpoint, Endpoint::Embeddings | Endpoint::EmbedContent)
@@ -104,9 +116,11 @@ async fn guarded(
         }
     };
     let bytes_max = guards.route.llm.as_ref().map_or(0, |service| service.limits.max_stream_event_bytes as usize);
-    let response = stream::guard(guards, response, (framing, bytes_max), None).await?;
+    let response = stream::guard(guards.clone(), response, (framing, bytes_max), None).await?;
     // One from the cache can end with an error too.
-    call.meter.borrow_mut().is_relayed = true;
+    if let Some(call) = guards.protocol.llm() {
+        call.meter.borrow_mut().is_relayed = true;
+    }
     Ok(response)
 }
 

@@ -47,15 +47,14 @@ impl Guards {
     /// What a webhook is told beside the texts.
     fn members(&self, leg: Leg) -> Vec<(&'static str, String)> {
         let mut members = vec![("leg", leg.name().to_owned())];
-        match &self.protocol {
+        let Some((request, caller)) = &self.cause else { return members };
+        match &request.protocol {
             Protocol::Llm(call) => members.extend(call.prompt.get().map(|prompt| ("model", prompt.model.to_string()))),
             Protocol::Mcp(call) => members.push(("name", mcp::view::name(call).into())),
             Protocol::Http | Protocol::Grpc(_) => {}
         }
-        if let Some((request, caller)) = &self.cause {
-            members.extend(caller.as_ref().map(|caller| ("user", caller.session.user.reference.name.to_string())));
-            members.push(("decision", request.id.to_string()));
-        }
+        members.extend(caller.as_ref().map(|caller| ("user", caller.session.user.reference.name.to_string())));
+        members.push(("decision", request.id.to_string()));
         members
     }
 

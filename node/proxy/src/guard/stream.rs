@@ -129,7 +129,7 @@ impl Flow {
                 call.meter.borrow_mut().failure = Some(rejection);
             }
             Protocol::Mcp(call) => call.report.borrow_mut().failure = Some(rejection),
-            Protocol::Http | Protocol::Grpc(_) => {}
+            Protocol::Http | Protocol::Grpc(_) => self.guards.failure.set(Some(rejection)),
         }
         // An error becomes the protocol's error event.
         let is_ended = is_denied && self.writer.cut_off(&mut self.out);

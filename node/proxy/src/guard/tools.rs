@@ -8,7 +8,11 @@ use octelium_http::Response;
 use octelium_llm::Framing;
 use octelium_mcp::{Message, Method};
 
-use super::{Guards, Leg, WHOLE_BYTES_MAX, has_type, stream};
+use super::{
+    Guards, Leg, WHOLE_BYTES_MAX, has_type,
+    shadow::{self, Trial},
+    stream,
+};
 use crate::{
     access_log::capture,
     exchange::Exchange,
@@ -18,9 +22,9 @@ use crate::{
 };
 
 /// The scopes that a response may belong to.
-pub(super) type Scopes = &'static [&'static str];
+pub(crate) type Scopes = &'static [&'static str];
 
-fn scopes(request: Option<&Message>) -> Scopes {
+pub(crate) fn scopes(request: Option<&Message>) -> Scopes {
     match request.map(|request| request.method) {
         Some(Method::ListTools | Method::Discover | Method::Initialize) => &["TOOL_DEFINITIONS"],
         Some(Method::ReadResource | Method::ListResources | Method::ListTemplates) => &["RESOURCE_CONTENTS"],
@@ -29,6 +33,10 @@ fn scopes(request: Option<&Message>) -> Scopes {
         // A GET may resume the response to any request that goes to one server.
         None => &["TOOL_RESULTS", "RESOURCE_CONTENTS", "PROMPT_MESSAGES"],
     }
+}
+
+fn request_shape(guard: &Guard) -> Option<Shape> {
+    (guard.on_request && guard.has_scope("TOOL_ARGUMENTS")).then_some(Shape::McpClient)
 }
 
 pub(super) fn response_shape(guard: &Guard, scopes: Scopes) -> Option<Shape> {
@@ -43,9 +51,9 @@ pub(crate) async fn around(
     answer: impl AsyncFnOnce(&mut Exchange, Option<Message>) -> Result<Response, Rejection>,
 ) -> Result<Response, Rejection> {
     if let Some(message) = &mut message {
-        let shape = |guard: &Guard| (guard.on_request && guard.has_scope("TOOL_ARGUMENTS")).then_some(Shape::McpClient);
         let sent = message.bytes().clone();
-        let body = in_flight::or_revoked(exchange, pin!(guards.whole(Leg::Request, sent.clone(), shape))).await??;
+        let body =
+            in_flight::or_revoked(exchange, pin!(guards.whole(Leg::Request, sent.clone(), request_shape))).await??;
         if body.as_ptr() != sent.as_ptr() {
             let read =
                 admit::parse(&exchange.request, &body).await?.and_then(|read| read.check_params().map(|()| read));
@@ -56,12 +64,25 @@ pub(crate) async fn around(
     }
     let scopes = scopes(message.as_ref());
     let response = Box::pin(answer(exchange, message)).await?;
+    in_flight::or_revoked(exchange, pin!(Box::pin(guarded(guards, response, scopes)))).await?
+}
+
+async fn guarded(guards: Rc<Guards>, response: Response, scopes: Scopes) -> Result<Response, Rejection> {
     let is_guarded = guards.all.iter().any(|one| response_shape(&one.guard, scopes).is_some());
-    let guarding = async {
-        match is_guarded && has_type(&response, "text/event-stream") {
-            true => stream::guard(guards.clone(), response, (Framing::Sse, WHOLE_BYTES_MAX), Some(scopes)).await,
-            false => guards.response(response, |guard| response_shape(guard, scopes)).await,
-        }
-    };
-    in_flight::or_revoked(exchange, pin!(Box::pin(guarding))).await?
+    match is_guarded && has_type(&response, "text/event-stream") {
+        true => stream::guard(guards, response, (Framing::Sse, WHOLE_BYTES_MAX), Some(scopes)).await,
+        false => guards.response(response, |guard| response_shape(guard, scopes)).await,
+    }
+}
+
+/// Shows shadows the message as the real guards have left it.
+pub(crate) fn try_request(trials: &[Trial], message: Option<&Message>) {
+    if let Some(message) = message {
+        shadow::request(trials, message.bytes(), request_shape);
+    }
+}
+
+/// The same for the response.
+pub(crate) fn try_response(trials: &[Trial], scopes: Scopes, response: &mut Response) {
+    shadow::response(trials, response, |guards, copy| guarded(guards, copy, scopes));
 }

@@ -25,6 +25,7 @@ use super::{
     outgoing::{Incoming, Outgoing},
     plan::Plan,
     receive::{Receiver, set_type},
+    shadow,
 };
 use crate::{
     Now, Proxy, body,
@@ -116,7 +117,7 @@ impl Attempts {
     }
 
     /// Returns the first answer, or the last failure.
-    pub async fn run(mut self, deadline: Instant) -> Result<Answer, Failed> {
+    pub async fn run(mut self, deadline: Instant, mut shadows: Option<shadow::Budgets>) -> Result<Answer, Failed> {
         let call = self.call.clone();
         let recognized = call.route.as_ref().expect("only a route has attempts");
         budgets::prepare(
@@ -139,8 +140,18 @@ impl Attempts {
             if !self.plan.limits.is_empty() && call.meter.borrow().needs_reservations() {
                 // This may change the candidates and their maxima.
                 ready = None;
-                budgets::reserve(&self.proxy, &self.exchange, &self.route, &mut self.plan, recognized.endpoint, &call)
-                    .await?;
+                budgets::reserve(
+                    &self.proxy,
+                    &self.exchange,
+                    &self.route,
+                    &mut self.plan,
+                    recognized.endpoint,
+                    &call.meter,
+                )
+                .await?;
+            }
+            if let Some(shadows) = shadows.take() {
+                shadows.start(&self.proxy, &self.exchange, &self.route, &self.plan, &call);
             }
             let outgoing = match ready.take() {
                 Some(outgoing) => outgoing,

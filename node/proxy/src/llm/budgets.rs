@@ -1,6 +1,6 @@
 //! Reserves what a request may use, from all its budgets or from none.
 
-use std::{io::Write, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::RefCell, io::Write, rc::Rc, sync::Arc, time::Duration};
 
 use http::HeaderName;
 use octelium_actors::{
@@ -12,7 +12,10 @@ use octelium_http::Headers;
 use octelium_llm::{Endpoint, Usage, price};
 use octelium_plugins::rate_limit::whole_seconds;
 
-use super::plan::{Candidate, Plan};
+use super::{
+    meter::Meter,
+    plan::{Candidate, Plan},
+};
 use crate::{
     Now, Proxy,
     exchange::Exchange,
@@ -184,9 +187,9 @@ pub(super) async fn reserve(
     route: &Route,
     plan: &mut Plan,
     endpoint: Endpoint,
-    call: &super::Call,
+    meter: &RefCell<Meter>,
 ) -> Result<(), Rejection> {
-    let (budgets, earlier) = (&proxy.views.budgets, call.meter.borrow().budgets.len());
+    let (budgets, earlier) = (&proxy.views.budgets, meter.borrow().budgets.len());
     for (limit, key) in &plan.limits {
         let need = Need::new(limit, plan, endpoint);
         let claim = Claim {
@@ -201,8 +204,10 @@ pub(super) async fn reserve(
         let hold = match budgets.try_reserve(&limit.budget, &claim) {
             Some(hold) => Ok(hold),
             None => {
-                let (timeline, owner) =
-                    (&exchange.request.timeline, plugins::owner(route, exchange.session(), &exchange.request));
+                let (timeline, owner) = (
+                    &exchange.request.timeline,
+                    plugins::owner(route, exchange.session(), &exchange.request).of_shadow(limit.is_shadow),
+                );
                 timeline.begin(|| Operation::BudgetWait);
                 let hold = Box::pin(budgets.reserve(&limit.budget, &claim, proxy.rate_limit_wait, owner)).await;
                 timeline.end(matches!(hold, Err(Refused::Unavailable)).then_some(Code::RateLimitUnavailable).into());
@@ -213,7 +218,7 @@ pub(super) async fn reserve(
             let (reserved, is_refused) = (hold.as_ref().map_or(0, Hold::amount), hold.is_none());
             let held =
                 Held { limit: limit.clone(), key: key.clone(), hold, reserved, charged: 0, is_refused, standing };
-            call.meter.borrow_mut().budgets.push(held);
+            meter.borrow_mut().budgets.push(held);
         };
         match hold {
             Ok(hold) => {
@@ -236,7 +241,7 @@ pub(super) async fn reserve(
         }
     }
     // A later budget may have lowered what the earlier ones must hold.
-    for held in &mut call.meter.borrow_mut().budgets[earlier..] {
+    for held in &mut meter.borrow_mut().budgets[earlier..] {
         let need = Need::new(&held.limit, plan, endpoint);
         let most = plan.candidates.iter().map(|candidate| need.most(candidate)).max().unwrap_or_default();
         if let Some(hold) = held.hold.as_mut().filter(|hold| hold.amount() > most) {

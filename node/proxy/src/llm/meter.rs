@@ -204,6 +204,15 @@ impl Meter {
         }
     }
 
+    /// What a request that has ended owes to a shadow budget, which isn't among its own.
+    pub(super) fn due(&self, held: &Held) -> u64 {
+        match self.state {
+            None => 0,
+            Some(State::Estimated) if !(self.is_flat() && held.limit.is_money()) => held.reserved,
+            Some(_) => held.share(&self.usage, self.cost.unwrap_or_default()),
+        }
+    }
+
     /// Whether the last attempt costs `price.request` if it reports no usage.
     fn is_flat(&self) -> bool {
         let price = self.attempts.last().and_then(|attempt| attempt.candidate.price.as_ref());

@@ -29,14 +29,17 @@ use crate::{
 /// With `FASTEST`, one request in so many tries another target, or a slow one could never show that it has recovered.
 const EXPLORE_ONE_IN: u64 = 20;
 
+/// The budgets whose conditions hold, each with the request's key.
+pub(super) type Limits = Vec<(Arc<TokenLimit>, Rc<str>)>;
+
 /// All that expressions say about a request, so that the attempts need none of them.
+#[derive(Clone)]
 pub(super) struct Plan {
     pub prompt: Rc<Prompt>,
     pub model: Arc<ModelRoute>,
     /// In the order in which they are tried.
     pub candidates: Vec<Candidate>,
-    /// The budgets whose conditions hold, each with the request's key.
-    pub limits: Vec<(Arc<TokenLimit>, Rc<str>)>,
+    pub limits: Limits,
     pub caller_id: Option<String>,
     pub unsupported: Unsupported,
     /// The cache whose condition holds, and whose responses the request shares unless that can't be said.
@@ -44,6 +47,7 @@ pub(super) struct Plan {
 }
 
 /// A target that a request may go to.
+#[derive(Clone)]
 pub(crate) struct Candidate {
     pub target: Arc<Target>,
     /// Its name of the model.
@@ -99,10 +103,7 @@ impl Plan {
 
         let mut limits = Vec::new();
         for limit in models.limits.iter().filter(|_| recognized.endpoint.is_metered()) {
-            // A budget that is skipped by mistake is none.
-            if limit.condition.holds_for_some_reading(&context, &mut view.budget).unwrap_or(true) {
-                add(&mut limits, limit, limit.key.of(&limit.budget.plugin, &mut view)?.into());
-            }
+            select(&mut limits, limit, &mut view)?;
         }
         let mut candidates = candidates(route, model, recognized, &prompt, &mut view)?;
         if candidates.len() > 1 {
@@ -120,8 +121,21 @@ impl Plan {
     }
 }
 
+/// Adds a budget if its condition holds.
+pub(super) fn select(
+    limits: &mut Limits,
+    limit: &Arc<TokenLimit>,
+    view: &mut RequestView<'_>,
+) -> Result<(), Rejection> {
+    // A budget that is skipped by mistake is none.
+    if limit.condition.holds_for_some_reading(view.context, &mut view.budget).unwrap_or(true) {
+        add(limits, limit, limit.key.of(&limit.budget.plugin, view)?.into());
+    }
+    Ok(())
+}
+
 /// Plugins that share a budget charge it once, by the lowest of their limits.
-fn add(limits: &mut Vec<(Arc<TokenLimit>, Rc<str>)>, limit: &Arc<TokenLimit>, key: Rc<str>) {
+fn add(limits: &mut Limits, limit: &Arc<TokenLimit>, key: Rc<str>) {
     let is_same = |(other, other_key): &&mut (Arc<TokenLimit>, Rc<str>)| {
         let [own, other] = [&limit.budget, &other.budget]
             .map(|budget| (&budget.shared_as, budget.unit, &budget.period, budget.is_local));

@@ -156,6 +156,13 @@ impl Client {
         self.proxy.mcp.lists.get_or_make(key, self.asker(), is_good, make).await
     }
 
+    /// The tools that a server has lately listed for this caller, in a session or not.
+    pub(super) fn kept_tools(&self, server: &Server) -> Option<Arc<List>> {
+        let topic = Topic::List(Listing::Tools, share::key(self.introduction()[0].raw()));
+        let kept = |holder| self.proxy.mcp.lists.get(Key { server: server.id, holder, topic })?.ok();
+        kept(self.identity() ^ self.session_id()).or_else(|| kept(self.holder(server)))
+    }
+
     /// Reads the pages of a list until a limit is reached. It fails only if that leaves nothing.
     async fn fetch(self: &Rc<Self>, server: &Arc<Server>, link: Link, listing: Listing) -> Result<List, Rejection> {
         let mut list = List { ttl: TTL_MAX, ..List::default() };

@@ -135,6 +135,22 @@ pub(super) async fn find_again(client: &Rc<Client>, exchange: &mut Exchange) -> 
     }
 }
 
+/// Runs `look` with the tool's annotations, if no real rule needed them and its server's list happens to be kept. No server
+/// is asked for a shadow's sake.
+pub(crate) fn with_kept_tool<T>(call: &Call, look: impl FnOnce() -> T) -> T {
+    let (client, unread) = (call.client.take(), call.target.borrow().clone().filter(|target| target.is_unread));
+    let kept = unread.and_then(|target| {
+        let entry = client.as_ref()?.kept_tools(target.server.as_ref()?)?.find(&target.name).cloned();
+        Some(Target { entry, is_unread: false, ..target })
+    });
+    call.client.set(client);
+    let Some(kept) = kept else { return look() };
+    let real = call.target.replace(Some(kept));
+    let seen = look();
+    call.target.replace(real);
+    seen
+}
+
 /// Whether an object has keys that servers written in Go take for the same.
 fn has_two_readings(value: &Value) -> bool {
     match value {

@@ -119,7 +119,7 @@ async fn send(
         super::select(plugins, route, session, &octelium_actors::context_of(route, session, Some(&request), now))
     };
     let selected = select(exchange, early)?;
-    if Box::pin(super::on_request(proxy, exchange, route, routes, early, selected)).await?.is_some() {
+    if Box::pin(super::on_request(proxy, exchange, route, routes, (early, &[]), selected)).await?.is_some() {
         return Ok(None);
     }
     let selected = select(exchange, late)?;

@@ -17,20 +17,25 @@ pub(super) struct RequestCopy {
     body_map: OnceCell<Result<Option<(Value, body::Reservation)>, ()>>,
 }
 
+/// Applies edits to the head of a copy.
+pub(crate) fn edit_head(request: &mut exchange::Request, edits: &RequestEdits) {
+    edits.apply(&mut request.headers);
+    if let Some(method) = edits.method() {
+        request.method = method.clone();
+    }
+    if let Some(target) = edits.target() {
+        request.target = target.to_owned().into();
+        // A plugin that leaves another path than a canonical one has failed, and its edits are gone.
+        request.canonicalize().ok();
+    }
+}
+
 impl RequestCopy {
     pub(super) fn new(host: &PluginHost<'_>, edited: Option<(&RequestEdits, &Body)>) -> Self {
         let mut request = host.request.copy();
         host.replace_claims(&mut request.headers);
         if let Some((edits, body)) = edited {
-            edits.apply(&mut request.headers);
-            if let Some(method) = edits.method() {
-                request.method = method.clone();
-            }
-            if let Some(target) = edits.target() {
-                request.target = target.to_owned().into();
-                // A plugin that leaves another path than a canonical one has failed, and its edits are gone.
-                request.canonicalize().ok();
-            }
+            edit_head(&mut request, edits);
             if edits.has_body() {
                 (request.buffered, request.declared_bytes) = (body.as_whole(), body.length());
             }

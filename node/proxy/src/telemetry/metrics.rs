@@ -84,6 +84,12 @@ static PLUGINS: Instrument = Instrument {
     ],
 };
 
+pub(crate) static SHADOWS: Instrument = Instrument {
+    labels: &["octelium.service", "octelium.shadow.type", "octelium.shadow.name", "octelium.shadow.result"],
+    bounds: &[],
+    outputs: &[(Output::Count, Descriptor::plain("octelium.shadow.findings", "What shadows would have done"))],
+};
+
 pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, by_user: bool) {
     let Finished { exchange, response, .. } = finished;
     let request = &exchange.request;

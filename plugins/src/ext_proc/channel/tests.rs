@@ -21,7 +21,8 @@ fn channel(body: BodyMode) -> (Channel, Rc<Conversation>) {
         ..plugin::ExtProc::default()
     };
     let ExtProc(config) =
-        ExtProc::compile(&block, crate::Source { name: "p", path: "", phase: Phase::PostAuth }).unwrap();
+        ExtProc::compile(&block, crate::Source { name: "p", path: "", phase: Phase::PostAuth, is_shadow: false })
+            .unwrap();
     let conversation = Rc::new(Conversation {
         config,
         modes: Cell::new(Modes { request: Mode { body, ..Mode::NOTHING }, response: Mode::NOTHING }),
