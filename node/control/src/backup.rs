@@ -195,9 +195,10 @@ fn is_kept(object: &Object, now: Now) -> bool {
     }
 }
 
-/// Whether a key belongs into a backup: answers of changes, open orders and log-ins, and notes about keys are this cluster's alone.
+/// Whether a key belongs into a backup: the history, answers of changes, open orders and log-ins, and notes about keys are this cluster's alone.
 fn is_kept_key(name: &str) -> bool {
     !name.starts_with(ANSWER_PREFIX)
+        && !name.starts_with(crate::history::PREFIX)
         && !name.starts_with(crate::certificates::PROGRESS_PREFIX)
         && ![IMPORTED_AT, crate::containers::DIGEST_KEY].contains(&name)
         && !name.starts_with(crate::login::KEY_PREFIX)

@@ -19,7 +19,7 @@ use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
 use zeroize::Zeroizing;
 
 use crate::{
-    Inner, access_log, apply, backup, cache, certificates, grpc::actor, lock, login::Logins, models, nodes,
+    Inner, access_log, apply, backup, cache, certificates, grpc::actor, history, lock, login::Logins, models, nodes,
     rate_limits, rejection::Rejection, serve::serve, tools, traffic, usage, user_tokens, wait,
 };
 
@@ -66,6 +66,27 @@ serve!(impl ControlService for ControlApi {
     ) -> Result<Response<api::ConsoleLink>, Status> {
         actor(&request, SERVICE, "GetConsoleLink")?;
         Ok(Response::new(Logins(self.0.clone()).get_console_link(request.extensions().get()).await?))
+    }
+
+    async fn list_revisions(
+        &self,
+        request: Request<api::ListRevisionsRequest>,
+    ) -> Result<Response<api::ListRevisionsResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ListRevisions")?;
+        Ok(Response::new(history::list(&self.0, &actor, request.into_inner()).await?))
+    }
+
+    async fn get_revision(&self, request: Request<api::GetRevisionRequest>) -> Result<Response<api::Revision>, Status> {
+        let actor = actor(&request, SERVICE, "GetRevision")?;
+        Ok(Response::new(history::get(&self.0, &actor, request.into_inner().id).await?))
+    }
+
+    async fn rollback(
+        &self,
+        request: Request<api::RollbackRequest>,
+    ) -> Result<Response<api::RollbackResponse>, Status> {
+        let actor = actor(&request, SERVICE, "Rollback")?;
+        Ok(Response::new(Box::pin(history::rollback(&self.0, &actor, request.into_inner())).await?))
     }
 
     async fn check_identity_provider(

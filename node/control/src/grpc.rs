@@ -11,7 +11,9 @@ use std::{
 use http::{Request, Response};
 use octelium_api::{
     auth::main_service_server::MainServiceServer as AuthServer,
-    control::{control_service_server::ControlServiceServer, login_service_server::LoginServiceServer},
+    control::{
+        control_service_server::ControlServiceServer, login_service_server::LoginServiceServer, revision::Source,
+    },
     core::main_service_server::MainServiceServer as CoreServer,
     descriptor,
     user::main_service_server::MainServiceServer as UserServer,
@@ -26,8 +28,8 @@ use tonic_health::{
 use tower::{Service, util::BoxCloneSyncService};
 
 use crate::{
-    Caller, Inner, auth::AuthApi, control_service::ControlApi, core_service::CoreApi, lockout, login::Logins,
-    plan::Actor, rejection::Rejection, store, user_service::UserApi,
+    Caller, Inner, auth::AuthApi, control_service::ControlApi, core_service::CoreApi, history::Author, lockout,
+    login::Logins, plan::Actor, rejection::Rejection, store, user_service::UserApi,
 };
 
 /// The largest change that is read, with some room for what wraps it.
@@ -191,5 +193,6 @@ pub fn actor<T>(request: &tonic::Request<T>, service: &str, method: &str) -> Res
         call: request.extensions().get::<Arc<OwnedRequest>>().cloned(),
         allows_lockout: flag(request.metadata(), lockout::ALLOWED)?,
         overrides_owner: false,
+        author: Author::new(Source::Api, &caller.user_name),
     })
 }

@@ -8,7 +8,11 @@ use octelium_api::{
 };
 use tonic::Code;
 
-use crate::{Inner, list, plan::Actor, rejection::Rejection};
+use crate::{
+    Inner, list,
+    plan::{Actor, Plan, is_system},
+    rejection::Rejection,
+};
 
 /// Locks or unlocks what the request refers to.
 pub async fn set(inner: &Inner, actor: &Actor, request: &SetLockRequest) -> Result<SetLockResponse, Rejection> {
@@ -18,35 +22,52 @@ pub async fn set(inner: &Inner, actor: &Actor, request: &SetLockRequest) -> Resu
     let done = inner.store.change(actor, |plan| {
         let stored = list::find(plan.state(), kind, &reference.uid, &reference.name, "ref")?.clone();
         let mut object = stored.object.clone();
-        let Some(is_locked) = lock_of(&mut object) else {
+        if !put(&mut object, request.is_locked) {
             let message = format!("a {kind} has no lock; User, Session, Credential, Device and IdentityProvider have");
             return Err(Rejection::at("kind", message));
-        };
-        *is_locked = request.is_locked;
-        let session = actor.session_uid().and_then(|uid| plan.state().get(Kind::Session, uid));
-        let own = object.uid() == actor.user_uid
-            || Some(object.uid()) == actor.session_uid()
-            || session.is_some_and(|session| session.object.owners().any(|owner| owner == object.uid()));
-        if request.is_locked && own {
-            return Err(Rejection::new(Code::PermissionDenied, format!("you can't lock your own {kind}")));
         }
-        if object.metadata().is_some_and(|metadata| metadata.is_system) {
-            let message = format!("{kind} `{}` is part of the system and can't be changed", object.name());
-            return Err(Rejection::new(Code::PermissionDenied, message));
-        }
+        check(plan, actor, &object, request.is_locked)?;
         plan.edit(&stored, object);
         Ok(())
     });
     Ok(SetLockResponse { index: done.await?.index })
 }
 
-fn lock_of(object: &mut Object) -> Option<&mut bool> {
-    Some(match object {
-        Object::User(user) => &mut user.status.get_or_insert_default().is_locked,
-        Object::Session(session) => &mut session.status.get_or_insert_default().is_locked,
-        Object::Credential(credential) => &mut credential.status.get_or_insert_default().is_locked,
-        Object::Device(device) => &mut device.status.get_or_insert_default().is_locked,
-        Object::IdentityProvider(provider) => &mut provider.status.get_or_insert_default().is_locked,
-        _ => return None,
-    })
+/// Refuses to lock what the caller depends on, and to touch what is part of the system.
+pub fn check(plan: &Plan, actor: &Actor, object: &Object, is_locked: bool) -> Result<(), Rejection> {
+    let kind = object.kind();
+    let session = actor.session_uid().and_then(|uid| plan.state().get(Kind::Session, uid));
+    let own = object.uid() == actor.user_uid
+        || Some(object.uid()) == actor.session_uid()
+        || session.is_some_and(|session| session.object.owners().any(|owner| owner == object.uid()));
+    if is_locked && own {
+        return Err(Rejection::new(Code::PermissionDenied, format!("you can't lock your own {kind}")));
+    }
+    if is_system(object) {
+        let message = format!("{kind} `{}` is part of the system and can't be changed", object.name());
+        return Err(Rejection::new(Code::PermissionDenied, message));
+    }
+    Ok(())
 }
+
+macro_rules! locks {
+    ($($kind:ident),*) => {
+        pub fn is_locked(object: &Object) -> bool {
+            match object {
+                $(Object::$kind(resource) => resource.status.as_ref().is_some_and(|status| status.is_locked),)*
+                _ => false,
+            }
+        }
+
+        /// Returns whether its kind has a lock.
+        pub fn put(object: &mut Object, is_locked: bool) -> bool {
+            match object {
+                $(Object::$kind(resource) => resource.status.get_or_insert_default().is_locked = is_locked,)*
+                _ => return false,
+            }
+            true
+        }
+    };
+}
+
+locks!(User, Session, Credential, Device, IdentityProvider);

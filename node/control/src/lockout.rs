@@ -151,13 +151,13 @@ fn attached(state: &State, user: &str, session: &str) -> HashSet<(Kind, String)>
 }
 
 /// What decides about the API calls of one Session, in one state.
-struct ApiAccess {
+pub(crate) struct ApiAccess {
     route: Option<Route>,
     session: Option<Arc<SessionEntry>>,
 }
 
 /// Why a call is denied.
-struct Denial {
+pub(crate) struct Denial {
     /// What follows "denied" in the message.
     text: String,
     /// Whether no rule allows it, instead of one that denies it.
@@ -165,7 +165,7 @@ struct Denial {
 }
 
 impl ApiAccess {
-    fn at(state: &State, session: &str, domain: &str) -> Self {
+    pub(crate) fn at(state: &State, session: &str, domain: &str) -> Self {
         let policy_cache = Arc::new(PolicyCache::default());
         Self {
             route: table::api(state, &policy_cache, domain),
@@ -174,7 +174,7 @@ impl ApiAccess {
     }
 
     /// The rule that allows the call; `None` if it is allowed without one.
-    fn decide(&self, request: &OwnedRequest, now: Now) -> Result<Option<String>, Denial> {
+    pub(crate) fn decide(&self, request: &OwnedRequest, now: Now) -> Result<Option<String>, Denial> {
         let denied = |text: String| Err(Denial { text, is_by_default: false });
         let Some(route) = &self.route else { return denied("as the Service of the API is gone".to_owned()) };
         let Some(session) = &self.session else { return denied("as your Session is gone".to_owned()) };

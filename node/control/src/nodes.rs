@@ -13,7 +13,7 @@ use subtle::ConstantTimeEq;
 use tonic::Code;
 use zeroize::Zeroizing;
 
-use crate::{Control, Error, Inner, plan::Actor, rejection::Rejection, seal};
+use crate::{Control, Error, Inner, history::Subject, plan::Actor, rejection::Rejection, seal};
 
 /// The key that signs the nodes' certificates, and what belongs to it.
 pub const CA_KEY: &str = "nodes/ca-key";
@@ -260,6 +260,7 @@ pub(crate) async fn set_drained(inner: &Inner, actor: &Actor, id: &str, is_drain
             (true, false) => plan.key(Write::DeleteKey { name: key.clone() }),
             _ => {}
         }
+        plan.record(Subject::Node.act(&[id], if is_drained { "drained" } else { "undrained" }));
         Ok::<_, Rejection>(())
     });
     done.await.map(drop)
@@ -291,6 +292,7 @@ pub(crate) async fn remove(inner: &Inner, actor: &Actor, id: &str) -> Result<(),
         let gateways: Vec<_> =
             plan.state().list(Kind::Gateway).filter(|stored| is_its(&stored.object)).cloned().collect();
         gateways.iter().for_each(|gateway| plan.drop(gateway));
+        plan.record(Subject::Node.act(&[id], "removed"));
         Ok::<_, Rejection>(())
     });
     if let Err(rejection) = done.await {

@@ -13,6 +13,7 @@ use octelium_consensus::State;
 use crate::{
     Control,
     draft::Draft,
+    history::{Author, Source},
     plan::{Actor, MISSING_REFERENCE, Mode, Plan, Proposal, is_system, is_untouched_config},
     rejection::{Rejection, Violation},
     store::Store,
@@ -184,7 +185,8 @@ impl Control {
 
 /// Plans the changes again and again, each time without those that were refused, until the rest is valid.
 fn plan_valid(store: &Store, mut changes: Vec<Change>) -> Result<(HashMap<Key, Outcome>, Proposal), Rejection> {
-    let actor = Actor { operation: "kubernetes".to_owned(), overrides_owner: true, ..Actor::default() };
+    let author = Author::new(Source::Kubernetes, "");
+    let actor = Actor { operation: "kubernetes".to_owned(), overrides_owner: true, author, ..Actor::default() };
     let mut outcomes = HashMap::new();
     let mut refused_puts: Vec<Change> = Vec::new();
     let proposal = loop {

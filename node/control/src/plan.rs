@@ -14,7 +14,13 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{Kind, Object, kubernetes, meta::ObjectReference, name};
+use octelium_api::{
+    Kind, Object,
+    control::{Revision, RevisionChange, revision::Source},
+    kubernetes,
+    meta::ObjectReference,
+    name,
+};
 use octelium_consensus::{Expected, State, Stored, Write};
 use octelium_policy::OwnedRequest;
 use tonic::Code;
@@ -25,13 +31,14 @@ use crate::{
     clock::Now,
     containers::{Runtime, admission},
     draft::Draft,
+    history::{self, Author},
     rejection::{Rejection, Violation},
 };
 pub use derive::{MANAGED_PORT, derive_user, lasting_reference};
 pub use guard::MISSING_REFERENCE;
 pub use ownership::is_untouched_config;
 pub(crate) use people::place;
-pub use proposal::Proposal;
+pub use proposal::{Proposal, Touched};
 
 /// Who changes something.
 #[derive(Debug, Clone, Default)]
@@ -48,6 +55,7 @@ pub struct Actor {
     pub allows_lockout: bool,
     /// Whether it may change and delete what Kubernetes owns. What it puts loses its owner.
     pub overrides_owner: bool,
+    pub author: Author,
 }
 
 impl Actor {
@@ -129,6 +137,8 @@ pub struct Plan {
     order: Vec<Id>,
     keys: Vec<Write>,
     violations: Vec<Violation>,
+    /// What the history will say, apart from the changes of resources.
+    pub revision: Revision,
 }
 
 impl Plan {
@@ -142,6 +152,7 @@ impl Plan {
         kubernetes_namespaces: Option<Arc<[String]>>,
     ) -> Self {
         Self {
+            revision: history::begin(&actor, now),
             state,
             now,
             actor,
@@ -178,6 +189,14 @@ impl Plan {
             Some(Step::Put(put)) => Some(&put.object),
             Some(Step::Delete(_)) => None,
             None => self.state.get(kind, uid).map(|stored| &stored.object),
+        }
+    }
+
+    /// A resource that this plan puts.
+    pub fn get_mut(&mut self, id: &Id) -> Option<&mut Object> {
+        match self.steps.get_mut(id)? {
+            Step::Put(put) => Some(&mut put.object),
+            Step::Delete(_) => None,
         }
     }
 
@@ -374,6 +393,17 @@ impl Plan {
     /// Adds a write of one of the cluster's keys.
     pub fn key(&mut self, write: Write) {
         self.keys.push(write);
+    }
+
+    /// Tells the history what the keys of this change stand for.
+    pub fn record(&mut self, act: RevisionChange) {
+        self.revision.changes.push(act);
+    }
+
+    /// Has the history record this change as one that a User makes to their own account.
+    pub fn record_as_self_service(&mut self, user: &str) {
+        self.revision.set_source(Source::SelfService);
+        user.clone_into(&mut self.revision.author);
     }
 
     fn insert(&mut self, mut put: Put) -> Option<Id> {

@@ -25,7 +25,7 @@ use octelium_consensus::{
 use prost::Message;
 use uuid::Uuid;
 
-use crate::{Inner, list, plan::Actor, rejection::Rejection, usage};
+use crate::{Inner, history::Subject, list, plan::Actor, rejection::Rejection, usage};
 
 /// A list is no longer.
 const LIST_MAX: u32 = 1_000;
@@ -182,10 +182,11 @@ pub(crate) async fn reset(
             }
         }
     }
-    let mut index = 0;
+    let (mut index, named) = (0, request.selector.clone().unwrap_or_default());
     for part in selected.chunks(RESETS_MAX) {
         let done = inner.store.change(actor, |plan| {
             plan.key(Write::ResetCounters { counters: part.to_vec() });
+            plan.record(Subject::RateLimit.act(&[&named.service, &named.plugin, &named.key], "reset"));
             Ok::<_, Rejection>(())
         });
         index = done.await?.index;

@@ -16,6 +16,7 @@ use crate::{
     ClientInfo, Control, Error,
     auth::{LoginError, generate, session as sessions},
     bootstrap,
+    history::{Author, Source},
     plan::{Actor, Id, Plan},
     rejection::Rejection,
 };
@@ -58,7 +59,8 @@ impl Control {
     /// If the change can't be committed.
     pub async fn rescue(&self, by: &str, detach_policies: bool) -> Result<Rescued, Error> {
         let keys = self.token_keys();
-        let actor = Actor { operation: format!("rescue by {by}"), ..Actor::default() };
+        let actor =
+            Actor { operation: format!("rescue by {by}"), author: Author::new(Source::Rescue, by), ..Actor::default() };
         let done = self.inner.store.change(&actor, |plan| {
             let planned = rescue(plan, detach_policies)?;
             // Logged before the change is made: the caller may not get the answer, and nothing else records which

@@ -15,6 +15,7 @@ use tracing::{Instrument, field::Empty, info_span};
 use crate::{
     clock::{Clock, Now, counted::Counted},
     containers::Runtime,
+    history,
     plan::{Actor, Id, Plan, Proposal},
     rejection::{Rejection, Violation},
     upgrade,
@@ -43,6 +44,8 @@ pub struct Done<T> {
     pub value: T,
     /// The log index of the change; 0 if nothing changed.
     pub index: u64,
+    /// The id of its revision; empty if the history doesn't record it.
+    pub revision: String,
     pub proposal: Proposal,
 }
 
@@ -138,12 +141,12 @@ impl Store {
             }
             let (value, proposal) = planned?;
             match self.propose(&proposal, now, String::new()).await? {
-                Outcome::Applied { index } => {
+                (Outcome::Applied { index }, revision) => {
                     drop(alone);
                     self.visible(index).await;
-                    return Ok(Done { value, index, proposal });
+                    return Ok(Done { value, index, revision, proposal });
                 }
-                Outcome::Conflict { kind, name, reason } => {
+                (Outcome::Conflict { kind, name, reason }, _) => {
                     tracing::info!(%kind, name, reason, "a change met another one and is planned anew");
                     drop(alone);
                     self.catch_up().await?;
@@ -175,12 +178,12 @@ impl Store {
         let mut proposal = plan.into_proposal(&self.sealing)?;
         complete(&mut proposal, &value);
         match self.propose(&proposal, now, request_id.to_owned()).await? {
-            Outcome::Applied { index } => {
+            (Outcome::Applied { index }, revision) => {
                 drop(alone);
                 self.visible(index).await;
-                Ok(Done { value, index, proposal })
+                Ok(Done { value, index, revision, proposal })
             }
-            Outcome::Conflict { kind, name, reason } => {
+            (Outcome::Conflict { kind, name, reason }, _) => {
                 // Clients of 0.2.0 recognize it by this sentence.
                 let message =
                     format!("{kind} `{name}`: {reason}; nothing was changed, try again with another request id");
@@ -208,7 +211,7 @@ impl Store {
             let built = tokio::task::spawn_blocking(build.clone()).await;
             let (value, proposal) =
                 built.map_err(|_| Rejection::new(Code::Unavailable, "the check was interrupted"))??;
-            let committed = match self.propose(&proposal, self.now(), String::new()).await {
+            let committed = match self.propose(&proposal, self.now(), String::new()).await.map(|(outcome, _)| outcome) {
                 Ok(Outcome::Applied { index }) => {
                     drop(alone);
                     self.visible(index).await;
@@ -235,17 +238,19 @@ impl Store {
         }
     }
 
-    async fn propose(&self, proposal: &Proposal, now: Now, request_id: String) -> Result<Outcome, Rejection> {
+    /// Commits the writes together with their revision, whose id it returns too.
+    async fn propose(&self, proposal: &Proposal, now: Now, request_id: String) -> Result<(Outcome, String), Rejection> {
         if proposal.writes.is_empty() {
-            return Ok(Outcome::Applied { index: 0 });
+            return Ok((Outcome::Applied { index: 0 }, String::new()));
         }
         upgrade::check_members(&self.replica, &self.state(), &proposal.writes).await?;
-        let command = Command {
-            request_id,
-            requires: proposal.requires.clone(),
-            ..Command::new(now.unix_nanos(), proposal.writes.clone())
-        };
-        self.commit(command).await
+        let (kept, id) = history::describe(proposal)
+            .map(|mut revision| (history::keep(&self.state(), &self.sealing, &mut revision), revision.id))
+            .unwrap_or_default();
+        let writes = [proposal.writes.as_slice(), &kept].concat();
+        let command =
+            Command { request_id, requires: proposal.requires.clone(), ..Command::new(now.unix_nanos(), writes) };
+        Ok((self.commit(command).await?, id))
     }
 
     async fn commit(&self, command: Command) -> Result<Outcome, Rejection> {

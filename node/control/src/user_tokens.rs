@@ -39,6 +39,7 @@ use zeroize::Zeroizing;
 pub use self::consent::{CALLBACK_PREFIX, Connecting, Offer};
 use crate::{
     Control, Inner,
+    history::Subject,
     plan::{Actor, Plan},
     random,
     rejection::Rejection,
@@ -187,12 +188,15 @@ fn end(inner: &Inner, plan: &mut Plan, name: &str) -> bool {
     !versions.is_empty()
 }
 
-/// Ends the connections with these keys. Returns how many there were.
-async fn end_all(inner: &Inner, actor: &Actor, mut names: Vec<String>) -> Result<usize, Rejection> {
+/// Ends the connections with these keys, which the history calls `selector`. Returns how many there were.
+async fn end_all(inner: &Inner, actor: &Actor, selector: &[&str], mut names: Vec<String>) -> Result<usize, Rejection> {
     names.dedup_by(|one, other| one.rsplit_once('/').map(|it| it.0) == other.rsplit_once('/').map(|it| it.0));
     let mut count = 0;
     for part in names.chunks(AT_ONCE_MAX) {
-        let ending = |plan: &mut Plan| Ok::<_, Rejection>(part.iter().filter(|name| end(inner, plan, name)).count());
+        let ending = |plan: &mut Plan| {
+            plan.record(Subject::Connection.act(selector, "ended"));
+            Ok::<_, Rejection>(part.iter().filter(|name| end(inner, plan, name)).count())
+        };
         count += inner.store.change(actor, ending).await?.value;
     }
     Ok(count)
@@ -271,5 +275,5 @@ pub(crate) async fn delete(inner: &Inner, actor: &Actor, request: &DeleteConnect
     }
     inner.store.catch_up().await?;
     let keys = select(&inner.store.state(), &request.user, &request.service)?;
-    Ok(end_all(inner, actor, keys).await? as u64)
+    Ok(end_all(inner, actor, &[&request.user, &request.service], keys).await? as u64)
 }

@@ -136,9 +136,8 @@ async fn call(api: &Api, request: Request) -> Response {
         headers.get(header::USER_AGENT).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let is_login = caller.is_none();
     let is_read = descriptor::is_read(&path);
-    // The control plane refuses a change that would lock its author out. It tests this with a call like the present
-    // one.
-    let lockout_call = (!is_login && !is_read)
+    // With a call like the present one, the control plane tests what else its caller may do, now or after a change.
+    let call = (!is_login)
         .then(|| Arc::new(OwnedRequest::of(&RequestContext::new(&exchange.request, grpc::parse_path(&path)))));
     let client = ClientInfo { ip: exchange.request.peer.ip.to_string(), user_agent: user_agent.unwrap_or_default() };
     scrub(&mut headers);
@@ -152,7 +151,7 @@ async fn call(api: &Api, request: Request) -> Response {
     if let Some(caller) = caller {
         request.extensions_mut().insert(caller);
     }
-    if let Some(call) = lockout_call {
+    if let Some(call) = call {
         request.extensions_mut().insert(call);
     }
     if let Some(caller) = exchange.caller.as_ref().filter(|_| path == CONNECT) {

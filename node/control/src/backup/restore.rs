@@ -191,6 +191,8 @@ impl Contents {
             Some(_) if self.records == 0 => return Err(damaged("its first record is missing")),
             Some(_) if self.is_complete => return Err(damaged("a record is out of place")),
             Some(Content::Resource(resource)) => self.unread.push(resource),
+            // A node of release 0.2.0 writes the history of its newer peers into a backup.
+            Some(Content::Key(Key { name, .. })) if name.starts_with(crate::history::PREFIX) => {}
             Some(Content::Key(Key { name, key })) => {
                 // A key that can't be used would keep every other one from being used.
                 let signs = name.starts_with(TOKEN_KEY_PREFIX);

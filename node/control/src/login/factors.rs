@@ -361,6 +361,7 @@ impl Holder {
         secret: Vec<u8>,
     ) -> Result<Registered, Refusal> {
         authenticator.status.get_or_insert_default().is_registered = true;
+        plan.record_as_self_service(self.stored_user.object.name());
         let id = match before {
             Some(stored) => plan.edit(stored, authenticator.clone()),
             None => Some(plan.make(authenticator.clone())),
@@ -434,6 +435,7 @@ impl Logins {
                 return Err(Reason::OnlyPasskey.because("the User has no other passkey and no provider"));
             }
             let others = || holder.factors.iter().filter(|other| other.name() != removed.name());
+            plan.record_as_self_service(holder.stored_user.object.name());
             plan.drop(&removed.stored);
             if !others().any(|other| other.is_registered() && other.r#type() != Type::Recovery) {
                 others().filter(|other| other.r#type() == Type::Recovery).for_each(|codes| plan.drop(&codes.stored));

@@ -285,6 +285,7 @@ impl Logins {
         let done = self.change(|plan| {
             let invited = self.invited(plan, token)?;
             begun.once().spend(&self.0, plan)?;
+            plan.record_as_self_service(invited.user.metadata.as_ref().map_or("", |metadata| &metadata.name));
             plan.drop(&invited.stored);
             let mut authenticator = authenticator_of(plan, &invited.user, &key, "Passkey")?;
             // The invitation is the administrator's approval.

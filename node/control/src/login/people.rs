@@ -108,7 +108,10 @@ pub(super) fn admit(
     });
     match &found {
         Some(before) => drop(plan.edit(before, user.clone())),
-        None => drop(plan.make(user.clone())),
+        None => {
+            plan.record_as_self_service(user.metadata.as_ref().map_or("", |metadata| &metadata.name));
+            plan.make(user.clone());
+        }
     }
     add_groups(plan.state(), &mut user);
 

@@ -79,6 +79,7 @@ impl Logins {
                 ..Credential::default()
             };
             plan.derive_credential(&mut credential);
+            plan.record_as_self_service(holder.stored_user.object.name());
             plan.make(credential.clone());
             Ok(plan.make(key::session_of(plan, &credential, &holder.user)))
         });
@@ -96,6 +97,7 @@ impl Logins {
                 it.object.name() == name && matches!(&it.object, Object::Credential(key) if key::is_personal(key))
             });
             let key = key.ok_or_else(|| Reason::NotFound.because("you have no such personal key"))?;
+            plan.record_as_self_service(holder.stored_user.object.name());
             state.owned_by(Kind::Session, key.object.uid()).chain([key]).for_each(|stored| plan.drop(stored));
             Ok(())
         });

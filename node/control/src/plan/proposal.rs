@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::Object;
+use octelium_api::{Object, control::Revision};
 use octelium_consensus::{Expected, Requirement, SealingKey, Stored, Write};
 use uuid::Uuid;
 
@@ -28,6 +28,8 @@ pub struct Touched {
     pub after: Option<Object>,
     /// Whether the two differ, secret data included.
     pub changed: bool,
+    /// Whether a caller wrote or deleted it. Otherwise it follows from something else.
+    pub is_asked_for: bool,
 }
 
 /// A change that can be proposed, with what it does to each resource.
@@ -39,6 +41,8 @@ pub struct Proposal {
     pub requires: Vec<Requirement>,
     /// Every resource of the plan.
     pub touched: HashMap<Id, Touched>,
+    /// What [`crate::history::describe()`] begins with.
+    pub revision: Revision,
 }
 
 impl Plan {
@@ -53,16 +57,19 @@ impl Plan {
         let requires = self.validate();
         self.checked()?;
         self.expect_rollouts(sealing);
-        let mut proposal = Proposal::default();
+        let mut proposal = Proposal { revision: std::mem::take(&mut self.revision), ..Proposal::default() };
         // Deletions first: a new resource may have the name of a deleted one.
         let mut puts = Vec::new();
         for id in std::mem::take(&mut self.order) {
             match self.steps.remove(&id) {
                 Some(Step::Put(put)) => puts.push((id, put)),
-                Some(Step::Delete(Delete { before, .. })) => {
+                Some(Step::Delete(Delete { before, cascaded, .. })) => {
                     let expected = Expected::Version(before.object.resource_version().to_owned());
                     proposal.writes.push(Write::Delete { kind: id.0, uid: id.1.clone(), expected });
-                    proposal.touched.insert(id, Touched { before: Some(before), after: None, changed: true });
+                    proposal.touched.insert(
+                        id,
+                        Touched { before: Some(before), after: None, changed: true, is_asked_for: !cascaded },
+                    );
                 }
                 None => {}
             }
@@ -101,7 +108,7 @@ impl Plan {
     }
 
     fn stamp(&self, put: Put, sealing: &SealingKey) -> (Touched, Option<Write>) {
-        let Put { before, mut object, secret, .. } = put;
+        let Put { before, mut object, secret, by_hand: is_asked_for, .. } = put;
         let same_secret = match (&secret, &before) {
             (None, _) => true,
             (Some(new), Some(before)) => seal::open_data(sealing, before).is_some_and(|old| *old == **new),
@@ -111,7 +118,7 @@ impl Plan {
             && stored.object == object
             && same_secret
         {
-            return (Touched { before, after: Some(object), changed: false }, None);
+            return (Touched { before, after: Some(object), changed: false, is_asked_for }, None);
         }
         let (kind, uid) = (object.kind(), object.uid().to_owned());
         let sealed = secret.filter(|_| !same_secret).map(|secret| seal::seal_data(sealing, kind, &uid, &secret));
@@ -134,6 +141,6 @@ impl Plan {
             Some(stored) => Expected::Version(stored.object.resource_version().to_owned()),
         };
         let write = Write::Put { object: object.clone(), expected, sealed };
-        (Touched { before, after: Some(object), changed: true }, Some(write))
+        (Touched { before, after: Some(object), changed: true, is_asked_for }, Some(write))
     }
 }

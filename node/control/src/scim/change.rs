@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::{Directory, Fault, fault::OVERTAKEN};
 use crate::{
+    history::{Author, Source},
     login,
     plan::{Actor, Plan},
     seal,
@@ -24,7 +25,8 @@ const PAUSE_MILLISECONDS_MAX: u64 = 32;
 impl Directory {
     /// Tries for as long as other changes come first; the call's deadline ends that.
     pub(super) async fn change<T>(&self, mut build: impl FnMut(&mut Plan) -> Result<T, Fault>) -> Result<T, Fault> {
-        let (store, actor) = (&self.inner.store, Actor { operation: login::OPERATION.to_owned(), ..Actor::default() });
+        let (store, author) = (&self.inner.store, Author::new(Source::Scim, self.name()));
+        let actor = Actor { operation: login::OPERATION.to_owned(), author, ..Actor::default() };
         if store.state().key_names(TURN_PREFIX).next().is_none() {
             // If several nodes do this, a turn has several keys until it is next taken.
             let first = store.change(&actor, |plan| {

@@ -37,7 +37,7 @@ impl Control {
                     let orphans = tokio::task::spawn_blocking(move || orphans(&state)).await.unwrap_or_default();
                     // However often Users change, the searches take a twentieth of a core.
                     pause += 20 * began.elapsed();
-                    searched = end_all(inner, &actor, orphans).await.ok().map(|_| (owners, began));
+                    searched = end_all(inner, &actor, &[], orphans).await.ok().map(|_| (owners, began));
                 }
                 if let Err(error) = Box::pin(revoke_due(inner, &actor)).await {
                     tracing::warn!(%error, "ended connections can't be removed now");
