@@ -17,6 +17,7 @@ mod edit;
 mod explain;
 mod export;
 mod get;
+mod history;
 mod invite;
 mod lock;
 pub mod login;
@@ -27,6 +28,7 @@ mod passphrase;
 mod price;
 mod rate_limit;
 mod restore;
+mod rollback;
 mod session;
 mod test;
 mod token;
@@ -141,6 +143,10 @@ enum Command {
     Lock(lock::Arguments),
     /// Lift a suspension
     Unlock(lock::Arguments),
+    /// Show who changed what, and when
+    History(history::Arguments),
+    /// Undo a revision of the history, as one change
+    Rollback(rollback::Arguments),
     /// Write resources as manifests for `apply`
     Export(export::Arguments),
     /// Save the whole configuration, including Secrets, encrypted with a passphrase
@@ -308,6 +314,8 @@ async fn command(
         Command::Delete(arguments) => Box::pin(delete::run(cluster, arguments)).await?,
         Command::Lock(arguments) => Box::pin(lock::run(cluster, arguments, true)).await?,
         Command::Unlock(arguments) => Box::pin(lock::run(cluster, arguments, false)).await?,
+        Command::History(arguments) => Box::pin(history::run(cluster, arguments)).await?,
+        Command::Rollback(arguments) => Box::pin(rollback::run(cluster, arguments)).await?,
         Command::Export(arguments) => Box::pin(export::run(cluster, arguments)).await?,
         Command::Backup(arguments) => Box::pin(backup::run(cluster, arguments)).await?,
         Command::Restore(arguments) => Box::pin(restore::run(cluster, arguments)).await?,
