@@ -1,6 +1,7 @@
 //! What the node says about itself.
 
 pub mod access_log;
+pub mod audit;
 pub mod export;
 pub mod metrics;
 pub mod own;

@@ -62,7 +62,7 @@ impl Destination {
     pub fn new(receiver: &str, signal: Signal, url: &Url, is_grpc: bool, tls: &Tls) -> Result<Self, String> {
         let server = Upstream { is_grpc, is_http2: is_grpc, ..compile::upstream(url.as_str(), tls, is_grpc)? };
         let service = match signal {
-            Signal::Logs | Signal::NodeLogs => "logs.v1.LogsService",
+            Signal::Logs | Signal::NodeLogs | Signal::Audit => "logs.v1.LogsService",
             Signal::Metrics => "metrics.v1.MetricsService",
             Signal::Traces => "trace.v1.TraceService",
         };
@@ -93,9 +93,10 @@ impl Destination {
             (Signal::Metrics, receiver::Signal::Metrics),
             (Signal::Traces, receiver::Signal::Traces),
             (Signal::NodeLogs, receiver::Signal::NodeLogs),
+            (Signal::Audit, receiver::Signal::Audit),
         ];
         let wanted = names.into_iter().filter(|(signal, name)| match receiver.signals.is_empty() {
-            true => Signal::DEFAULT.contains(signal),
+            true => Signal::DEFAULT.contains(signal) || *signal == Signal::Audit,
             false => receiver.signals().any(|one| one == *name),
         });
         wanted

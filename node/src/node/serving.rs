@@ -25,6 +25,7 @@ use crate::{
     },
     system::descriptors,
     telemetry::{
+        audit,
         export::Exporter,
         metrics::{self, workers::WorkerGauges},
         recent::Recent,
@@ -90,6 +91,7 @@ pub async fn start(
     };
     let exporter = Exporter::start(config, sources.clone(), sealing.clone());
     let exporter = Box::pin(exporter).await.context("starting the exporter of telemetry")?;
+    tasks.spawn(audit::send(control.clone(), sources.clone()));
     let ring = (config.recent_records_bytes_max > 0).then(|| Arc::new(Ring::new(config.recent_records_bytes_max)));
     control.set_recent_records(Recent {
         node: replica.node_id(),

@@ -38,15 +38,17 @@ pub enum Signal {
     Traces,
     /// The node's own log. OTLP carries it like access records, but it has its own queues.
     NodeLogs,
+    /// Who changed what. It travels like the node's own log.
+    Audit,
 }
 
 impl Signal {
-    /// Those that a receiver gets unless it chooses.
+    /// Those that a receiver gets unless it chooses, beside the audit trail.
     pub const DEFAULT: [Self; 3] = [Self::Logs, Self::Metrics, Self::Traces];
 
     /// The signal of OTLP that carries it.
     pub fn carrier(self) -> Self {
-        if self == Self::NodeLogs { Self::Logs } else { self }
+        if matches!(self, Self::NodeLogs | Self::Audit) { Self::Logs } else { self }
     }
 
     /// Its name in settings and labels. That of its carrier is in the paths of OTLP/HTTP.
@@ -56,6 +58,7 @@ impl Signal {
             Self::Metrics => "metrics",
             Self::Traces => "traces",
             Self::NodeLogs => "node_logs",
+            Self::Audit => "audit",
         }
     }
 }

@@ -11,6 +11,8 @@ use crate::Signal;
 
 const LOGS_BYTES_MAX: usize = 12 << 20;
 const NODE_LOGS_BYTES_MAX: usize = 1 << 20;
+/// The records of the largest revision fit.
+const AUDIT_BYTES_MAX: usize = 32 << 20;
 const SPANS_BYTES_MAX: usize = 5 << 20;
 /// A batch of this size is worth a request of its own.
 pub const BATCH_BYTES: usize = 768 << 10;
@@ -63,6 +65,8 @@ struct State {
     excess_bytes: usize,
     /// Whether a batch was taken since [`Queue::replace`] last replaced the chunks.
     is_begun: bool,
+    /// Whether a batch is out.
+    is_sending: bool,
 }
 
 impl State {
@@ -106,6 +110,7 @@ impl Queue {
             Signal::Logs => LOGS_BYTES_MAX,
             Signal::Traces => SPANS_BYTES_MAX,
             Signal::NodeLogs => NODE_LOGS_BYTES_MAX,
+            Signal::Audit => AUDIT_BYTES_MAX,
             // It holds one collection, which the limit on series bounds.
             Signal::Metrics => usize::MAX,
         }
@@ -161,7 +166,26 @@ impl Queue {
         while state.chunks.front().is_some_and(|next| before - state.stats.bytes + next.bytes.len() <= bytes_max) {
             chunks.extend(state.pop());
         }
+        state.is_sending = true;
         Some(Batch { queue: self, chunks })
+    }
+
+    /// Whether nothing waits or is being sent.
+    pub fn is_idle(&self) -> bool {
+        let state = self.state.lock();
+        state.chunks.is_empty() && !state.is_sending
+    }
+
+    /// Takes back up to so many of the newest chunks. Returns `false`, and takes none, while a batch is being sent.
+    pub fn retract(&self, chunks: usize) -> bool {
+        let mut state = self.state.lock();
+        if state.is_sending {
+            return false;
+        }
+        for index in (0..state.chunks.len()).rev().take(chunks) {
+            state.remove(index);
+        }
+        true
     }
 
     /// Notes how the last export ended.
@@ -207,6 +231,7 @@ impl Batch<'_> {
 impl Drop for Batch<'_> {
     fn drop(&mut self) {
         let mut state = self.queue.state.lock();
+        state.is_sending = false;
         if !state.is_begun {
             return;
         }

@@ -27,6 +27,8 @@ impl Plan {
     pub fn new(config: &Config, cluster: Telemetry, node_id: u64) -> Self {
         let own = &config.telemetry;
         let mut destinations = own.destinations.clone();
+        let of_logs = own.destinations.iter().filter(|destination| destination.signal == Signal::Logs);
+        destinations.extend(of_logs.map(|logs| Destination { signal: Signal::Audit, ..logs.clone() }));
         for receiver in &cluster.receivers {
             match Destination::of_receiver(receiver) {
                 Ok(more) => destinations.extend(more),
