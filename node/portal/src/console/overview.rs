@@ -1,0 +1,205 @@
+//! The first page: what needs attention, and the traffic of the last hours.
+
+mod attention;
+
+use askama::Template;
+use octelium_api::control::{Cause, Figures, GetTrafficRequest, GetTrafficResponse, ServiceFigures};
+
+use self::attention::Attention;
+use super::{
+    Console, Outcome,
+    api::Method,
+    chart::{self, Html},
+    url,
+};
+use crate::words;
+
+pub const GET_TRAFFIC: Method<GetTrafficRequest, GetTrafficResponse> =
+    Method::new("/octelium.control.v1.ControlService/GetTraffic");
+
+/// The value of `range`, its name, and its seconds.
+const RANGES: [(&str, &str, u32); 4] =
+    [("5m", "5 min", 300), ("1h", "1 hour", 3600), ("6h", "6 hours", 21_600), ("24h", "24 hours", 86_400)];
+const ROWS_MAX: usize = 8;
+
+/// One of several links to the same page.
+pub struct Choice {
+    pub name: &'static str,
+    pub link: String,
+    pub is_current: bool,
+}
+
+#[derive(Template)]
+#[template(path = "console/overview.html")]
+struct Overview {
+    attention: Attention,
+    /// `None` if the User may not see it.
+    charts: Option<Charts>,
+    services: Vec<Service>,
+    causes: Vec<CauseRow>,
+}
+
+#[derive(Template)]
+#[template(path = "console/charts.html")]
+struct Charts {
+    lead: String,
+    ranges: Vec<Choice>,
+    is_empty: bool,
+    stats: [Stat; 4],
+    per_step: String,
+    requests: Html,
+    latency: Html,
+}
+
+impl askama::filters::HtmlSafe for Charts {}
+
+struct Stat {
+    name: &'static str,
+    color: &'static str,
+    value: String,
+    note: String,
+    curve: Html,
+}
+
+struct Service {
+    name: String,
+    link: String,
+    curve: Html,
+    requests: String,
+    refused: String,
+    errors: String,
+    has_errors: bool,
+    latency: String,
+}
+
+struct CauseRow {
+    code: String,
+    service: String,
+    link: String,
+    requests: String,
+    bar: Html,
+}
+
+pub async fn show(console: &Console) -> Outcome {
+    let range = console.parameter("range");
+    let since_seconds = RANGES.iter().find(|(value, ..)| *value == range).map_or(0, |(.., seconds)| *seconds);
+    let (traffic, mut attention) = tokio::join!(read_traffic(console, since_seconds), Attention::gather(console));
+    attention.add_exports(traffic.as_ref());
+    let services = traffic.iter().flat_map(|traffic| &traffic.services).filter(|of| !of.service.is_empty());
+    let causes = traffic.as_ref().map_or(&[][..], |traffic| &traffic.causes);
+    let most = causes.first().map_or(0, |cause| cause.requests);
+    let overview = Overview {
+        attention,
+        charts: traffic.as_ref().map(|traffic| Charts::of(console, traffic)),
+        services: services.take(ROWS_MAX).map(Service::of).collect(),
+        causes: causes.iter().take(ROWS_MAX).map(|cause| CauseRow::of(cause, most)).collect(),
+    };
+    Ok(console.page("Overview", &overview))
+}
+
+/// Reads figures, and warns of the nodes that they lack.
+pub async fn read_traffic(console: &Console, since_seconds: u32) -> Option<GetTrafficResponse> {
+    let traffic = console.read(GET_TRAFFIC, GetTrafficRequest { since_seconds, services: Vec::new() }).await?;
+    if !traffic.missing_nodes.is_empty() {
+        console.warn(format!("The figures lack the requests of these nodes: {}.", traffic.missing_nodes.join(", ")));
+    }
+    Some(traffic)
+}
+
+pub fn service_link(name: &str) -> String {
+    url("/console/services", &[("name", name)])
+}
+
+impl Charts {
+    fn of(console: &Console, traffic: &GetTrafficResponse) -> Self {
+        let (total, span) = (traffic.total.unwrap_or_default(), traffic.step_seconds * traffic.steps.len() as u32);
+        let choice = |(value, name, seconds)| Choice {
+            name,
+            link: console.link(&[("range", value)]),
+            is_current: seconds == span,
+        };
+        let stat = |name, color, pick: fn(&Figures) -> u64, value, note| {
+            let values: Vec<_> = traffic.steps.iter().map(pick).collect();
+            Stat { name, color, value, note, curve: chart::sparkline(&values, &format!("{name} over time")) }
+        };
+        let part = |count| format!("{} of requests", chart::percent(count, total.requests));
+        let passed = f64::from(span - traffic.step_seconds) + f64::from(traffic.last_step_milliseconds) / 1000.0;
+        let rate = rate(total.requests as f64 / passed.min(traffic.counted_seconds as f64).max(1.0));
+        let tail =
+            format!("p95 {} · p99 {}", chart::micros(total.p95_microseconds), chart::micros(total.p99_microseconds));
+        Self {
+            lead: lead(traffic, span.into()),
+            ranges: RANGES.map(choice).into(),
+            is_empty: total.requests == 0,
+            stats: [
+                stat("Requests", "served", |of| of.requests, chart::count(total.requests), rate),
+                stat("Refused", "refused", |of| of.refused, chart::count(total.refused), part(total.refused)),
+                stat("Errors", "errors", |of| of.errors, chart::count(total.errors), part(total.errors)),
+                stat("Median latency", "p50", |of| of.p50_microseconds, chart::micros(total.p50_microseconds), tail),
+            ],
+            per_step: chart::per_step(traffic),
+            requests: chart::requests(traffic),
+            latency: chart::latency(traffic),
+        }
+    }
+}
+
+fn lead(traffic: &GetTrafficResponse, span: u64) -> String {
+    let nodes = if traffic.nodes == 1 { "1 node".to_owned() } else { format!("{} nodes", traffic.nodes) };
+    let mut lead = format!("Traffic on {nodes}. Times are UTC.");
+    if traffic.counted_seconds < span {
+        lead += &format!(" Counting began {} ago.", words::span(traffic.counted_seconds));
+    }
+    if traffic.is_partial {
+        lead += " Quiet Services may have had more requests than shown.";
+    }
+    lead
+}
+
+fn rate(per_second: f64) -> String {
+    let (rate, unit) = match per_second {
+        1.0.. => (per_second, "second"),
+        _ if per_second * 60.0 >= 1.0 => (per_second * 60.0, "minute"),
+        _ => (per_second * 3600.0, "hour"),
+    };
+    match rate {
+        ..100.0 => format!("{} per {unit}", (rate * 10.0).round() / 10.0),
+        _ => format!("{} per {unit}", chart::count(rate.round() as u64)),
+    }
+}
+
+impl Service {
+    fn of(figures: &ServiceFigures) -> Self {
+        let (name, total) = (words::service(&figures.service), figures.total.unwrap_or_default());
+        let part = |count| if count == 0 { "–".to_owned() } else { chart::percent(count, total.requests) };
+        Self {
+            name: name.to_owned(),
+            link: service_link(&figures.service),
+            curve: chart::sparkline(&figures.requests, &format!("Requests to {name} over time")),
+            requests: chart::count(total.requests),
+            refused: part(total.refused),
+            errors: part(total.errors),
+            has_errors: total.errors > 0,
+            latency: chart::micros(total.p95_microseconds),
+        }
+    }
+}
+
+impl CauseRow {
+    fn of(cause: &Cause, most: u64) -> Self {
+        let (color, label) = if cause.is_error { ("errors", "Errors") } else { ("refused", "Refusals") };
+        // Records are searched by their error code, which a status isn't.
+        let selection = if cause.code.contains(' ') {
+            ("outcome", if cause.is_error { "failed" } else { "" })
+        } else {
+            ("q", &*cause.code)
+        };
+        Self {
+            code: cause.code.clone(),
+            service: if cause.service.is_empty() { "no Service" } else { words::service(&cause.service) }.to_owned(),
+            link: url("/console/traffic", &[("service", &cause.service), selection]),
+            requests: chart::count(cause.requests),
+            bar: chart::bar(cause.requests, most, color, &format!("{label}, beside the most frequent cause")),
+        }
+    }
+}
