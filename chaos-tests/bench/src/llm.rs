@@ -2,7 +2,7 @@
 
 pub mod chat;
 pub mod contender;
-mod provider;
+pub mod provider;
 mod streams;
 
 use std::{

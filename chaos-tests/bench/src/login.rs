@@ -1,10 +1,11 @@
 //! The table for people in `docs/src/performance.md`: a request with a cookie, beside one with a token and oauth2-proxy.
 
-mod provider;
+pub mod provider;
 
 use std::{
     collections::{BTreeMap, HashMap},
     fs::{self, File},
+    net::SocketAddr,
     path::Path,
     time::Duration,
 };
@@ -45,12 +46,7 @@ struct Contender<'a> {
 pub async fn run(options: &Options) -> Result<()> {
     let (directory, upstream, provider) = (tempfile::tempdir()?, upstream::start(0)?, provider::start()?);
     let directory = directory.path();
-    // People log in only over HTTPS. A proxy's word for it keeps the cost of TLS from hiding the differences.
-    let node = Node::start_with(directory, upstream, false, &["--trusted-hops", "127.0.0.1"]).await?;
-    let manifest = configure("login.yaml", directory, "login.yaml", upstream)?;
-    let text = fs::read_to_string(&manifest)?.replace("%ISSUER%", &provider.issuer);
-    fs::write(&manifest, text.replace("%CERTIFICATE%", &json!(provider.certificate).to_string()))?;
-    node.ctl(&["apply", &manifest])?;
+    let node = start_node(directory, upstream, false, provider).await?;
     let config = configure("oauth2-proxy.cfg", directory, "oauth2-proxy.cfg", upstream)?;
     let (peer, theirs) = start_peer(directory, &config, provider).await.context("oauth2-proxy")?;
 
@@ -90,6 +86,17 @@ pub async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// A node at which people log in with `provider`.
+pub async fn start_node(directory: &Path, upstream: SocketAddr, has_log: bool, provider: &Provider) -> Result<Node> {
+    // People log in only over HTTPS. A proxy's word for it keeps the cost of TLS from hiding the differences.
+    let node = Node::start_with(directory, upstream, has_log, &["--trusted-hops", "127.0.0.1"]).await?;
+    let manifest = configure("login.yaml", directory, "login.yaml", upstream)?;
+    let text = fs::read_to_string(&manifest)?.replace("%ISSUER%", &provider.issuer);
+    fs::write(&manifest, text.replace("%CERTIFICATE%", &json!(provider.certificate).to_string()))?;
+    node.ctl(&["apply", &manifest])?;
+    Ok(node)
+}
+
 async fn start_peer(directory: &Path, config: &str, provider: &Provider) -> Result<(Process, Target)> {
     ensure!(Path::new(PEER).exists(), "it is not installed: use chaos-tests/bench/run --login");
     let (address, certificate, log) = (free()?, directory.join("provider.pem"), directory.join("peer.log"));
@@ -109,11 +116,47 @@ fn parameter<'t>(text: &'t str, name: &str) -> Result<&'t str> {
 }
 
 /// What a browser sends when it opens a page.
-fn request(host: &str, path: &str, credential: &str) -> String {
+pub fn request(host: &str, path: &str, credential: &str) -> String {
     format!(
         "GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: Mozilla/5.0 (X11; Linux x86_64)\r\nAccept: text/html\r\n\
          Sec-Fetch-Site: none\r\nSec-Fetch-Mode: navigate\r\nX-Forwarded-Proto: https\r\n{credential}\r\n\r\n"
     )
+}
+
+/// Opens a host and a path as a browser would, for a member of `group`. Returns the last response, and the host's `Cookie` line.
+pub async fn log_in(target: &Target, page: (&str, &str), provider: &Provider, group: &str) -> Result<(String, String)> {
+    let mut jars: HashMap<String, BTreeMap<String, String>> = HashMap::new();
+    let (mut host, mut path) = (page.0.to_owned(), page.1.to_owned());
+    let line = |jar: &BTreeMap<String, String>| {
+        let pairs = jar.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name}={value}"));
+        format!("Cookie: {}", pairs.collect::<Vec<_>>().join("; "))
+    };
+    for _ in 0..REDIRECTS_MAX {
+        let jar = jars.entry(host.clone()).or_default();
+        let response = target.fetch_exactly(&request(&host, &path, &line(jar))).await?;
+        let values = |name: &'static str| {
+            let lines = response.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.split_once(": "));
+            lines.filter(move |(is, _)| is.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+        };
+        let cookies = values("set-cookie").filter_map(|cookie| cookie.split(';').next()?.split_once('='));
+        jar.extend(cookies.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let location = values("location").next().map(str::to_owned);
+        let url = match (location, path.strip_prefix("/login?")) {
+            (Some(url), _) if url.starts_with(&provider.issuer) => {
+                let callback = parameter(&url, "redirect_uri")?.replace("%3A", ":").replace("%2F", "/");
+                format!("{callback}?code={group}.{}&state={}", parameter(&url, "nonce")?, parameter(&url, "state")?)
+            }
+            (Some(url), _) => url,
+            // The link on the node's log-in page.
+            (None, Some(flow)) => format!("/login/start?provider=company&{flow}"),
+            (None, None) => return Ok((response, line(jars.entry(page.0.to_owned()).or_default()))),
+        };
+        (host, path) = match url.strip_prefix("https://").and_then(|rest| rest.split_once('/')) {
+            Some((host, path)) => (host.to_owned(), format!("/{path}")),
+            None => (host, url),
+        };
+    }
+    bail!("the log-in doesn't end")
 }
 
 impl Contender<'_> {
@@ -121,9 +164,9 @@ impl Contender<'_> {
     /// upstream the `identity` header.
     async fn prepare(&mut self, provider: &Provider, identity: Option<&str>) -> Result<()> {
         if self.credential.is_empty() {
-            let (page, _) = self.log_in(provider, "guest").await?;
+            let (page, _) = log_in(&self.target, (&self.host, "/"), provider, "guest").await?;
             ensure!(page.starts_with("HTTP/1.1 403"), "a person of another group got {page:.2000}");
-            let (page, cookies) = self.log_in(provider, "dev").await?;
+            let (page, cookies) = log_in(&self.target, (&self.host, "/"), provider, "dev").await?;
             ensure!(page.starts_with("HTTP/1.1 200"), "the log-in ended with {page:.2000}");
             self.credential = cookies;
         }
@@ -137,44 +180,6 @@ impl Contender<'_> {
         let forged = fetch(&self.credential.replace(|sign| matches!(sign, '3'..='9'), "0")).await?;
         ensure!(forged.starts_with("http/1.1 30"), "a forged credential got {forged:.400}");
         Ok(())
-    }
-
-    /// Opens a page as a browser would, for a member of `group`. Returns the last response, and the host's `Cookie` line.
-    async fn log_in(&self, provider: &Provider, group: &str) -> Result<(String, String)> {
-        let mut jars: HashMap<String, BTreeMap<String, String>> = HashMap::new();
-        let (mut host, mut path) = (self.host.clone(), "/".to_owned());
-        let line = |jar: &BTreeMap<String, String>| {
-            let pairs =
-                jar.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name}={value}"));
-            format!("Cookie: {}", pairs.collect::<Vec<_>>().join("; "))
-        };
-        for _ in 0..REDIRECTS_MAX {
-            let jar = jars.entry(host.clone()).or_default();
-            let response = self.target.fetch_exactly(&request(&host, &path, &line(jar))).await?;
-            let values = |name: &'static str| {
-                let lines =
-                    response.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.split_once(": "));
-                lines.filter(move |(is, _)| is.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-            };
-            let cookies = values("set-cookie").filter_map(|cookie| cookie.split(';').next()?.split_once('='));
-            jar.extend(cookies.map(|(name, value)| (name.to_owned(), value.to_owned())));
-            let location = values("location").next().map(str::to_owned);
-            let url = match (location, path.strip_prefix("/login?")) {
-                (Some(url), _) if url.starts_with(&provider.issuer) => {
-                    let callback = parameter(&url, "redirect_uri")?.replace("%3A", ":").replace("%2F", "/");
-                    format!("{callback}?code={group}.{}&state={}", parameter(&url, "nonce")?, parameter(&url, "state")?)
-                }
-                (Some(url), _) => url,
-                // The link on the node's log-in page.
-                (None, Some(flow)) => format!("/login/start?provider=company&{flow}"),
-                (None, None) => return Ok((response, line(jars.entry(self.host.clone()).or_default()))),
-            };
-            (host, path) = match url.strip_prefix("https://").and_then(|rest| rest.split_once('/')) {
-                Some((host, path)) => (host.to_owned(), format!("/{path}")),
-                None => (host, url),
-            };
-        }
-        bail!("the log-in doesn't end")
     }
 
     /// The CPU time for a request, in µs.

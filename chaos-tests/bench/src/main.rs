@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, reason = "a measurement ends with its process, and so do its tasks")]
 
 mod client;
+mod console;
 mod floods;
 mod gateways;
 mod guards;
@@ -38,7 +39,7 @@ struct Options {
     #[arg(long, group = "mode", value_delimiter = ',', value_parser = table::row_names())]
     rows: Vec<String>,
     /// Compare with the octelium-node and octeliumctl in this directory instead of the peers
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "llm", "mcp", "guards", "login", "scim", "names"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "llm", "mcp", "guards", "login", "scim", "names", "console"])]
     baseline: Option<PathBuf>,
     /// Rounds; each has one window for each gateway
     #[arg(long, default_value_t = 12, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
@@ -77,6 +78,10 @@ struct Options {
     #[arg(long, group = "mode", value_name = "N", num_args = 0..=1, default_missing_value = "10000")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     names: Option<usize>,
+    /// Instead of the table: the time and size of the console's pages, with so many Services and ten times as many Sessions
+    #[arg(long, group = "mode", value_name = "N", num_args = 0..=1, default_missing_value = "10000")]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
+    console: Option<usize>,
     /// Connections of the load generator, for --telemetry, --tunnel, --login and --names
     #[arg(long, default_value_t = 32)]
     connections: usize,
@@ -125,6 +130,7 @@ async fn run(options: &Options) -> Result<()> {
         _ if options.guards => guards::run(),
         _ if options.login => login::run(options).await,
         _ if let Some(names) = options.names => names::run(names, options).await,
+        _ if let Some(services) = options.console => console::run(services, options).await,
         _ if options.scim => scim::run().await,
         _ if options.telemetry => telemetry::run(options).await,
         _ if options.tunnel => tunnel::run(options).await,

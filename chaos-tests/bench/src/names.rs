@@ -165,7 +165,7 @@ fn certificate(number: usize, issuer: &Issuer) -> Result<Value> {
     }))
 }
 
-fn apply(node: &Node, file: &Path, documents: &[Value]) -> Result<()> {
+pub fn apply(node: &Node, file: &Path, documents: &[Value]) -> Result<()> {
     fs::write(file, documents.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n"))?;
     node.ctl(&["apply", &file.display().to_string()]).map(drop)
 }

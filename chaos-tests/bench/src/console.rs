@@ -1,0 +1,190 @@
+//! How long the console's pages take, and how large they are, in a large cluster with traffic.
+
+use std::{
+    collections::BTreeSet,
+    net::SocketAddr,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::{
+    Options,
+    client::Target,
+    gateways::{DOMAIN, Node},
+    llm::{
+        self,
+        chat::{self, Chat, Pace},
+        contender::configure,
+    },
+    load::{Expected, Load, Pattern},
+    login,
+    names::apply,
+    statistics::spread,
+    table::report::machine,
+    upstream::{self, BODY_BYTES},
+};
+
+const SESSIONS_PER_SERVICE: usize = 10;
+const SESSIONS_PER_USER_MAX: usize = 500;
+const SERVICES_PER_APPLY: usize = 2500;
+const LOG_INS_AT_ONCE: usize = 32;
+/// Fills the ring of records, and several steps of the figures.
+const TRAFFIC_FOR: Duration = Duration::from_secs(20);
+const TIME_MAX: Duration = Duration::from_millis(300);
+const BYTES_MAX: usize = 200_000;
+/// Those that no link leads to: searches that go through everything, and the longest ranges.
+const MORE_PAGES: [&str; 5] = [
+    "/console/services?q=no-such-name",
+    "/console/people?q=no-such-name",
+    "/console/traffic?q=no-such-path",
+    "/console?range=24h",
+    "/console/models?range=90d&by=key",
+];
+
+/// Prints the table to standard output.
+pub async fn run(services: usize, options: &Options) -> Result<()> {
+    let (directory, upstream, provider) = (tempfile::tempdir()?, upstream::start(0)?, login::provider::start()?);
+    let (directory, sessions) = (directory.path(), services * SESSIONS_PER_SERVICE);
+    let node = login::start_node(directory, upstream, true, provider).await?;
+    let target = Target { address: node.address, tls: None };
+    eprintln!("creating {services} Services and {sessions} Sessions");
+    node.ctl(&["apply", &configure("llm.yaml", directory, "llm.yaml", llm::provider::start()?)?])?;
+    let clients = create(&node, &directory.join("many.yaml"), services, upstream)?;
+    for some in clients.chunks(LOG_INS_AT_ONCE) {
+        let tasks = some.iter().map(|(form, sessions)| use_sessions(target.clone(), form.clone(), *sessions));
+        tasks.collect::<JoinSet<_>>().join_all().await.into_iter().collect::<Result<()>>()?;
+    }
+    send_traffic(&node, &target, services, options).await?;
+
+    let (page, cookies) = login::log_in(&target, (DOMAIN, "/console"), provider, "dev").await?;
+    ensure!(page.starts_with("HTTP/1.1 200"), "the log-in ended with {page:.2000}");
+    let mut connection = target.connect().await?;
+    let mut paths: Vec<String> = ["/console"].into_iter().chain(MORE_PAGES).map(str::to_owned).collect();
+    let mut kinds: BTreeSet<_> = paths.iter().map(|path| kind(path)).collect();
+    let (mut next, mut misses) = (0, Vec::new());
+    println!("| Page | Time, ms | Size, KB |\n|---|---|---|");
+    while let Some(path) = paths.get(next).cloned() {
+        let (request, mut times, mut bytes) = (login::request(DOMAIN, &path, &cookies), Vec::new(), 0);
+        for _ in 0..options.rounds {
+            let started = Instant::now();
+            let (status, body) = connection.stream(&request, |_| ()).await?;
+            times.push(started.elapsed().as_secs_f64() * 1e3);
+            let text = str::from_utf8(body)?;
+            ensure!(status == 200, "{path} got status {status}: {text:.4000}");
+            bytes = body.len().max(bytes);
+            paths.extend(links(text).filter(|link| kinds.insert(kind(link))));
+        }
+        println!("| `{path:.60}` | {} | {:.0} |", spread(&times, 0), bytes as f64 / 1e3);
+        if bytes > BYTES_MAX || times.iter().any(|time| *time > TIME_MAX.as_secs_f64() * 1e3) {
+            misses.push(path);
+        }
+        next += 1;
+    }
+    println!(
+        "\n{services} Services, {sessions} Sessions and {} rounds. Sizes are without compression.",
+        options.rounds
+    );
+    println!("Hardware: {}.", machine()?);
+    ensure!(misses.is_empty(), "these took more than {TIME_MAX:?} or {BYTES_MAX} bytes: {}", misses.join(" "));
+    Ok(())
+}
+
+/// The paths of the console that a page links to.
+fn links(page: &str) -> impl Iterator<Item = String> {
+    let all = page.split("<a ").skip(1).filter_map(|anchor| anchor.split_once("href=\"")?.1.split(['"', '#']).next());
+    all.filter(|link| link.starts_with("/console")).map(|link| link.replace("&amp;", "&"))
+}
+
+/// Links that differ only in values lead to the same kind of page, unless they choose a tab.
+fn kind(link: &str) -> Vec<String> {
+    let name =
+        |part: &str| part.split_once('=').filter(|(name, _)| *name != "tab").map_or(part, |(name, _)| name).to_owned();
+    link.split(['?', '&']).take(2).map(name).collect()
+}
+
+/// Creates the Services and the Users. Returns the form of each User's OAuth2 client, and how many Sessions it is to have.
+fn create(node: &Node, file: &Path, services: usize, upstream: SocketAddr) -> Result<Vec<(String, usize)>> {
+    let resource =
+        |kind: &str, name: &str, spec: Value| json!({ "kind": kind, "metadata": { "name": name }, "spec": spec });
+    let service = |number| {
+        let config = json!({ "upstream": { "url": format!("http://{upstream}") } });
+        let spec = json!({ "mode": "HTTP", "isPublic": true, "authorization": { "policies": ["developers"] }, "config": config });
+        resource("Service", &format!("service-{number}"), spec)
+    };
+    for some in (0..services).map(service).collect::<Vec<_>>().chunks(SERVICES_PER_APPLY) {
+        apply(node, file, some)?;
+    }
+    let (sessions, each) = (services * SESSIONS_PER_SERVICE, services.min(SESSIONS_PER_USER_MAX));
+    let names: Vec<_> = (0..sessions.div_ceil(each)).map(|number| format!("program-{number}")).collect();
+    let mut documents =
+        vec![resource("Group", "dev", json!({ "authorization": { "policies": ["octelium-api-full-access"] } }))];
+    for name in &names {
+        documents.push(resource(
+            "User",
+            name,
+            json!({ "type": "WORKLOAD", "groups": ["dev"], "session": { "maxPerUser": each } }),
+        ));
+        documents.push(resource("Credential", name, json!({ "type": "OAUTH2", "user": name })));
+    }
+    apply(node, file, &documents)?;
+    let client = |(number, name): (usize, &String)| {
+        let made: Value =
+            serde_json::from_str(&node.ctl(&["create", "credential", "--rotate", name, "-o", "json"])?)?;
+        let member = |name: &str| made["oauth2Credentials"][name].as_str().context("no OAuth2 credential");
+        let form = format!(
+            "grant_type=client_credentials&client_id={}&client_secret={}",
+            member("clientID")?,
+            member("clientSecret")?
+        );
+        Ok((form, each.min(sessions - number * each)))
+    };
+    names.iter().enumerate().map(client).collect()
+}
+
+/// A client gets a Session for each scope. With the first, it asks a model, so that there are usage and budgets.
+async fn use_sessions(target: Target, form: String, sessions: usize) -> Result<()> {
+    let mut connection = target.connect().await?;
+    let post = |host: &str, path: &str, headers: &str, body: &str| {
+        format!("POST {path} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+    };
+    for number in 0..sessions {
+        let service = if number == 0 { "ai".to_owned() } else { format!("service-{number}") };
+        let form = format!("{form}&scope=service:{service}.default");
+        let request = post(DOMAIN, "/oauth2/token", "Content-Type: application/x-www-form-urlencoded", &form);
+        let (status, body) = connection.stream(&request, |_| ()).await?;
+        ensure!(status == 200, "a log-in got status {status}: {:.400}", String::from_utf8_lossy(body));
+        if number == 0 {
+            let issued: Value = serde_json::from_slice(body)?;
+            let token = issued["access_token"].as_str().context("no access token")?;
+            let headers = format!("Authorization: Bearer {token}\r\nContent-Type: application/json");
+            let request = post(&format!("ai.{DOMAIN}"), chat::PATH, &headers, &Chat::small(Pace::Whole).body("fast"));
+            let (status, body) = connection.stream(&request, |_| ()).await?;
+            chat::check(status, body)?;
+        }
+    }
+    Ok(())
+}
+
+/// Requests to every Service, and last some that are refused.
+async fn send_traffic(node: &Node, target: &Target, services: usize, options: &Options) -> Result<()> {
+    let request = |number, credential: &str| {
+        format!("GET /api/users HTTP/1.1\r\nHost: service-{number}.{DOMAIN}\r\n{credential}\r\n")
+    };
+    let token = format!("Authorization: Bearer {}\r\n", node.token);
+    let load = Load {
+        target: target.clone(),
+        requests: (0..services).map(|number| request(number, &token)).collect(),
+        connections: options.connections,
+        pattern: Pattern::KeepAlive,
+        expected: Expected::BytesMin(BODY_BYTES),
+    };
+    load.run(TRAFFIC_FOR).await?;
+    for number in 0..services.min(20) {
+        target.fetch(&request(number, "")).await?;
+    }
+    Ok(())
+}
