@@ -21,6 +21,7 @@ pub fn context_of<'a>(
         request,
         model: None,
         prospect: None,
+        unknown: None,
         with_shadows: false,
         session: session.map(|session| subject(&session.session)),
         user: session.map(|session| subject(&session.user.user)),
@@ -38,12 +39,14 @@ pub fn context_of<'a>(
 pub struct Resource {
     stored: Arc<Stored>,
     value: OnceLock<Value>,
+    /// The [digests](crate::versions) of the route or the Session's entry that holds it.
+    pub(crate) digests: OnceLock<[u32; 3]>,
 }
 
 impl Resource {
     /// Nothing is converted yet.
     pub fn new(stored: Arc<Stored>) -> Self {
-        Self { stored, value: OnceLock::new() }
+        Self { stored, value: OnceLock::new(), digests: OnceLock::new() }
     }
 
     /// The resource itself.
@@ -68,6 +71,11 @@ impl ResourceList {
     /// Nothing is converted yet.
     pub fn new(stored: Vec<Arc<Stored>>) -> Self {
         Self { stored, value: OnceLock::new() }
+    }
+
+    /// The resources themselves.
+    pub fn stored(&self) -> &[Arc<Stored>] {
+        &self.stored
     }
 
     /// The names of the resources.

@@ -186,7 +186,7 @@ impl Access {
                     SubjectKind::Upstream => Reads { upstream: true, ..none },
                 }
             }
-            Self::Whole(CtxNode::Ctx) => Reads { now: false, ..Reads::ALL },
+            Self::Whole(CtxNode::Ctx) => Reads { now: false, shadows: false, ..Reads::ALL },
             Self::Whole(_) => http,
             Self::Attrs(_) | Self::Absent => Reads::default(),
         }
@@ -269,7 +269,13 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Fails for a part of the present request that would differ in the [`Prospect`](crate::Prospect).
+    #[inline]
+    fn is_unknown(self, access: &Access) -> bool {
+        self.ctx.unknown.is_some_and(|unknown| unknown.hides(access, self.ctx.request))
+    }
+
+    /// Fails for what is [unknown](crate::Unknown), and for a part of the present request that would differ in the
+    /// [`Prospect`](crate::Prospect).
     #[inline]
     fn check_known(self, access: &Access) -> Result<(), EvalError> {
         let differs = || match access {
@@ -277,7 +283,8 @@ impl<'a> Input<'a> {
             Access::Header(_, name) => name.starts_with("mcp-") || &**name == "content-length",
             _ => false,
         };
-        if self.ctx.prospect.is_some() && differs() { Err(EvalError::Unknown) } else { Ok(()) }
+        let is_unknown = self.ctx.prospect.is_some() && differs() || self.is_unknown(access);
+        if is_unknown { Err(EvalError::Unknown) } else { Ok(()) }
     }
 
     fn grpc(self) -> Result<Grpc<'a>, EvalError> {
@@ -287,6 +294,7 @@ impl<'a> Input<'a> {
     /// The value, if it is a string that can be borrowed: a shortcut for [`Self::read`].
     pub(crate) fn text(self, access: &Access) -> Option<&'a str> {
         match access {
+            _ if self.is_unknown(access) => None,
             Access::Http(via, field) => {
                 let request = self.http(*via).ok()?;
                 match field {
@@ -314,7 +322,7 @@ impl<'a> Input<'a> {
     /// The value, if it belongs to a resource and exists: a shortcut for [`Self::read`].
     pub(crate) fn value(self, access: &Access) -> Option<&'a Value> {
         let Access::Subject(which, path) = access else { return None };
-        let mut value = self.subject(*which)?.value();
+        let mut value = self.subject(*which).filter(|_| !self.is_unknown(access))?.value();
         for name in path {
             let Value::Map(map) = value else { return None };
             value = map.get(name)?;
@@ -344,7 +352,10 @@ impl<'a> Input<'a> {
 
     /// The result of `has()`: whether the value exists and, for strings and lengths, isn't empty.
     pub(crate) fn has(self, access: &Access, budget: &mut Budget) -> Result<bool, EvalError> {
-        self.check_known(access)?;
+        // Whether a node exists doesn't depend on its members.
+        if !matches!(access, Access::Whole(_)) {
+            self.check_known(access)?;
+        }
         Ok(match access {
             Access::Header(via, name) => self.http(*via)?.header(name).is_some(),
             Access::QueryParam(via, name) => self.http(*via)?.query_param(name).is_some(),

@@ -103,7 +103,7 @@ impl Condition {
     }
 }
 
-fn holds<'a>(node: &'a ConditionNode, input: Input<'a>, budget: &mut Budget) -> Result<bool, EvalError> {
+pub(crate) fn holds<'a>(node: &'a ConditionNode, input: Input<'a>, budget: &mut Budget) -> Result<bool, EvalError> {
     match node {
         ConditionNode::Never => Ok(false),
         ConditionNode::Always => Ok(true),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::{EvalError, LlmField, McpField, Value};
+use crate::{EvalError, LlmField, McpField, Unknown, Value};
 
 /// The request, as the proxy holds it. Methods are called only if a rule reads that part, maybe often: each must be cheap or
 /// cache its answer.
@@ -128,6 +128,8 @@ pub struct Context<'a> {
     pub model: Option<&'a Value>,
     /// What stands for `ctx.request.mcp` where it is asked what could be allowed.
     pub prospect: Option<&'a Prospect<'a>>,
+    /// Set where a decision is explained: the parts that rules can't be told.
+    pub unknown: Option<&'a Unknown>,
     /// `ctx.session`
     pub session: Option<&'a dyn Subject>,
     /// `ctx.user`

@@ -27,6 +27,10 @@ impl Module {
         match *self {}
     }
 
+    pub(crate) fn input_paths(&self) -> Vec<&[String]> {
+        match *self {}
+    }
+
     pub(crate) fn evaluate(&self, _: Input<'_>, _: &mut Budget) -> Result<Value, EvalError> {
         match *self {}
     }

@@ -1,29 +1,67 @@
 //! A copy of what rules see of a request, to decide about it later or on another thread.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
-use crate::{Grpc, Map, Request, Value};
+use crate::{EvalError, Grpc, LlmField, Map, McpField, Request, Value};
 
-/// It has no body: rules that read one fail.
+/// The fields are what the methods of [`Request`] return.
 #[derive(Debug, Clone)]
+#[allow(missing_docs, reason = "the trait describes them")]
 pub struct OwnedRequest {
-    ip: String,
-    method: String,
-    path: String,
-    uri: String,
-    host: String,
-    scheme: String,
-    protocol: String,
-    headers: Value,
-    headers_all: Value,
-    query_params: Value,
-    query_params_all: Value,
+    pub ip: String,
+    pub method: String,
+    pub path: String,
+    pub uri: String,
+    pub host: String,
+    pub scheme: String,
+    pub protocol: String,
+    pub headers: Value,
+    pub headers_all: Value,
+    pub query_params: Value,
+    pub query_params_all: Value,
+    pub size: i64,
+    pub shows_body: bool,
+    pub body: Option<Arc<[u8]>>,
+    pub body_map: Option<Value>,
     /// The members of [`Grpc`], in their order.
-    grpc: Option<[String; 4]>,
+    pub grpc: Option<[String; 4]>,
+    /// Members that aren't listed are missing.
+    pub llm: Vec<(LlmField, Result<Value, EvalError>)>,
+    pub mcp: Vec<(McpField, Result<Value, EvalError>)>,
+    pub other_readings: Vec<Self>,
+}
+
+impl Default for OwnedRequest {
+    fn default() -> Self {
+        let (ip, method, path, uri, host, scheme, protocol) = Default::default();
+        let (body, body_map, grpc, llm, mcp, other_readings) = Default::default();
+        let [headers, headers_all, query_params, query_params_all] = [(); 4].map(|()| Value::Map(Arc::default()));
+        Self {
+            ip,
+            method,
+            path,
+            uri,
+            host,
+            scheme,
+            protocol,
+            headers,
+            headers_all,
+            query_params,
+            query_params_all,
+            size: -1,
+            shows_body: false,
+            body,
+            body_map,
+            grpc,
+            llm,
+            mcp,
+            other_readings,
+        }
+    }
 }
 
 impl OwnedRequest {
-    /// Copies a request.
+    /// Copies the head of a request. Rules that read its body fail.
     pub fn of(request: &dyn Request) -> Self {
         Self {
             ip: request.ip().to_owned(),
@@ -38,7 +76,26 @@ impl OwnedRequest {
             query_params: request.query_params().clone(),
             query_params_all: request.query_params_all().clone(),
             grpc: request.grpc().map(names),
+            ..Self::default()
         }
+    }
+
+    /// Copies all that rules can see of a request.
+    pub fn whole(request: &dyn Request) -> Self {
+        let first = Self {
+            size: request.size(),
+            shows_body: request.shows_body(),
+            body: request.body().map(Arc::from),
+            body_map: request.body_map().cloned(),
+            llm: LlmField::ALL.iter().map(|(_, field)| (*field, request.llm(*field))).collect(),
+            mcp: McpField::ALL.iter().map(|(_, field)| (*field, request.mcp(*field))).collect(),
+            ..Self::of(request)
+        };
+        let others = (0..).map_while(|number| request.other_reading(number)).map(|other| {
+            let Self { path, uri, query_params, query_params_all, .. } = Self::of(other);
+            Self { path, uri, query_params, query_params_all, ..first.clone() }
+        });
+        Self { other_readings: others.collect(), ..first }
     }
 
     /// The same client's call of a gRPC method.
@@ -56,6 +113,10 @@ impl OwnedRequest {
             ..self.clone()
         }
     }
+}
+
+fn member<F: PartialEq>(members: &[(F, Result<Value, EvalError>)], field: F) -> Result<Value, EvalError> {
+    members.iter().find(|(one, _)| *one == field).map_or(Err(EvalError::Missing), |(_, value)| value.clone())
 }
 
 fn names(Grpc { service, service_full_name, method, package }: Grpc<'_>) -> [String; 4] {
@@ -100,7 +161,7 @@ impl Request for OwnedRequest {
     }
 
     fn size(&self) -> i64 {
-        -1
+        self.size
     }
 
     fn header(&self, name: &str) -> Option<Cow<'_, str>> {
@@ -128,19 +189,31 @@ impl Request for OwnedRequest {
     }
 
     fn shows_body(&self) -> bool {
-        false
+        self.shows_body
     }
 
     fn body(&self) -> Option<&[u8]> {
-        None
+        self.body.as_deref()
     }
 
     fn body_map(&self) -> Option<&Value> {
-        None
+        self.body_map.as_ref()
     }
 
     fn grpc(&self) -> Option<Grpc<'_>> {
         let [service, service_full_name, method, package] = self.grpc.as_ref()?;
         Some(Grpc { service, service_full_name, method, package })
+    }
+
+    fn llm(&self, field: LlmField) -> Result<Value, EvalError> {
+        member(&self.llm, field)
+    }
+
+    fn mcp(&self, field: McpField) -> Result<Value, EvalError> {
+        member(&self.mcp, field)
+    }
+
+    fn other_reading(&self, number: usize) -> Option<&dyn Request> {
+        self.other_readings.get(number).map(|other| other as &dyn Request)
     }
 }

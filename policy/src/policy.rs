@@ -6,6 +6,7 @@ use octelium_api::{
     Reference,
     core::policy::{Spec, spec},
 };
+use prost_reflect::prost::Message;
 
 use crate::{
     Budget, Condition, Context, Effect, Error, EvalError, Reads, Value,
@@ -53,6 +54,7 @@ pub struct RuleId {
 #[derive(Debug)]
 pub struct Policy {
     origin: Arc<Origin>,
+    digest: u32,
     disabled: bool,
     attrs: Value,
     /// Ordered by slot.
@@ -73,13 +75,16 @@ pub struct Policy {
 pub(crate) struct Rule {
     pub id: Arc<RuleId>,
     pub effect: Effect,
-    condition: Condition,
+    pub condition: Condition,
+    /// The condition as it is written, for explanations.
+    pub source: Box<octelium_api::core::Condition>,
 }
 
 #[derive(Debug)]
-struct EnforcementRule {
-    enforce: bool,
-    condition: Condition,
+pub(crate) struct EnforcementRule {
+    pub enforce: bool,
+    pub condition: Condition,
+    pub source: Box<octelium_api::core::Condition>,
 }
 
 /// Which rules of a policy take part in a decision, as its enforcement rules say.
@@ -151,6 +156,7 @@ impl Policy {
         let used = rules.iter().fold(0, |used, rule| used | 1 << slot(rule));
         Ok(Self {
             origin,
+            digest: digest([&*policy.encode_to_vec()]),
             disabled: policy.is_disabled,
             attrs,
             rules: rules.into(),
@@ -205,6 +211,15 @@ impl Policy {
         &self.origin
     }
 
+    /// The [`digest`] of all that is written in it, but for shadow rules.
+    pub fn digest(&self) -> u32 {
+        self.digest
+    }
+
+    pub(crate) fn attrs(&self) -> &Value {
+        &self.attrs
+    }
+
     /// A bit for each slot that has rules; none if the policy is disabled.
     pub(crate) fn used_slots(&self) -> u32 {
         self.used_slots
@@ -236,8 +251,8 @@ impl Policy {
     /// Evaluates the enforcement rules without a request, see [`precompute`].
     pub(crate) fn precompute_enforced_rules(&self, ctx: &Context<'_>) -> (Option<EnforcedRules>, u64) {
         let (enforced, cost) = precompute(|budget, needs_request| {
-            self.enforced_rules_by(budget, |condition, budget| {
-                condition.precompute(ctx, Some(&self.attrs), budget, needs_request)
+            self.enforced_rules_by(budget, |rule, budget| {
+                rule.condition.precompute(ctx, Some(&self.attrs), budget, needs_request)
             })
         });
         (enforced.and_then(Result::ok), cost)
@@ -253,20 +268,20 @@ impl Policy {
     /// # Errors
     /// Only [`EvalError::Budget`].
     pub(crate) fn enforced_rules(&self, ctx: &Context<'_>, budget: &mut Budget) -> Result<EnforcedRules, EvalError> {
-        self.enforced_rules_by(budget, |condition, budget| condition.evaluate(ctx, Some(&self.attrs), budget))
+        self.enforced_rules_by(budget, |rule, budget| rule.condition.evaluate(ctx, Some(&self.attrs), budget))
     }
 
-    fn enforced_rules_by(
-        &self,
+    pub(crate) fn enforced_rules_by<'p>(
+        &'p self,
         budget: &mut Budget,
-        holds: impl Fn(&Condition, &mut Budget) -> Result<bool, EvalError>,
+        mut holds: impl FnMut(&'p EnforcementRule, &mut Budget) -> Result<bool, EvalError>,
     ) -> Result<EnforcedRules, EvalError> {
         let (mut ignored, mut failed) = (false, false);
         for rule in &self.enforcement {
             if ignored && !rule.enforce {
                 continue;
             }
-            match holds(&rule.condition, budget) {
+            match holds(rule, budget) {
                 Ok(true) if rule.enforce => return Ok(EnforcedRules::All),
                 Ok(true) => ignored = true,
                 Ok(false) => {}
@@ -293,16 +308,20 @@ fn precompute<T>(
     (is_known.then_some(result), Budget::UNITS - budget.left())
 }
 
+/// FNV-1a, which is the same on all nodes and in all versions. It tells that something has changed, and protects nothing.
+pub fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u32 {
+    parts.into_iter().flatten().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
+}
+
 /// The slot of a rule: the strongest priority first, and DENY before ALLOW within a priority.
 fn slot(rule: &Rule) -> usize {
     let priority = usize::try_from(rule.id.priority + PRIORITY_MAX).expect("rule() clamps priorities");
     priority * 2 + usize::from(rule.effect == Effect::Allow)
 }
 
-fn condition(compiler: &mut Compiler, of: Option<&octelium_api::core::Condition>, path: &str) -> Condition {
-    let none = octelium_api::core::Condition::default();
+fn condition(compiler: &mut Compiler, of: &octelium_api::core::Condition, path: &str) -> Condition {
     let of_others = std::mem::take(&mut compiler.reads);
-    let node = compiler.condition(of.unwrap_or(&none), &format!("{path}.condition"));
+    let node = compiler.condition(of, &format!("{path}.condition"));
     let own = compiler.reads;
     compiler.reads |= of_others;
     Condition::of(node, own)
@@ -324,7 +343,8 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
     compiler.allows = effect == Effect::Allow;
     compiler.purpose = Some(if effect == Effect::Allow { Purpose::Grants } else { Purpose::Restricts });
     let id = RuleId { origin: Arc::clone(origin), name: rule.name.clone(), priority, is_shadow: rule.is_shadow };
-    Rule { id: Arc::new(id), effect, condition: condition(compiler, rule.condition.as_ref(), path) }
+    let source = Box::new(rule.condition.clone().unwrap_or_default());
+    Rule { id: Arc::new(id), effect, condition: condition(compiler, &source, path), source }
 }
 
 fn enforcement_rule(compiler: &mut Compiler, rule: &spec::EnforcementRule, path: &str) -> EnforcementRule {
@@ -335,6 +355,6 @@ fn enforcement_rule(compiler: &mut Compiler, rule: &spec::EnforcementRule, path:
     let ignores = effect == spec::enforcement_rule::Effect::Ignore;
     compiler.allows = false;
     compiler.purpose = Some(if ignores { Purpose::Grants } else { Purpose::Restricts });
-    let condition = condition(compiler, rule.condition.as_ref(), path);
-    EnforcementRule { enforce: !ignores, condition }
+    let source = Box::new(rule.condition.clone().unwrap_or_default());
+    EnforcementRule { enforce: !ignores, condition: condition(compiler, &source, path), source }
 }

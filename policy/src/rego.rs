@@ -85,6 +85,11 @@ impl Module {
         self.reads
     }
 
+    /// The paths below `input` whose values it may read.
+    pub(crate) fn input_paths(&self) -> Vec<&[String]> {
+        self.program.lowered.inputs.iter().filter(|input| !input.is_presence).map(|input| &input.path[..]).collect()
+    }
+
     /// The value of the rule; [`EvalError::Missing`] if it is undefined.
     pub(crate) fn evaluate(&self, mut input: Input<'_>, budget: &mut Budget) -> Result<Value, EvalError> {
         let needs_request = input.needs_request.take();

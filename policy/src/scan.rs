@@ -139,6 +139,28 @@ pub(crate) fn check(text: &str) -> Result<(), Error> {
     Ok(())
 }
 
+/// Cuts a text that has passed [`check`] into words, strings, `&&`, `||` and single signs. Blanks and comments between two of
+/// these become one `" "`.
+pub(crate) fn tokens(text: &str) -> Vec<&str> {
+    let (bytes, mut tokens, mut at) = (text.as_bytes(), Vec::<&str>::new(), 0);
+    while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
+        let is_raw = tokens.last().is_some_and(|last| matches!(&*last.to_ascii_lowercase(), "r" | "br"));
+        let (end, is_blank) = match rest.as_bytes() {
+            [b'/', b'/', ..] => (at + rest.find('\n').unwrap_or(rest.len()), true),
+            [b'"' | b'\'', ..] => (string(bytes, at, is_raw).unwrap_or(bytes.len()), false),
+            [b'&', b'&', ..] | [b'|', b'|', ..] => (at + 2, false),
+            _ => (word_end(bytes, at).max(text.ceil_char_boundary(at + 1)), bytes[at].is_ascii_whitespace()),
+        };
+        match is_blank {
+            true if tokens.last() == Some(&" ") => {}
+            true => tokens.push(" "),
+            false => tokens.extend(text.get(at..end)),
+        }
+        at = end;
+    }
+    tokens
+}
+
 fn word_end(bytes: &[u8], mut at: usize) -> usize {
     while bytes.get(at).is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_') {
         at += 1;

@@ -140,6 +140,7 @@ impl World {
             upstream: None,
             model: None,
             prospect: None,
+            unknown: None,
             with_shadows: false,
             now_unix_nanos: self.now_unix_nanos,
         }

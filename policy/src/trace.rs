@@ -1,0 +1,152 @@
+//! A decision that records each rule, and that says so if it depends on something [unknown](crate::Unknown).
+
+use std::sync::Arc;
+
+use octelium_api::core;
+
+use crate::{
+    Budget, Condition, Context, Effect, EvalError, Policy, RuleId, Unknown,
+    policy::{EnforcedRules, SLOTS},
+};
+
+/// How [`decide`](crate::decide) gets to its decision.
+#[derive(Debug)]
+pub struct Trace<'p> {
+    /// `None` if it depends on what is unknown.
+    pub effect: Option<Effect>,
+    /// The rules in the order in which they are asked, and the enforcement rules that switch some off.
+    pub steps: Vec<Step<'p>>,
+    /// The unknown parts for want of which a rule has no result.
+    pub unknown: Vec<&'static str>,
+    /// The number of the [other reading](crate::Request::other_reading) that the steps are about.
+    pub reading: Option<usize>,
+}
+
+/// A rule, and what became of it.
+#[derive(Debug)]
+pub struct Step<'p> {
+    /// The policy that has it.
+    pub policy: &'p Policy,
+    /// `None` for an enforcement rule.
+    pub rule: Option<&'p Arc<RuleId>>,
+    /// As it is written, such as `DENY`.
+    pub effect: &'static str,
+    /// Whether its condition holds.
+    pub result: Result<bool, EvalError>,
+    /// Whether the decision ends with it.
+    pub is_deciding: bool,
+    pub(crate) condition: &'p Condition,
+    pub(crate) source: &'p core::Condition,
+}
+
+/// Decides as [`decide`](crate::decide) does. Of several readings, it traces the first that is denied, or else one that may be.
+pub fn trace<'p>(policies: &[&'p Policy], ctx: &Context<'_>) -> Trace<'p> {
+    let policies: Vec<_> = policies.iter().map(|policy| policy.for_context(ctx)).collect();
+    let mut budget = Budget::new();
+    let mut trace = Tracer::run(&policies, ctx, &mut budget);
+    for (number, other) in ctx.other_readings().enumerate() {
+        if trace.effect == Some(Effect::Deny) {
+            break;
+        }
+        let next = Tracer::run(&policies, &other, &mut budget);
+        if trace.effect.is_some() || next.effect == Some(Effect::Deny) {
+            trace = Trace { reading: Some(number), ..next };
+        }
+    }
+    trace
+}
+
+struct Tracer<'p, 'c> {
+    ctx: &'c Context<'c>,
+    budget: &'c mut Budget,
+    steps: Vec<Step<'p>>,
+    unknown: Vec<&'static str>,
+    /// The effects of the rules so far that may match.
+    possible: Vec<Effect>,
+}
+
+impl<'p, 'c> Tracer<'p, 'c> {
+    fn run(policies: &[&'p Policy], ctx: &'c Context<'c>, budget: &'c mut Budget) -> Trace<'p> {
+        let mut tracer = Self { ctx, budget, steps: Vec::new(), unknown: Vec::new(), possible: Vec::new() };
+        let last = tracer.last_effect(policies);
+        let effect = tracer.possible.iter().all(|effect| *effect == last).then_some(last);
+        Trace { effect, steps: tracer.steps, unknown: tracer.unknown, reading: None }
+    }
+
+    /// The effect if none of the rules matches that may.
+    fn last_effect(&mut self, policies: &[&'p Policy]) -> Effect {
+        let mut enforced = vec![None; policies.len()];
+        for slot in 0..SLOTS {
+            let using = policies.iter().zip(&mut enforced).filter(|(policy, _)| policy.used_slots() & (1 << slot) != 0);
+            for (policy, enforced) in using {
+                let Ok(enforced) = *enforced.get_or_insert_with(|| self.enforced(policy)) else { return Effect::Deny };
+                if let Some(effect) = self.slot(policy, slot, enforced) {
+                    return effect;
+                }
+            }
+        }
+        Effect::Deny
+    }
+
+    /// The effect, if a rule of the slot decides.
+    fn slot(&mut self, policy: &'p Policy, slot: usize, enforced: Option<EnforcedRules>) -> Option<Effect> {
+        for rule in policy.slot(slot).iter().filter(|rule| enforced.is_none_or(|sure| sure.includes(rule.effect))) {
+            let result = policy.matches(rule, self.ctx, self.budget);
+            self.note_unknown(result == Err(EvalError::Unknown));
+            let (is_sure, effect) = match result {
+                Err(EvalError::Budget) => (true, Some(Effect::Deny)),
+                Err(EvalError::Unknown) => (false, Some(rule.effect)),
+                Err(_) => (enforced.is_some(), Some(rule.effect).filter(|effect| *effect == Effect::Deny)),
+                Ok(holds) => (enforced.is_some(), holds.then_some(rule.effect)),
+            };
+            let is_deciding = is_sure && effect.is_some();
+            let name = if rule.effect == Effect::Allow { "ALLOW" } else { "DENY" };
+            let (condition, source) = (&rule.condition, &*rule.source);
+            self.steps.push(Step {
+                policy,
+                rule: Some(&rule.id),
+                effect: name,
+                result,
+                is_deciding,
+                condition,
+                source,
+            });
+            if is_deciding {
+                return effect;
+            }
+            self.possible.extend(effect);
+        }
+        None
+    }
+
+    /// Which rules of the policy are enforced; `None` if that depends on what is unknown.
+    fn enforced(&mut self, policy: &'p Policy) -> Result<Option<EnforcedRules>, EvalError> {
+        let (ctx, mut steps) = (self.ctx, Vec::new());
+        let enforced = policy.enforced_rules_by(self.budget, |rule, budget| {
+            let result = rule.condition.evaluate(ctx, Some(policy.attrs()), budget);
+            let (effect, is_deciding) =
+                (if rule.enforce { "ENFORCE" } else { "IGNORE" }, result == Err(EvalError::Budget));
+            let (condition, source) = (&rule.condition, &*rule.source);
+            steps.push(Step { policy, rule: None, effect, result, is_deciding, condition, source });
+            result
+        });
+        let has = |effect, result| steps.iter().any(|step| step.effect == effect && step.result == result);
+        let is_sure = match enforced {
+            Ok(EnforcedRules::All) => has("ENFORCE", Ok(true)) || !has("IGNORE", Err(EvalError::Unknown)),
+            _ => !has("ENFORCE", Err(EvalError::Unknown)),
+        };
+        self.note_unknown(!is_sure);
+        if !is_sure || enforced != Ok(EnforcedRules::All) {
+            self.steps.extend(steps.into_iter().filter(|step| step.effect == "ENFORCE" || step.result != Ok(false)));
+        }
+        enforced.map(|enforced| is_sure.then_some(enforced))
+    }
+
+    fn note_unknown(&mut self, matters: bool) {
+        for part in self.ctx.unknown.map(Unknown::take_met).unwrap_or_default() {
+            if matters && !self.unknown.contains(&part) {
+                self.unknown.push(part);
+            }
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The parts of `ctx` that aren't known, as of a request of which there is only a record.
+
+use std::cell::RefCell;
+
+use crate::{
+    LlmField, McpField, Request,
+    access::{Access, HttpField, SubjectKind},
+};
+
+/// Reading one of its parts fails with [`EvalError::Unknown`](crate::EvalError::Unknown), and is noted.
+#[derive(Debug, Default)]
+pub struct Unknown {
+    parts: Vec<&'static str>,
+    met: RefCell<Vec<&'static str>>,
+}
+
+impl Unknown {
+    /// `parts`: `request`, `address`, `query`, `size`, `body`, `session`, `device`, `claims`, members of `ctx.request.llm` and
+    /// `ctx.request.mcp`, and `headers`, which stands for those that the request doesn't have.
+    pub fn new(parts: Vec<&'static str>) -> Self {
+        Self { parts, met: RefCell::default() }
+    }
+
+    /// The parts that were read since the last call, each once.
+    pub fn take_met(&self) -> Vec<&'static str> {
+        self.met.take()
+    }
+
+    #[cold]
+    pub(crate) fn hides(&self, access: &Access, request: Option<&dyn Request>) -> bool {
+        let name = match access {
+            Access::Ip => Some("address"),
+            Access::Header(_, name) => request.and_then(|request| request.header(name)).is_none().then_some("headers"),
+            Access::Http(_, HttpField::Headers | HttpField::HeadersAll) => Some("headers"),
+            Access::Http(_, HttpField::Uri | HttpField::QueryParams | HttpField::QueryParamsAll)
+            | Access::QueryParam(..) => Some("query"),
+            Access::Http(_, HttpField::Size) => Some("size"),
+            Access::Http(_, HttpField::Body | HttpField::BodyMap) => Some("body"),
+            Access::Llm(field) => LlmField::ALL.iter().find(|(_, one)| one == field).map(|(name, _)| *name),
+            Access::Mcp(field) => McpField::ALL.iter().find(|(_, one)| one == field).map(|(name, _)| *name),
+            Access::Subject(SubjectKind::Session, _) => Some("session"),
+            Access::Subject(SubjectKind::Device, _) => Some("device"),
+            Access::Subject(SubjectKind::Claims, _) => Some("claims"),
+            Access::Whole(_) => self.parts.first().copied(),
+            _ => None,
+        };
+        let mut names = access.reads().request.then_some("request").into_iter().chain(name);
+        let Some(name) = names.find(|name| self.parts.contains(name)) else { return false };
+        let mut met = self.met.borrow_mut();
+        if !met.contains(&name) {
+            met.push(name);
+        }
+        true
+    }
+}
