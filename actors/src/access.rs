@@ -34,8 +34,9 @@ pub fn decide_by_plan(
     gates_then(route, session.map(AsRef::as_ref), context, || plans.decide(route, session, context))
 }
 
+/// Decides with `policies` in place of those of the Service and the caller. It isn't called if a gate is closed.
 #[inline]
-fn gates_then(
+pub fn gates_then(
     route: &Route,
     session: Option<&SessionEntry>,
     context: &Context<'_>,

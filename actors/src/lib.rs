@@ -11,12 +11,14 @@ pub mod membership;
 pub mod plans;
 pub mod policies;
 pub mod rate_limiter;
+pub mod rehearsal;
 pub mod router;
 pub mod sessions;
 pub mod subject;
 pub mod supervisor;
 pub mod traffic;
 pub mod usage;
+pub mod versions;
 pub mod view;
 
 #[cfg(test)]

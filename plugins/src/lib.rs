@@ -46,7 +46,8 @@ use step::Step;
 /// A plugin of a configuration, compiled.
 pub struct Plugin {
     /// Unique within its configuration; for callers and the access log.
-    name: Arc<str>,
+    /// As its block has it.
+    pub name: Arc<str>,
     /// For which requests it runs.
     condition: Condition,
     /// What it does.

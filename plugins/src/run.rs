@@ -115,12 +115,19 @@ pub async fn run<H: Host>(
             Ok(Verdict::Pass) => check_target(plugin, call),
             Ok(answered) => {
                 call.effects.steps.answered_by = Some(plugin.settings.rank);
+                let status = match &answered {
+                    Verdict::Respond(response) => response.status,
+                    Verdict::Fixed(fixed) => fixed.status,
+                    Verdict::Pass => http::StatusCode::OK,
+                };
+                call.effects.ended_by = (status.as_u16() >= 400).then(|| plugin.name.clone());
                 return Ok(answered);
             }
             Err(rejection) => Err(rejection),
         };
         if let Err(rejection) = passed {
             if !(is_failure(rejection.code) && call.roll_back() && plugin.settings.allows_errors) {
+                call.effects.ended_by = Some(plugin.name.clone());
                 return Err(rejection);
             }
             log_excused(&rejection);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use octelium_api::{Reference, core::service::spec::config::upstream::KubernetesService};
-use octelium_http::{FixedResponse, TimeLimit, Timeouts};
+use octelium_http::{Code, FixedResponse, Rejection, TimeLimit, Timeouts};
 use octelium_plugins::{Plugin, compression::Compression, path::PathRewrite, shadow::Shadow};
 use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
@@ -86,6 +86,21 @@ pub struct Route {
     pub port: u16,
     /// The upstreams with a `user` of all its written configurations.
     pub served_upstreams: Box<[Arc<Upstream>]>,
+}
+
+impl Route {
+    /// Refuses all requests to a Service that is disabled or broken.
+    ///
+    /// # Errors
+    /// If it is.
+    #[inline]
+    pub fn check_served(&self) -> Result<(), Rejection> {
+        match &self.broken {
+            _ if self.is_disabled => Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled")),
+            Some(reason) => Err(Rejection::new(Code::ServiceInvalid, &**reason)),
+            None => Ok(()),
+        }
+    }
 }
 
 /// What a caller must bring.

@@ -280,7 +280,6 @@ pub(crate) fn accept(
     now_unix: i64,
 ) -> Result<(), Rejection> {
     let request = &exchange.request;
-    let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
     crate::oauth::check_audience(request.route.as_deref(), &session)
         .map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
     if let Some(last) = &session.last_use {
@@ -290,6 +289,13 @@ pub(crate) fn accept(
     if is_cookie {
         browser::check(request, session)?;
     }
+    check_assurance(request.route.as_deref(), session, now_unix)
+}
+
+/// Refuses a Session whose log-in is too weak or too old for the Service.
+#[inline]
+pub(crate) fn check_assurance(route: Option<&Route>, session: &SessionEntry, now_unix: i64) -> Result<(), Rejection> {
+    let block = route.and_then(|route| route.authentication.as_deref());
     match block.is_none_or(|block| session.status().is_some_and(|status| block.assurance.is_met(status, now_unix))) {
         true => Ok(()),
         false => Err(Rejection::new(Code::StepUpRequired, "the Session doesn't meet `minAAL` or `maxAge`")),

@@ -41,7 +41,7 @@ pub(crate) fn identify(
     now: Now,
 ) -> Result<(), Rejection> {
     authenticate::identify(exchange, access, routes, &proxy.views.sessions, &proxy.token_verifier, view_age, now.unix)?;
-    hide_credentials(&mut exchange.request, proxy, routes);
+    hide_credentials(&mut exchange.request, &proxy.token_verifier, routes);
     Ok(())
 }
 
@@ -81,18 +81,18 @@ pub(crate) async fn identify_again(
     let now = Now::read();
     let session = bearer::verify(proxy, exchange, &providers, &text, now).await?;
     authenticate::accept(exchange, authenticate::with_its_token(session), false, &proxy.views.sessions, now.unix)?;
-    hide_credentials(&mut exchange.request, proxy, routes);
+    hide_credentials(&mut exchange.request, &proxy.token_verifier, routes);
     Ok(())
 }
 
 /// Takes away what no rule, expression or upstream may see of a request.
-pub(crate) fn hide_credentials(request: &mut Request, proxy: &Proxy, routes: &Routes) {
+pub(crate) fn hide_credentials(request: &mut Request, verifier: &authenticate::TokenVerifier, routes: &Routes) {
     let takes_jwts = authenticate::bearer_providers(request).is_some();
     let Request { headers, route, .. } = request;
     if let Some(route) = route.as_ref().filter(|_| takes_jwts) {
         bearer::hide(headers, route);
     }
-    strip_credentials::from_request(headers, &proxy.token_verifier, routes);
+    strip_credentials::from_request(headers, verifier, routes);
     // Rules must not depend on headers that the upstream won't get.
     scrub::remove_connection_options(headers);
 }

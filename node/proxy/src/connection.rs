@@ -73,14 +73,31 @@ impl Connection {
             request.headers.remove(header::HOST);
             request.headers.try_append(&header::HOST, tunnel.host.as_bytes());
         }
-        Exchange {
+        let trace =
+            Trace::of(&request.headers, self.trusted_proxy.is_some(), &self.proxy.random).sampled_by(options.sampler);
+        let (timeline, peer) = (Timeline::new(&options, &mut request.body), self.peer_of(&request.headers));
+        let (begun, epoch) = ((self.proxy.next_id(), now.time), self.proxy.in_flight.epoch());
+        Exchange::new(request, begun, (peer, port, declared_bytes), (trace, timeline), epoch)
+    }
+}
+
+impl Exchange {
+    /// The exchange of a request of which nothing is known yet.
+    #[inline(always)]
+    pub(crate) fn new(
+        request: Request,
+        (id, started): (exchange::Id, std::time::SystemTime),
+        (peer, port, declared_bytes): (Rc<Peer>, Option<u16>, Option<u64>),
+        (trace, timeline): (Trace, Timeline),
+        epoch: u64,
+    ) -> Self {
+        Self {
             request: exchange::Request {
-                id: self.proxy.next_id(),
-                trace: Trace::of(&request.headers, self.trusted_proxy.is_some(), &self.proxy.random)
-                    .sampled_by(options.sampler),
-                timeline: Timeline::new(&options, &mut request.body),
-                started: now.time,
-                peer: self.peer_of(&request.headers),
+                id,
+                trace,
+                timeline,
+                started,
+                peer,
                 port,
                 host: request.host,
                 method: request.method,
@@ -107,7 +124,7 @@ impl Connection {
             },
             caller: None,
             outcome: Outcome { received_bytes: declared_bytes.unwrap_or_default(), ..Outcome::default() },
-            epoch: self.proxy.in_flight.epoch(),
+            epoch,
             guard: None,
         }
     }

@@ -39,6 +39,7 @@ mod plugins;
 pub mod protocol;
 pub mod random;
 mod readings;
+pub mod rehearsal;
 pub mod respond;
 pub mod response_guard;
 pub mod scrub;

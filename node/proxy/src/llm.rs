@@ -157,6 +157,10 @@ async fn answer(
     })
 }
 
+pub(crate) fn unknown_model(model: &str) -> Rejection {
+    Rejection::new(Code::ModelUnknown, format!("there is no model `{model}`; GET /v1/models lists them"))
+}
+
 /// Says who has answered, and to what.
 fn add_origin(meter: &Meter, headers: &mut Headers) {
     if let Some(last) = meter.attempts.last() {

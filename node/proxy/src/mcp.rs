@@ -16,6 +16,7 @@ mod memory;
 mod preview;
 mod questions;
 pub(crate) mod refusal;
+pub(crate) mod rehearsal;
 mod relay;
 mod reply;
 mod seal;

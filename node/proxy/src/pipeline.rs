@@ -158,12 +158,7 @@ async fn admit<'r>(
     let route = routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?;
     exchange.request.route = Some(route.clone());
     exchange.request.check_tunnel_host(route, routes)?;
-    if route.is_disabled {
-        return Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled"));
-    }
-    if let Some(reason) = &route.broken {
-        return Err(Rejection::new(Code::ServiceInvalid, &**reason));
-    }
+    route.check_served()?;
     if forward::is_loop(&exchange.request.headers, route) {
         return Err(Rejection::new(Code::LoopDetected, "the Service's upstream leads back to it"));
     }
@@ -183,7 +178,7 @@ async fn admit<'r>(
         return Box::pin(browser::serve(proxy, exchange, route, routes, now)).await.map(Break);
     }
     // Before any rule: they may be about what the protocol reads in the path.
-    protocol::check(proxy, &mut exchange.request, route, routes)?;
+    protocol::check(&proxy.token_verifier, &mut exchange.request, route, routes)?;
     // Plugins that need no caller run before the token is verified, which costs more.
     if !(route.pre_auth.is_empty() && route.pre_auth_shadows.is_empty())
         && let Some(response) = Box::pin(plugins::pre_auth(proxy, exchange, route, routes, now)).await?

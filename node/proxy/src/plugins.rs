@@ -82,7 +82,7 @@ pub async fn pre_auth(
     let reads_headers = route.pre_auth.iter().any(Plugin::sees_headers);
     let received = reads_headers.then(|| exchange.request.headers.clone());
     if reads_headers {
-        authorize::hide_credentials(&mut exchange.request, proxy, routes);
+        authorize::hide_credentials(&mut exchange.request, &proxy.token_verifier, routes);
     }
     let selected = {
         let context = RequestContext::new(&exchange.request, None);

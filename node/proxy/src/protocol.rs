@@ -9,7 +9,9 @@ use octelium_policy::Reads;
 use tokio::time::Instant;
 
 use crate::{
-    Proxy, body,
+    Proxy,
+    authenticate::TokenVerifier,
+    body,
     exchange::{Exchange, Request},
     grpc, llm, mcp,
     respond::Rejection,
@@ -60,13 +62,18 @@ pub(crate) fn begin(request: &mut Request, routes: &Routes) -> Option<Instant> {
 
 /// Refuses a head that the Service's mode can't serve.
 #[inline]
-pub(crate) fn check(proxy: &Proxy, request: &mut Request, route: &Route, routes: &Routes) -> Result<(), Rejection> {
+pub(crate) fn check(
+    verifier: &TokenVerifier,
+    request: &mut Request,
+    route: &Route,
+    routes: &Routes,
+) -> Result<(), Rejection> {
     recognize(request, route);
     if request.protocol.mcp().is_some() {
         mcp::admit::check_origin(request, route, routes)?;
     }
     match &route.llm {
-        Some(_) => llm::admit::take_key(request, proxy, routes),
+        Some(_) => llm::admit::take_key(request, verifier, routes),
         None if route.mode == Mode::Grpc => grpc::check(request),
         None => Ok(()),
     }
@@ -101,11 +108,11 @@ pub(crate) async fn read(
     reads: Reads,
 ) -> Result<(), Rejection> {
     if let (Protocol::Llm(call), Some(service)) = (&exchange.request.protocol, &route.llm) {
-        Box::pin(llm::admit::read(call.clone(), proxy, exchange, service)).await?;
+        Box::pin(llm::admit::read(call.clone(), &proxy.forwarder.secrets, exchange, service)).await?;
     }
     if let (Some(call), Some(service)) = (exchange.request.protocol.mcp().cloned(), &route.mcp) {
         let reading = async {
-            mcp::admit::read(&call, proxy, exchange, service, routes).await?;
+            mcp::admit::read(&call, Some(&**proxy), exchange, service, routes).await?;
             body::buffer(exchange, route, reads).await?;
             mcp::target::find(call, proxy, exchange, (route, routes), reads).await
         };

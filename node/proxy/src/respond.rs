@@ -65,7 +65,7 @@ fn explain(response: &mut Response, code: Code, id: &str, request: &Request) {
         _ => code.sentence(),
     };
     let (status, name) = (code.status(), code.text());
-    let ask = "The access log of the gateway has the reason under this decision ID";
+    let ask = "For the reason, an administrator gives this decision ID to `octeliumctl why`";
     let (media_type, text) = match request.error_format {
         ErrorFormat::Text => ("text/plain; charset=utf-8", [name, ": ", sentence, " ", ask, ": ", id, "\n"].concat()),
         ErrorFormat::Connect(kind) => return connect::explain(response, kind, code, request.id),

@@ -146,6 +146,7 @@ async fn a_record_tells_who_asked_for_what_and_what_came_of_it() {
     let expected = json!({
         "path": "/c d",
         "uri": "/c%20d",
+        "hasQuery": true,
         "method": "POST",
         "scheme": "https",
         "userAgent": "tester/1",

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use http::Version;
-use octelium_actors::{access::Reason, router::Access, sessions::Gate};
+use octelium_actors::{access::Reason, router::Access, sessions::Gate, versions};
 use octelium_api::Reference;
 use octelium_http::Headers;
 use octelium_http1::MalformedRequest;
@@ -95,6 +95,13 @@ impl Record<'_> {
         out.text("host", &request.host);
         if let Some(config) = &outcome.config {
             out.text("config", &config.name);
+        }
+        if let Some(plugin) = &outcome.effects.ended_by {
+            out.text("plugin", plugin);
+        }
+        if let Some(route) = &request.route {
+            let versions = versions::of(route, self.exchange.session().map(AsRef::as_ref));
+            out.id("versions", Id((versions >> 64) as u64, versions as u64));
         }
         if let Some(session) = &request.upstream_session {
             out.object("upstream", |out| {
@@ -212,6 +219,9 @@ fn kind(out: &mut impl Members) {
 fn request(out: &mut impl Members, Exchange { request, outcome, .. }: &Exchange) {
     out.text("path", request.path());
     out.text("uri", request.escaped_path());
+    if request.query().is_some() {
+        out.boolean("hasQuery", true);
+    }
     out.text("method", request.method.as_str());
     out.plain("scheme", request.peer.scheme().as_bytes());
     if let Some(agent) = request.headers.get("user-agent") {

@@ -14,10 +14,12 @@ use tokio::time::Instant;
 
 use super::Call;
 use crate::{
-    Proxy, body,
+    authenticate::TokenVerifier,
+    body,
     exchange::{Exchange, Request, Target},
     forward, protocol, readings,
     respond::{Code, Rejection},
+    secrets::Secrets,
 };
 
 /// Where SDKs put their key, beside `Authorization`.
@@ -79,9 +81,9 @@ pub(crate) fn check_plain(exchange: &Exchange, models: &Models) -> Result<(), Re
 }
 
 /// Moves the caller's token from its SDK's header to where it is looked for.
-pub(crate) fn take_key(request: &mut Request, proxy: &Proxy, routes: &Routes) -> Result<(), Rejection> {
+pub(crate) fn take_key(request: &mut Request, verifier: &TokenVerifier, routes: &Routes) -> Result<(), Rejection> {
     let takes_jwts = crate::authenticate::bearer_providers(request).is_some();
-    let is_ours = |key: &str| takes_jwts && crate::bearer::is_jwt(key) || proxy.token_verifier.is_ours(key, routes);
+    let is_ours = |key: &str| takes_jwts && crate::bearer::is_jwt(key) || verifier.is_ours(key, routes);
     let is_token = |key: &&[u8]| str::from_utf8(key).is_ok_and(is_ours);
     if request.protocol.llm().is_none() {
         // A plain path has the same SDKs as its callers.
@@ -110,7 +112,7 @@ pub(crate) fn take_key(request: &mut Request, proxy: &Proxy, routes: &Routes) ->
 /// Reads the body of an authenticated caller, so that rules can see it.
 pub(crate) async fn read(
     call: Rc<Call>,
-    proxy: &Proxy,
+    secrets: &Secrets,
     exchange: &mut Exchange,
     service: &LlmService,
 ) -> Result<(), Rejection> {
@@ -147,7 +149,7 @@ pub(crate) async fn read(
     exchange.request.buffered = Some(bytes);
     if let Some(prices) = &service.prices {
         // An error is logged, and leaves the models without a price.
-        prices.load(|stored| proxy.forwarder.secrets.open(stored.object.name(), stored).ok()).ok();
+        prices.load(|stored| secrets.open(stored.object.name(), stored).ok()).ok();
     }
     check_limits(&prompt, service)
 }

@@ -80,13 +80,7 @@ impl Plan {
         recognized: &Recognized,
         prompt: Rc<Prompt>,
     ) -> Result<Self, Rejection> {
-        let unknown = || {
-            Rejection::new(
-                Code::ModelUnknown,
-                format!("there is no model `{}`; GET /v1/models lists them", prompt.model),
-            )
-        };
-        let model = models.find(&prompt.model).ok_or_else(unknown)?;
+        let model = models.find(&prompt.model).ok_or_else(|| super::unknown_model(&prompt.model))?;
         if prompt.continues
             && model.targets.iter().filter(|target| way(recognized, target) == Ok(Way::Same)).count() != 1
         {

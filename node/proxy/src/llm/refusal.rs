@@ -63,7 +63,7 @@ fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, writ
             format!("The provider broke off its answer. The decision ID is {id}.")
         }
         () if is_of_provider && !meter.message.is_empty() => meter.message.clone(),
-        () => format!("{} The access log of the gateway has the reason under the decision ID {id}.", code.sentence()),
+        () => format!("{} An administrator sees the reason with `octeliumctl why {id}`.", code.sentence()),
     };
     let status = if code == Code::UpstreamOverloaded && call.protocol == Protocol::Anthropic { 529 } else { status };
     write(Refusal { protocol: call.protocol, status, code: name, message: &message, id: &id })

@@ -109,10 +109,11 @@ fn accepts(headers: &Headers, wanted: [&str; 2]) -> bool {
         || types.any(|one| one == b"*/*" || wanted.iter().any(|wanted| one.eq_ignore_ascii_case(wanted.as_bytes())))
 }
 
-/// Reads the request of an authenticated caller, so that rules can see it.
+/// Reads the request of an authenticated caller, so that rules can see it. A [rehearsal](crate::rehearsal) has no `proxy`, and
+/// needs no session.
 pub(crate) async fn read(
     call: &Call,
-    proxy: &Proxy,
+    proxy: Option<&Proxy>,
     exchange: &mut Exchange,
     service: &McpService,
     routes: &Routes,
@@ -148,9 +149,13 @@ pub(crate) async fn read(
         Some(message) => sent.check(message, &service.versions),
         None => sent.version(&service.versions).map(|_| None),
     };
-    let version = match version.map_err(|fault| call.invalid(fault))? {
-        Some(version) => version,
-        None => {
+    let version = match (version.map_err(|fault| call.invalid(fault))?, proxy) {
+        (Some(version), _) => version,
+        (None, None) => {
+            let legacy = service.versions.iter().copied().find(|version| !version.is_modern());
+            sent.version.and_then(Version::named).or(legacy).unwrap_or(Version::MODERN)
+        }
+        (None, Some(proxy)) => {
             open_session(call, proxy, sent, &Seal::new(proxy, routes, request, exchange.session()), request, service)?
         }
     };
@@ -168,7 +173,9 @@ pub(crate) async fn read(
         return Err(unknown_method(message));
     }
     message.check_params().map_err(|fault| call.invalid(fault))?;
-    continue_trace(proxy, &mut exchange.request, message);
+    if let Some(proxy) = proxy {
+        continue_trace(proxy, &mut exchange.request, message);
+    }
     Ok(())
 }
 

@@ -14,6 +14,8 @@ use crate::{
     respond::{Code, Rejection},
 };
 
+/// Begins the last sentence of a refusal.
+const HINT: &str = "An administrator sees the reason with";
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 pub(super) fn rpc_code(report: &Report, code: Code) -> i32 {
@@ -86,7 +88,7 @@ fn fault_of(call: &Call, rejection: &Rejection, id: Id) -> Fault {
         (_, Some(failure)) => format!("The MCP server {} {failure}.", servers()),
         (code, None) => code.sentence().to_owned(),
     };
-    let message = format!("{reason} The access log of the gateway has the reason under the decision ID {id}.");
+    let message = format!("{reason} {HINT} `octeliumctl why {id}`.");
     Fault::new(rpc_code(&report, rejection.code), message)
 }
 
@@ -110,7 +112,7 @@ pub(crate) fn explain(call: &Call, exchange: &Exchange, rejection: &Rejection, r
                 Some(Reason::NoPolicyMatch { .. }) => "No rule allows it. ".to_owned(),
                 _ => String::new(),
             };
-            let text = string(&fault.message.replacen("The access log", &format!("{rule}The access log"), 1));
+            let text = string(&fault.message.replacen(HINT, &format!("{rule}{HINT}"), 1));
             let kind = if call.is_modern() { r#""resultType":"complete","# } else { "" };
             body = Message::response(
                 call.id(),

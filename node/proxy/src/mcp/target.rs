@@ -5,7 +5,10 @@ use std::{rc::Rc, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::join;
 use hashbrown::HashSet;
-use octelium_actors::router::{Route, Routes, mcp::Server};
+use octelium_actors::router::{
+    EffectiveConfig, Route, Routes,
+    mcp::{Server, Servers},
+};
 use octelium_mcp::{
     Fault, Json, Kind, Listing, Message, Method, fault::INVALID_PARAMS, fields::unpack, folded, matches_template,
 };
@@ -42,7 +45,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    fn at(server: &Arc<Server>, name: &str) -> Self {
+    pub(super) fn at(server: &Arc<Server>, name: &str) -> Self {
         Self { server: Some(server.clone()), name: name.into(), ..Self::default() }
     }
 
@@ -61,14 +64,14 @@ impl Target {
     }
 }
 
-/// Chooses the configuration, and finds the target among its servers.
-pub(crate) async fn find(
-    call: Rc<Call>,
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
+/// Reads the arguments if rules do, and chooses the configuration. Returns the request and the servers, if it is for one of them.
+pub(super) async fn choose<'c>(
+    call: &'c Call,
+    generated: &configure::GeneratedConfigs,
+    exchange: &Exchange,
+    route: &Route,
     reads: Reads,
-) -> Result<(), Rejection> {
+) -> Result<Option<(&'c Message, &'c Arc<EffectiveConfig>, &'c Arc<Servers>)>, Rejection> {
     let message = call.message.get().filter(|message| message.kind == Kind::Request);
     if let Some(arguments) = message.map(Message::arguments).filter(|arguments| reads.arguments && arguments.is_set()) {
         let bytes = message.map(|message| message.bytes().slice_ref(arguments.raw())).unwrap_or_default();
@@ -82,13 +85,23 @@ pub(crate) async fn find(
         let (request, now) = (RequestContext::new(&exchange.request, None), Now::at(exchange.request.started));
         let context =
             octelium_actors::context_of(route, exchange.session().map(AsRef::as_ref), Some(&request), now.unix_nanos);
-        configure::choose(route, &context, &proxy.generated_configs)
+        configure::choose(route, &context, generated)
     };
-    let (Ok(Some(config)), Some(message)) = (call.config.get_or_init(|| config), message) else { return Ok(()) };
-    let Some(servers) = config.servers.as_ref().filter(|servers| message.subject().is_some() || !servers.is_federated)
-    else {
-        return Ok(());
-    };
+    let (Ok(Some(config)), Some(message)) = (call.config.get_or_init(|| config), message) else { return Ok(None) };
+    let servers = config.servers.as_ref().filter(|servers| message.subject().is_some() || !servers.is_federated);
+    Ok(servers.map(|servers| (message, config, servers)))
+}
+
+/// Chooses the configuration, and finds the target among its servers.
+pub(crate) async fn find(
+    call: Rc<Call>,
+    proxy: &Rc<Proxy>,
+    exchange: &mut Exchange,
+    (route, routes): (&Arc<Route>, &Arc<Routes>),
+    reads: Reads,
+) -> Result<(), Rejection> {
+    let chosen = choose(&call, &proxy.generated_configs, exchange, route, reads).await?;
+    let Some((message, config, servers)) = chosen else { return Ok(()) };
     let client = Client::new(proxy, exchange, (route, routes), call.clone(), servers);
     in_flight::or_revoked(exchange, std::pin::pin!(super::connect::wait_for_person(&client, message))).await?;
     // A whole `ctx.request` counts as its body. What scripts read isn't known.
@@ -231,15 +244,16 @@ async fn named(client: &Rc<Client>, listing: Listing, name: &str) -> Target {
             return Target { is_unread: true, obstacle: Some(failure), ..Target::at(server, own_name(server)) };
         }
     }
-    let kind = if listing == Listing::Tools { "tool" } else { "prompt" };
-    let obstacle = client
-        .servers
-        .is_federated
-        .then(|| Rejection::new(Code::McpNameUnknown, format!("there is no {kind} `{name}`")));
+    let obstacle = client.servers.is_federated.then(|| unlisted(listing == Listing::Tools, name));
     match usable.first().copied().or_else(|| client.servers.all.iter().find(may_have)) {
         Some(server) => Target { obstacle, ..Target::at(server, own_name(server)) },
         None => Target { name: name.into(), obstacle, ..Target::default() },
     }
+}
+
+/// The refusal of a tool or a prompt that no server has.
+pub(super) fn unlisted(is_tool: bool, name: &str) -> Rejection {
+    Rejection::new(Code::McpNameUnknown, format!("there is no {} `{name}`", if is_tool { "tool" } else { "prompt" }))
 }
 
 /// The resources and templates of the servers that the caller may use.

@@ -28,7 +28,7 @@ impl Limits<'_> {
             let mut sight = Sight::new(&self.shadows, self.request, self.session, shadow.reads(), (edits, &mut *body));
             if shadow.reads().headers {
                 // Before authentication, the request still has them.
-                authorize::hide_credentials(&mut sight.request, self.proxy, self.routes);
+                authorize::hide_credentials(&mut sight.request, &self.proxy.token_verifier, self.routes);
             }
             if shadow.sees_edits() {
                 plugins::edit_head(&mut sight.request, edits);

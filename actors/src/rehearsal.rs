@@ -1,0 +1,64 @@
+//! What the control plane asks the request path about a request that isn't sent, so that both read it with the same code.
+
+use std::sync::Arc;
+
+use http::{HeaderName, HeaderValue, Method};
+use octelium_api::control::SampleRequest;
+use octelium_http::Rejection;
+use octelium_policy::{OwnedRequest, Value};
+
+use crate::{
+    router::{EffectiveConfig, Route, Routes},
+    sessions::SessionEntry,
+};
+
+/// Reads requests as the request path does. Both methods may block.
+pub trait Reader: Send + Sync {
+    /// Takes a request up to its decision.
+    fn read(&self, question: &Question) -> Seen;
+
+    /// Adds to a recorded request what follows from its path: its gRPC method, and its other readings.
+    fn reread(&self, request: &mut OwnedRequest, route: &Route);
+}
+
+/// A request, with its Service and its caller.
+#[derive(Clone)]
+#[allow(missing_docs, reason = "the parts of a request")]
+pub struct Question {
+    pub routes: Arc<Routes>,
+    pub route: Arc<Route>,
+    pub session: Option<Arc<SessionEntry>>,
+    /// Whether the Session is made up. It counts as valid, and as logged in well enough.
+    pub is_assumed: bool,
+    pub claims: Option<Value>,
+    /// Empty if it is unknown.
+    pub address: String,
+    pub now_unix_nanos: i64,
+    pub method: Option<Method>,
+    pub is_https: bool,
+    /// With the port, if the URL has one.
+    pub authority: String,
+    pub host: String,
+    /// Path and query. Empty if the URL has neither.
+    pub target: String,
+    pub headers: Vec<(HeaderName, HeaderValue)>,
+    /// For its body, model, tool and annotations.
+    pub sample: SampleRequest,
+}
+
+/// What the request path makes of a request.
+#[derive(Default)]
+pub struct Seen {
+    /// What rules see.
+    pub request: OwnedRequest,
+    /// The [parts](octelium_policy::Unknown) that they can't be told.
+    pub unknown: Vec<&'static str>,
+    /// Why it doesn't get to gates and rules.
+    pub refusal: Option<Rejection>,
+    /// Whether it is a preflight that the gateway answers.
+    pub is_preflight: bool,
+    /// The configuration, unless the choice depends on what is unknown.
+    pub config: Option<Arc<EffectiveConfig>>,
+    /// Why it would go nowhere, if it were allowed.
+    pub obstacle: Option<Rejection>,
+}

@@ -1,0 +1,99 @@
+//! What MCP adds to the [rehearsal](crate::rehearsal) of a request.
+
+use std::rc::Rc;
+
+use http::HeaderName;
+use octelium_actors::{
+    rehearsal::{Question, Seen},
+    router::{Route, mcp::Servers},
+};
+use octelium_api::control::SampleRequest;
+use octelium_mcp::{Hints, Json, Message, Method, Version, headers, meta, string};
+use octelium_policy::{EvalError, McpField, Request};
+use serde_json::json;
+
+use super::{
+    Call, admit,
+    target::{self, Target},
+    view,
+};
+use crate::{body, exchange::Exchange, in_flight, rehearsal::Means, respond::Rejection};
+
+/// The path and the body of a call of the sample's tool, in the newest version that the Service serves.
+pub(crate) fn call(
+    route: &Route,
+    sample: &SampleRequest,
+    header: &mut impl FnMut(HeaderName, &str),
+) -> (String, Vec<u8>) {
+    let service = route.mcp.as_deref();
+    let version = service.and_then(|service| service.versions.first().copied()).unwrap_or(Version::MODERN);
+    header(HeaderName::from_static(headers::VERSION), version.name());
+    header(HeaderName::from_static(headers::METHOD), Method::CallTool.name());
+    header(HeaderName::from_static(headers::NAME), &headers::encode(&sample.tool));
+    let meta =
+        if version.is_modern() { json!({ meta::VERSION: version.name(), meta::CAPABILITIES: {} }) } else { json!({}) };
+    let arguments = if sample.body.is_empty() { "{}".into() } else { String::from_utf8_lossy(&sample.body) };
+    let params = format!(r#"{{"name":{},"arguments":{arguments},"_meta":{meta}}}"#, string(&sample.tool));
+    let path = service.and_then(|service| service.endpoint.as_deref()).unwrap_or("/mcp");
+    (path.to_owned(), Message::request("1", Method::CallTool.name(), &params).into_bytes())
+}
+
+/// Reads the message, and finds its server.
+pub(crate) async fn read(
+    call: Rc<Call>,
+    means: &Means<'_>,
+    exchange: &mut Exchange,
+    Question { route, routes, .. }: &Question,
+    seen: &mut Seen,
+) -> Result<(), Rejection> {
+    let (Some(service), reads) = (&route.mcp, in_flight::reads(exchange.session(), route)) else { return Ok(()) };
+    admit::read(&call, None, exchange, service, routes).await?;
+    if !call.is_modern() && call.message.get().is_none_or(|message| message.method != Method::Initialize) {
+        // The session would have these.
+        seen.unknown.extend(["client", "capabilities", "sessionID"]);
+    }
+    body::buffer(exchange, route, reads).await?;
+    if let Some(proxy) = means.proxy {
+        return Box::pin(target::find(call, proxy, exchange, (route, routes), reads)).await;
+    }
+    if let Some((message, _, servers)) = target::choose(&call, means.generated, exchange, route, reads).await? {
+        let target = by_name(message, servers);
+        seen.unknown.extend(target.is_none().then_some(["server", "tool"]).into_iter().flatten());
+        call.target.replace(target);
+    }
+    Ok(())
+}
+
+/// The target, if the name alone tells it.
+fn by_name(message: &Message, servers: &Servers) -> Option<Target> {
+    let name = message.name();
+    let is_prefixed = servers.is_federated && matches!(message.subject(), Some(("name", _)));
+    let mut possible = servers.all.iter().filter(|server| !is_prefixed || name.starts_with(&*server.prefix));
+    match (possible.next(), possible.next()) {
+        (Some(server), None) => {
+            let own = if is_prefixed { &name[server.prefix.len()..] } else { &name[..] };
+            Some(Target { is_unread: true, ..Target::at(server, own) })
+        }
+        (None, _) => Some(Target {
+            name: (*name).into(),
+            obstacle: Some(target::unlisted(message.method == Method::CallTool, &name)),
+            ..Target::default()
+        }),
+        _ => None,
+    }
+}
+
+/// Completes what is seen. `annotations`: those of the sample, if it has any.
+pub(crate) fn finish(call: &Call, annotations: &str, seen: &mut Seen) {
+    call.client.take();
+    seen.obstacle = call.target.borrow().as_ref().and_then(|target| target.obstacle.clone());
+    if !annotations.is_empty() {
+        let given =
+            (McpField::Annotations, Ok(view::annotations(&Hints::read(Json::new(annotations.trim().as_bytes())))));
+        seen.request.other_readings.iter_mut().for_each(|reading| reading.mcp.insert(0, given.clone()));
+        seen.request.mcp.insert(0, given);
+    }
+    if seen.request.mcp(McpField::Annotations) == Err(EvalError::Unread) {
+        seen.unknown.push("annotations");
+    }
+}

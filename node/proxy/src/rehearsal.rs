@@ -1,0 +1,243 @@
+//! Takes a request that is never sent through the stages of the [pipeline](crate::pipeline) that come before its decision, for
+//! `octeliumctl why` and the tests of policies. No plugin runs, nothing is counted, and there is no record.
+
+use std::{
+    cell::OnceCell,
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Method, Version, header};
+use octelium_actors::{
+    context_of,
+    rehearsal::{Question, Reader, Seen},
+    router::{Access, EffectiveConfig, Route},
+    sessions::{entry::LiveToken, gate},
+};
+use octelium_api::core::service::spec::Mode;
+use octelium_consensus::SealingKey;
+use octelium_http::{Body, Headers};
+use octelium_policy::{Context, OwnedRequest, Unknown};
+use serde_json::json;
+
+use crate::{
+    Proxy,
+    authenticate::TokenVerifier,
+    authorize, body,
+    configure::{self, GeneratedConfigs},
+    context::RequestContext,
+    cors,
+    exchange::{Caller, Exchange, Id, Peer},
+    grpc, in_flight, llm, mcp, oauth,
+    protocol::{self, Protocol},
+    random::Random,
+    readings,
+    respond::{Code, Rejection},
+    secrets::Secrets,
+    share,
+    trace::Trace,
+};
+
+/// Rehearses on any thread but that of a runtime. It asks no server, so it doesn't know the annotations of tools.
+pub struct Offline(Arc<SealingKey>);
+
+impl Offline {
+    /// `sealing` opens the keys of tokens and the tables of prices.
+    pub fn new(sealing: Arc<SealingKey>) -> Self {
+        Self(sealing)
+    }
+}
+
+impl Reader for Offline {
+    fn read(&self, question: &Question) -> Seen {
+        let (verifier, secrets) = (TokenVerifier::new(self.0.clone()), Secrets::new(self.0.clone()));
+        let means = Means { verifier: &verifier, secrets: &secrets, generated: &Default::default(), proxy: None };
+        match tokio::runtime::Builder::new_current_thread().enable_time().build() {
+            Ok(runtime) => runtime.block_on(Box::pin(means.rehearse(question))),
+            Err(error) => {
+                Seen { refusal: Some(Rejection::new(Code::Overloaded, error.to_string())), ..Seen::default() }
+            }
+        }
+    }
+
+    fn reread(&self, request: &mut OwnedRequest, route: &Route) {
+        if let Some(method) = grpc::parse_path(&request.uri).filter(|_| route.mode == Mode::Grpc) {
+            request.grpc = request.calling(method).grpc;
+        }
+        let others = readings::others(&request.path, &request.uri.clone().into()).into_iter();
+        request.other_readings = others
+            .map(|other| OwnedRequest { uri: other.target.as_str().to_owned(), path: other.path, ..request.clone() })
+            .collect();
+    }
+}
+
+/// Rehearses on a worker, which asks MCP servers for their lists as it would for the request.
+pub async fn on_worker(proxy: &Rc<Proxy>, question: &Question) -> Seen {
+    let Proxy { token_verifier: verifier, forwarder, generated_configs: generated, .. } = &**proxy;
+    Box::pin(Means { verifier, secrets: &forwarder.secrets, generated, proxy: Some(proxy) }.rehearse(question)).await
+}
+
+/// What the stages need of a [`Proxy`].
+pub(crate) struct Means<'a> {
+    verifier: &'a TokenVerifier,
+    secrets: &'a Secrets,
+    pub generated: &'a GeneratedConfigs,
+    pub proxy: Option<&'a Rc<Proxy>>,
+}
+
+impl Means<'_> {
+    async fn rehearse(&self, question: &Question) -> Seen {
+        let (mut exchange, mut seen) = (exchange(question), Seen::default());
+        seen.unknown.extend(question.address.is_empty().then_some("address"));
+        seen.refusal = Box::pin(self.admit(question, &mut exchange, &mut seen)).await.err();
+        seen.request = OwnedRequest::whole(&RequestContext::new(&exchange.request, None));
+        if let Some(call) = exchange.request.protocol.mcp() {
+            mcp::rehearsal::finish(call, &question.sample.annotations, &mut seen);
+        }
+        if seen.refusal.is_none() && !seen.is_preflight {
+            self.configure(question, &exchange, &mut seen);
+        }
+        seen
+    }
+
+    /// The stages in the order of the pipeline.
+    async fn admit(&self, question: &Question, exchange: &mut Exchange, seen: &mut Seen) -> Result<(), Rejection> {
+        let Question { route, routes, .. } = question;
+        protocol::begin(&mut exchange.request, routes);
+        exchange.request.canonicalize()?;
+        route.check_served()?;
+        exchange.request.cors = cors::request_of(exchange, route, routes);
+        seen.is_preflight = cors::preflight(exchange, route).transpose()?.is_some();
+        if seen.is_preflight {
+            return Ok(());
+        }
+        protocol::check(self.verifier, &mut exchange.request, route, routes)?;
+        authorize::hide_credentials(&mut exchange.request, self.verifier, routes);
+        exchange.caller = identify(question)?;
+        exchange.request.user = exchange.session().map(|session| share::key(&session.user.reference.uid));
+        let reads = in_flight::reads(exchange.session(), route);
+        match (exchange.request.protocol.clone(), &route.llm) {
+            (Protocol::Mcp(call), _) => return mcp::rehearsal::read(call, self, exchange, question, seen).await,
+            (Protocol::Llm(call), Some(service)) => llm::admit::read(call, self.secrets, exchange, service).await?,
+            _ if route.mode == Mode::Grpc => grpc::check_encoding(&exchange.request, reads)?,
+            _ => {}
+        }
+        body::buffer(exchange, route, reads).await
+    }
+
+    fn configure(&self, question: &Question, exchange: &Exchange, seen: &mut Seen) {
+        let (route, unknown) = (&question.route, Unknown::new(seen.unknown.clone()));
+        let request = RequestContext::new(&exchange.request, None);
+        let context = context_of(route, exchange.session().map(AsRef::as_ref), Some(&request), question.now_unix_nanos);
+        let claims = question.claims.as_ref().map_or(context.claims, |claims| Some(claims));
+        let chosen = configure::choose(route, &Context { unknown: Some(&unknown), claims, ..context }, self.generated);
+        if !unknown.take_met().is_empty() {
+            return;
+        }
+        let missing = || Rejection::new(Code::UpstreamMissing, "no configuration applies");
+        match protocol::chosen(&exchange.request).unwrap_or(chosen).and_then(|config| config.ok_or_else(missing)) {
+            Ok(config) => {
+                seen.obstacle = seen.obstacle.take().or_else(|| unknown_model(exchange, &config));
+                seen.config = Some(config);
+            }
+            Err(rejection) => seen.obstacle = Some(rejection),
+        }
+    }
+}
+
+fn unknown_model(exchange: &Exchange, config: &EffectiveConfig) -> Option<Rejection> {
+    let call = exchange.request.protocol.llm()?;
+    let prompt = call.prompt.get().filter(|_| call.route.as_ref().is_some_and(|route| !route.endpoint.is_list()))?;
+    config.models.as_ref()?.find(&prompt.model).is_none().then(|| llm::unknown_model(&prompt.model))
+}
+
+/// The caller, as if it had shown a valid token of its Session.
+fn identify(
+    Question { route, session, is_assumed, now_unix_nanos, .. }: &Question,
+) -> Result<Option<Caller>, Rejection> {
+    if route.access != Access::Session {
+        return Ok(None);
+    }
+    let (unauthenticated, now_unix) =
+        (|cause| Rejection::new(Code::Unauthenticated, cause), now_unix_nanos / 1_000_000_000);
+    let session = session.clone().ok_or_else(|| unauthenticated("no credential"))?;
+    if !is_assumed {
+        gate::ended(&session, now_unix).map_or(Ok(()), |end| Err(unauthenticated(end.reason())))?;
+        oauth::check_audience(Some(route), &session).map_err(unauthenticated)?;
+        crate::authenticate::check_assurance(Some(route), &session, now_unix)?;
+    }
+    Ok(Some(Caller { session, token: LiveToken { id: 0, until_unix: 0 } }))
+}
+
+/// The exchange that a client would begin.
+fn exchange(question: &Question) -> Exchange {
+    let Question { route, sample, .. } = question;
+    let (mut headers, is_grpc) = (Headers::new(), route.mode == Mode::Grpc);
+    question.headers.iter().for_each(|(name, value)| headers.append(name, value));
+    let mut default =
+        |name: HeaderName, value: &str| _ = headers.contains_key(&name) || headers.try_append(&name, value.as_bytes());
+    let (path, body) = match () {
+        () if !sample.model.is_empty() => chat(route, &sample.model),
+        () if !sample.tool.is_empty() => mcp::rehearsal::call(route, sample, &mut default),
+        () => ("/".to_owned(), sample.body.clone()),
+    };
+    default(header::HOST, &question.authority);
+    match body.trim_ascii_start().first() {
+        _ if is_grpc => default(header::CONTENT_TYPE, "application/grpc"),
+        Some(b'{') => default(header::CONTENT_TYPE, "application/json"),
+        _ => {}
+    }
+    if !body.is_empty() {
+        headers.insert(&header::CONTENT_LENGTH, &HeaderValue::from(body.len()));
+    }
+    let method =
+        question.method.clone().unwrap_or(if is_grpc || !body.is_empty() { Method::POST } else { Method::GET });
+    let request = octelium_http::Request {
+        host: question.host.clone(),
+        version: if is_grpc { Version::HTTP_2 } else { Version::HTTP_11 },
+        body: if body.is_empty() { Body::empty() } else { Body::full(Bytes::from(body)) },
+        headers,
+        ..octelium_http::Request::new(method, if question.target.is_empty() { path } else { question.target.clone() })
+    };
+    let peer = Rc::new(Peer {
+        ip: question.address.as_str().into(),
+        is_tls: question.is_https,
+        is_https: question.is_https,
+        tls_name: OnceCell::new(),
+        tunnel: None,
+        service_host: None,
+        is_redirected: false,
+    });
+    let started = UNIX_EPOCH + Duration::from_nanos(question.now_unix_nanos.try_into().unwrap_or_default());
+    let trace = Trace::of(&request.headers, false, &Random::default());
+    let (port, length) = (crate::exchange::port(&request.headers, &request.host), request.body.length());
+    let mut exchange =
+        Exchange::new(request, (Id(0, 0), started), (peer, port, length), (trace, Default::default()), 0);
+    exchange.request.route = Some(route.clone());
+    exchange
+}
+
+/// The path and the body of the shortest chat, in the protocol that the Service speaks.
+fn chat(route: &Route, model: &str) -> (String, Vec<u8>) {
+    use octelium_llm::Protocol;
+    let message = |content| json!([{ "role": "user", "content": content }]);
+    let (path, body) = match route.llm.as_ref().and_then(|service| service.protocol).unwrap_or(Protocol::OpenAi) {
+        Protocol::OpenAi => {
+            ("/v1/chat/completions".to_owned(), json!({ "model": model, "messages": message(json!("Hello")) }))
+        }
+        Protocol::Anthropic => (
+            "/v1/messages".to_owned(),
+            json!({ "model": model, "max_tokens": 16, "messages": message(json!("Hello")) }),
+        ),
+        Protocol::Gemini => (
+            format!("/v1beta/models/{model}:generateContent"),
+            json!({ "contents": [{ "parts": [{ "text": "Hello" }] }] }),
+        ),
+        Protocol::Bedrock => {
+            (format!("/model/{model}/converse"), json!({ "messages": message(json!([{ "text": "Hello" }])) }))
+        }
+    };
+    (path, body.to_string().into_bytes())
+}
