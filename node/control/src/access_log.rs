@@ -30,6 +30,12 @@ const WINDOW_MILLISECONDS: u64 = 60_000;
 /// A node that didn't answer isn't asked for this long, or every page would wait for it.
 pub(crate) const SKIP_SILENT: Duration = Duration::from_secs(10);
 const NO_RECORDS: &str = "a node keeps no recent records: with `accessLog: off`, set `recentRecordsBytesMax`";
+const NO_ID: &str = "a decision ID has 32 hexadecimal digits in lower case";
+const LEFT_THE_RING: &str = "no node has the record of this decision. It has left the ring of recent records, which a restart \
+                             empties, or its request hasn't ended yet. Look for it in the access log's file or at your \
+                             collector, and raise `recentRecordsBytesMax` to keep more";
+/// The pauses between the searches for a record, in milliseconds.
+const FIND_PAUSES: [u64; 5] = [50, 100, 150, 300, 600];
 
 /// The nodes that didn't answer, and when.
 pub(crate) type SilentNodes = BTreeMap<u64, Instant>;
@@ -60,12 +66,14 @@ pub(crate) fn answer(source: Option<&dyn Source>, question: &[u8], now: SystemTi
 fn page(ring: &Ring, request: ReadAccessLogRequest, now: SystemTime) -> AccessLogPage {
     let selection = Selection::new(request.filter.unwrap_or_default(), now);
     let position = request.positions.get(&ring.id).copied();
-    let span = ring.read(position.unwrap_or(0), PAGE_BYTES_MAX);
+    // An ID is found without parsing, so one page covers the whole ring.
+    let bytes_max = if selection.is_of_decision() { usize::MAX } else { PAGE_BYTES_MAX };
+    let span = ring.read(position.unwrap_or(0), bytes_max);
     let has_gap = position.is_some_and(|position| position < span.start);
     let mut page = AccessLogPage { ring: ring.id, records: Vec::new(), next: span.start, end: span.end, has_gap };
     let mut covered = 0;
     for (start, line) in span.lines() {
-        if covered > 0 && covered + line.len() > PAGE_BYTES_MAX {
+        if covered > 0 && covered + line.len() > bytes_max {
             break;
         }
         covered += line.len();
@@ -73,7 +81,7 @@ fn page(ring: &Ring, request: ReadAccessLogRequest, now: SystemTime) -> AccessLo
         page.next = start + line.len() as u64;
         if line.len() > PAGE_BYTES_MAX {
             page.has_gap = true;
-        } else if record::parse(line).is_some_and(|record| selection.matches(&record)) {
+        } else if selection.has_id(line) && record::parse(line).is_some_and(|record| selection.matches(&record)) {
             page.records.push(String::from_utf8_lossy(line.trim_ascii_end()).into_owned());
         }
     }
@@ -86,8 +94,38 @@ pub(crate) async fn read(inner: &Inner, request: ReadAccessLogRequest) -> Result
     if request.positions.len() > POSITIONS_MAX {
         return Err(Rejection::at("positions", format!("at most {POSITIONS_MAX}")));
     }
-    let (pages, warnings) = ask(inner, READ, &request).await?;
+    let (mut pages, warnings) = ask::<AccessLogPage>(inner, READ, &request).await?;
+    // Release 0.2.0 doesn't know `decision`.
+    let selection = Selection::new(request.filter.unwrap_or_default(), SystemTime::UNIX_EPOCH);
+    pages.iter_mut().for_each(|page| page.records.retain(|record| selection.has_id(record.as_bytes())));
     Ok(ReadAccessLogResponse { pages, warnings })
+}
+
+/// The record with this decision ID. It waits a moment for one that is still in its worker's buffer.
+pub(crate) async fn find(inner: &Inner, id: &str) -> Result<String, Rejection> {
+    if !is_id(id) {
+        return Err(Rejection::at("id", NO_ID));
+    }
+    let filter = Some(AccessLogFilter { decision: id.to_owned(), ..AccessLogFilter::default() });
+    let mut pauses = FIND_PAUSES.into_iter();
+    let warnings = loop {
+        let read = read(inner, ReadAccessLogRequest { filter: filter.clone(), ..Default::default() }).await?;
+        match (read.pages.into_iter().flat_map(|page| page.records).next(), pauses.next()) {
+            (Some(record), _) => return Ok(record),
+            (None, Some(pause)) => tokio::time::sleep(Duration::from_millis(pause)).await,
+            (None, None) => break read.warnings,
+        }
+    };
+    let is_away = warnings.iter().any(|warning| warning != NO_RECORDS);
+    let (code, message) = match is_away {
+        true => (tonic::Code::Unavailable, "no node that answers has the record of this decision"),
+        false => (tonic::Code::NotFound, LEFT_THE_RING),
+    };
+    Err(Rejection::new(code, [message.to_owned()].into_iter().chain(warnings).collect::<Vec<_>>().join("; ")))
+}
+
+fn is_id(text: &str) -> bool {
+    text.len() == 32 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// The records of all nodes, added up.
@@ -97,6 +135,9 @@ pub(crate) async fn summarize(
 ) -> Result<SummarizeAccessLogResponse, Rejection> {
     let mut filter = request.filter.unwrap_or_default();
     check(&filter)?;
+    if !filter.decision.is_empty() {
+        return Err(Rejection::at("filter.decision", "selects a record for ReadAccessLog, and can't be added up"));
+    }
     if filter.since_milliseconds == 0 {
         filter.since_milliseconds = WINDOW_MILLISECONDS;
     }
@@ -106,6 +147,7 @@ pub(crate) async fn summarize(
 
 fn check(filter: &AccessLogFilter) -> Result<(), Rejection> {
     match filter.service.len().max(filter.user.len()) {
+        _ if !filter.decision.is_empty() && !is_id(&filter.decision) => Err(Rejection::at("filter.decision", NO_ID)),
         ..=NAME_BYTES_MAX => Ok(()),
         _ => Err(Rejection::at("filter", format!("a name has at most {NAME_BYTES_MAX} bytes"))),
     }

@@ -243,6 +243,22 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(access_log::summarize(&self.0, request.into_inner()).await?))
     }
 
+    async fn explain_decision(
+        &self,
+        request: Request<api::ExplainDecisionRequest>,
+    ) -> Result<Response<api::Explanation>, Status> {
+        let actor = actor(&request, SERVICE, "ExplainDecision")?;
+        Ok(Response::new(crate::why::decision(&self.0, &actor, &request).await?))
+    }
+
+    async fn explain_request(
+        &self,
+        request: Request<api::ExplainRequestRequest>,
+    ) -> Result<Response<api::Explanation>, Status> {
+        actor(&request, SERVICE, "ExplainRequest")?;
+        Ok(Response::new(crate::why::request(&self.0, &request).await?))
+    }
+
     async fn get_cache_stats(
         &self,
         request: Request<GetCacheStatsRequest>,

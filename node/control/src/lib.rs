@@ -52,6 +52,7 @@ mod usage;
 mod user_service;
 pub mod user_tokens;
 mod wait;
+pub mod why;
 
 use std::sync::{Arc, OnceLock};
 
@@ -133,6 +134,7 @@ pub(crate) struct Inner {
     login: login::Memory,
     user_tokens: user_tokens::Memory,
     scim_calls: scim::Calls,
+    why: why::Memory,
 }
 
 type Answerer = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
@@ -210,6 +212,7 @@ impl Control {
                 login: login::Memory::default(),
                 user_tokens: user_tokens::Memory::default(),
                 scim_calls: scim::Calls::default(),
+                why: why::Memory::default(),
             }),
         }
     }

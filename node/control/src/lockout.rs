@@ -207,7 +207,7 @@ fn of_rule(rule: &RuleId) -> String {
     format!("{name} of {}", of_policy(&rule.origin))
 }
 
-fn of_policy(origin: &Origin) -> String {
+pub(crate) fn of_policy(origin: &Origin) -> String {
     match origin {
         Origin::Named(policy) => format!("Policy `{}`", policy.name),
         Origin::Inline { owner, name } => {

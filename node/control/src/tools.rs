@@ -7,15 +7,11 @@ use octelium_actors::sessions::{SessionEntry, table};
 use octelium_api::{
     Kind, Object,
     control::{PreviewToolsRequest, PreviewToolsResponse},
-    core::{Session, session},
-    meta::Metadata,
 };
-use octelium_consensus::{State, Stored};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request};
-use uuid::Uuid;
 
-use crate::{Caller, Inner, list, rejection::Rejection};
+use crate::{Caller, Inner, list, rejection::Rejection, why};
 
 /// What a worker is asked to list.
 pub struct ToolsQuestion {
@@ -34,7 +30,12 @@ pub(crate) async fn preview(
     let service = &list::find(&state, Kind::Service, "", service, "service")?.object;
     let session = match request.extensions().get::<Caller>().filter(|_| user.is_empty()) {
         Some(caller) => table::entry(&state, Arc::default(), &caller.session_uid),
-        None => assumed_session(&state, &list::find(&state, Kind::User, "", user, "user")?.object, service),
+        None => {
+            let user = &list::find(&state, Kind::User, "", user, "user")?.object;
+            let is_public =
+                matches!(service, Object::Service(service) if service.spec.as_ref().is_some_and(|spec| spec.is_public));
+            why::assumed_session(&state, Arc::default(), user, is_public, Vec::new())
+        }
     };
     let session = session.ok_or_else(|| Rejection::new(Code::Unauthenticated, "the Session is gone"))?;
     let (reply, replied) = oneshot::channel();
@@ -48,22 +49,4 @@ pub(crate) async fn preview(
     answer.map_err(|sentence| {
         Rejection::new(Code::FailedPrecondition, format!("Service `{}`: {sentence}", service.name()))
     })
-}
-
-/// An active Session of a User, of the type that reaches the Service. It is never stored, and has no token.
-fn assumed_session(state: &State, user: &Object, service: &Object) -> Option<Arc<SessionEntry>> {
-    let is_public =
-        matches!(service, Object::Service(service) if service.spec.as_ref().is_some_and(|spec| spec.is_public));
-    let kind = if is_public { session::status::Type::Clientless } else { session::status::Type::Client };
-    let object = Object::Session(Session {
-        metadata: Some(Metadata {
-            uid: Uuid::new_v4().to_string(),
-            name: format!("{}-preview", user.name()),
-            ..Metadata::default()
-        }),
-        spec: Some(session::Spec { state: session::spec::State::Active.into(), ..Default::default() }),
-        status: Some(session::Status { user_ref: Some(user.reference()), r#type: kind.into(), ..Default::default() }),
-        ..Session::default()
-    });
-    table::entry_of(state, Arc::default(), &Arc::new(Stored { object, sealed: None, created_index: 0 }))
 }

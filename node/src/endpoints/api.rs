@@ -65,6 +65,8 @@ const GET_CLUSTER: &str = "/octelium.control.v1.ControlService/GetCluster";
 
 /// Needs the servers of an MCP Service, which only a worker can ask.
 const PREVIEW_TOOLS: &str = "/octelium.control.v1.ControlService/PreviewTools";
+/// May need them too.
+const EXPLAIN_REQUEST: &str = "/octelium.control.v1.ControlService/ExplainRequest";
 
 /// Opens a tunnel. Its messages go on for as long as that lasts.
 const CONNECT: &str = "/octelium.api.main.user.v1.MainService/Connect";
@@ -163,6 +165,11 @@ async fn call(api: &Api, request: Request) -> Response {
         request.extensions_mut().insert(sender);
         previewing = preview_tools(proxy.clone(), exchange.request.copy(), questions).boxed_local().fuse();
     }
+    if path == EXPLAIN_REQUEST {
+        let (sender, questions) = mpsc::channel(1);
+        request.extensions_mut().insert(sender);
+        previewing = rehearse(proxy.clone(), questions).boxed_local().fuse();
+    }
     let service = control.control().grpc();
     let span = own::within(&exchange.request.trace, call_span(exchange, &path));
     let mut answering = pin!(
@@ -237,6 +244,12 @@ async fn call(api: &Api, request: Request) -> Response {
 async fn preview_tools(proxy: Rc<Proxy>, cause: exchange::Request, mut questions: mpsc::Receiver<ToolsQuestion>) {
     if let Some(ToolsQuestion { service, session, reply }) = questions.recv().await {
         reply.send(mcp::preview(&proxy, &cause, &service, session).await).ok(); // the call may have ended
+    }
+}
+
+async fn rehearse(proxy: Rc<Proxy>, mut questions: mpsc::Receiver<octelium_control::why::WorkerQuestion>) {
+    if let Some((question, reply)) = questions.recv().await {
+        reply.send(octelium_proxy::rehearsal::on_worker(&proxy, &question).await).ok(); // the call may have ended
     }
 }
 

@@ -39,6 +39,7 @@ pub async fn start(
     let Claimed { certificates: given, pod, entering, sealing, addresses, .. } = claimed;
     let Replicated { replica, server, views, .. } = replicated;
     let control = Control::new(replica.clone(), views.clone(), sealing.clone(), &config.domain, &config.public_url);
+    control.read_requests_by(Arc::new(octelium_proxy::rehearsal::Offline::new(sealing.clone())));
     if let Some(runtime) = operator::container_runtime(config) {
         control.set_container_runtime(runtime);
     }

@@ -9,6 +9,9 @@ use octelium_api::{
 };
 use serde::Deserialize;
 
+/// `metadata.id` ends within so many bytes of a record.
+const ID_END_BYTES: usize = 128;
+
 /// Absent names and codes are empty.
 pub struct Record<'a> {
     pub service: &'a str,
@@ -44,11 +47,21 @@ impl Selection {
         Some(self.filter.since_milliseconds).filter(|since| *since > 0).map_or(Duration::MAX, Duration::from_millis)
     }
 
+    /// Whether it asks for one decision.
+    pub fn is_of_decision(&self) -> bool {
+        !self.filter.decision.is_empty()
+    }
+
+    /// Whether a line has the decision ID that it asks for, if any. Nothing that a caller chooses stands that early in a record.
+    pub fn has_id(&self, line: &[u8]) -> bool {
+        memchr::memmem::find(&line[..line.len().min(ID_END_BYTES)], self.filter.decision.as_bytes()).is_some()
+    }
+
     pub fn matches(&self, record: &Record<'_>) -> bool {
         let AccessLogFilter { service, user, denied, failed, shadow, .. } = &self.filter;
         let is_of_service = match service.as_str() {
             // Whoever follows the log would mostly see their own calls.
-            "" => record.service != API_SERVICE || record.is_denied || *shadow,
+            "" => record.service != API_SERVICE || record.is_denied || *shadow || self.is_of_decision(),
             service => record.service == service,
         };
         is_of_service

@@ -1,0 +1,150 @@
+//! A request with its Service and its caller, and what gates and rules decide about it.
+
+use std::sync::Arc;
+
+use octelium_actors::{
+    access::{self, AccessDecision, Reason},
+    context_of,
+    plans::policies_of,
+    rehearsal::Seen,
+    router::Route,
+    sessions::SessionEntry,
+};
+use octelium_api::control::explanation::Verdict;
+use octelium_consensus::State;
+use octelium_http::{Code, Rejection};
+use octelium_policy::{
+    Context, Decision, Effect, EvalError, LlmField, Origin, Policy, RuleId, Unknown, Value, decide, trace,
+};
+
+use super::Recorded;
+
+/// A request that can be decided and explained.
+pub struct Case {
+    pub(super) state: Arc<State>,
+    pub(super) route: Option<Arc<Route>>,
+    pub(super) session: Option<Arc<SessionEntry>>,
+    /// Whether that Session is made up.
+    pub(super) is_assumed: bool,
+    /// What is missing of the caller, so that no rule can tell: a Session has gates and policies of its own.
+    pub(super) lost: Option<&'static str>,
+    pub(super) claims: Option<Value>,
+    pub(super) now_unix_nanos: i64,
+    pub(super) seen: Seen,
+    pub(super) record: Option<Recorded>,
+}
+
+/// What gates and rules decide.
+#[derive(Debug, Clone)]
+pub struct Decided {
+    /// `Refused` if the request doesn't get to them, but `Denied` for want of a valid credential.
+    pub verdict: Verdict,
+    /// The type of the reason as records spell it, or else the error code. Empty with `Unknown`.
+    pub reason: &'static str,
+    /// The rule that decides.
+    pub rule: Option<Arc<RuleId>>,
+    /// With `Unknown`: the parts on which it depends.
+    pub unknown: Vec<&'static str>,
+}
+
+impl Decided {
+    fn plain(verdict: Verdict, reason: &'static str) -> Self {
+        Self { verdict, reason, rule: None, unknown: Vec::new() }
+    }
+
+    fn unknown(unknown: Vec<&'static str>) -> Self {
+        Self { unknown, ..Self::plain(Verdict::Unknown, "") }
+    }
+}
+
+impl From<AccessDecision> for Decided {
+    fn from(AccessDecision { is_allowed, reason }: AccessDecision) -> Self {
+        let plain = Self::plain(if is_allowed { Verdict::Allowed } else { Verdict::Denied }, reason.name());
+        match reason {
+            Reason::PolicyMatch { rule, .. } => Self { rule: Some(rule), ..plain },
+            Reason::PolicyBudget { rule, .. } => Self { rule, ..plain },
+            _ => plain,
+        }
+    }
+}
+
+impl Case {
+    /// A request without a caller.
+    pub(super) fn new(state: &Arc<State>, route: Option<&Arc<Route>>, now_unix_nanos: i64) -> Self {
+        let refusal = route.is_none().then(|| Rejection::new(Code::HostUnknown, "no Service has this host"));
+        let (state, route, seen) = (state.clone(), route.cloned(), Seen { refusal, ..Seen::default() });
+        Self {
+            state,
+            route,
+            session: None,
+            is_assumed: false,
+            lost: None,
+            claims: None,
+            now_unix_nanos,
+            seen,
+            record: None,
+        }
+    }
+
+    pub fn decide(&self) -> Decided {
+        match (&self.seen.refusal, self.lost) {
+            (Some(Rejection { code: code @ (Code::Unauthenticated | Code::StepUpRequired), .. }), _) => {
+                Decided::plain(Verdict::Denied, code.text())
+            }
+            (Some(refusal), _) => Decided::plain(Verdict::Refused, refusal.code.text()),
+            _ if self.seen.is_preflight => Decided::plain(Verdict::Allowed, Reason::CorsPreflight.name()),
+            (None, Some(lost)) => Decided::unknown(vec![lost]),
+            (None, None) => self
+                .with_context(|route, policies, context| self.by_rules(route, policies, context))
+                .unwrap_or_else(|| Decided::plain(Verdict::Refused, Code::HostUnknown.text())),
+        }
+    }
+
+    fn by_rules(&self, route: &Route, policies: &[&Policy], context: &Context<'_>) -> Decided {
+        let session = self.session.as_deref();
+        let decision = access::gates_then(route, session, context, || decide(policies.iter().copied(), context));
+        let is_exempt = matches!(decision.reason, Reason::McpHandshake);
+        if context.unknown.is_none_or(|unknown| unknown.take_met().is_empty()) || is_exempt {
+            return decision.into();
+        }
+        // That decision has taken each rule for failed that read something unknown.
+        let trace = trace(policies, context);
+        if matches!(decision.reason, Reason::ModelList) {
+            // Only a DENY rule that doesn't depend on the prompt keeps the list from a caller.
+            let unknown: Vec<_> = trace.unknown.into_iter().filter(|part| LlmField::named(part).is_none()).collect();
+            let may_deny =
+                trace.steps.iter().any(|step| step.effect == "DENY" && step.result == Err(EvalError::Unknown));
+            return if may_deny && !unknown.is_empty() { Decided::unknown(unknown) } else { decision.into() };
+        }
+        let deciding = trace.steps.last().filter(|step| step.is_deciding);
+        let no_match =
+            || Decision { effect: Effect::Deny, reason: octelium_policy::Reason::NoPolicyMatch, failure: None };
+        match (trace.effect, deciding) {
+            (None, _) => Decided::unknown(trace.unknown),
+            (Some(_), Some(step)) => Decided { rule: step.rule.cloned(), ..decision.into() },
+            // Some requests need no rule, unless one denies them.
+            (Some(_), None) => match access::gates_then(route, session, context, no_match) {
+                AccessDecision { is_allowed: true, .. } => Decided::unknown(trace.unknown),
+                denial => denial.into(),
+            },
+        }
+    }
+
+    /// Calls `look` with the policies that apply and what they see. `None` without a Service.
+    pub(super) fn with_context<T>(&self, look: impl FnOnce(&Route, &[&Policy], &Context<'_>) -> T) -> Option<T> {
+        let (route, session) = (self.route.as_deref()?, self.session.as_deref());
+        let mut policies: Vec<&Policy> = policies_of(route, session).into_iter().map(AsRef::as_ref).collect();
+        if self.is_assumed {
+            // Its policies may be compiled apart from the Service's, but a Policy counts once.
+            let mut names = std::collections::HashSet::new();
+            policies.retain(|policy| match &**policy.origin() {
+                Origin::Named(reference) => names.insert(reference.name.clone()),
+                _ => true,
+            });
+        }
+        let unknown = Unknown::new(self.seen.unknown.clone());
+        let context = context_of(route, session, Some(&self.seen.request), self.now_unix_nanos);
+        let claims = self.claims.as_ref().map_or(context.claims, |claims| Some(claims));
+        Some(look(route, &policies, &Context { unknown: Some(&unknown), claims, ..context }))
+    }
+}

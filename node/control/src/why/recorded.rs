@@ -1,0 +1,225 @@
+//! Makes a case of an access record. What the record doesn't keep is unknown.
+
+use std::{sync::Arc, time::SystemTime};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use chrono::{DateTime, FixedOffset};
+use octelium_actors::{
+    rehearsal::Seen,
+    router::{Access, Route},
+};
+use octelium_api::control::explanation::Verdict;
+use octelium_http::{Code, Rejection};
+use octelium_policy::{LlmField, McpField, OwnedRequest, Value};
+use serde_json::Value as Json;
+
+use super::{Case, World};
+
+/// Texts of a record that are this long may have been cut, at a character's end.
+const CUT_BYTES: usize = 2048 - 3;
+/// The same for the values of headers.
+const HEADER_CUT_BYTES: usize = 128 - 3;
+
+/// An access record.
+#[derive(Debug, Clone)]
+pub struct Recorded {
+    json: Arc<Json>,
+    started: DateTime<FixedOffset>,
+}
+
+impl Recorded {
+    /// `None` if the line is no record.
+    pub fn parse(line: &[u8]) -> Option<Self> {
+        let json: Json = serde_json::from_slice(line).ok()?;
+        let started = DateTime::parse_from_rfc3339(json["entry"]["common"]["startedAt"].as_str()?).ok()?;
+        Some(Self { json: Arc::new(json), started })
+    }
+
+    /// What gates and rules said. `None` if the request didn't get to them.
+    pub fn verdict(&self) -> Option<Verdict> {
+        let is_allowed = self.text("/entry/common/status") == "ALLOWED";
+        (!self.reason().is_empty()).then_some(if is_allowed { Verdict::Allowed } else { Verdict::Denied })
+    }
+
+    /// The name of its User; empty without one.
+    pub fn user(&self) -> &str {
+        self.text("/entry/common/userRef/name")
+    }
+
+    /// The full name of its Service; empty without one.
+    pub fn service(&self) -> &str {
+        self.text("/entry/common/serviceRef/name")
+    }
+
+    /// The uid of its Session; empty without one.
+    pub fn session(&self) -> &str {
+        self.text("/entry/common/sessionRef/uid")
+    }
+
+    /// When the request began.
+    pub fn time(&self) -> SystemTime {
+        self.started.into()
+    }
+
+    pub(super) fn reason(&self) -> &str {
+        self.text("/entry/common/reason/type")
+    }
+
+    /// The member at a JSON pointer; null if there is none.
+    pub(super) fn at(&self, pointer: &str) -> &Json {
+        self.json.pointer(pointer).unwrap_or(&Json::Null)
+    }
+
+    pub(super) fn text(&self, pointer: &str) -> &str {
+        text(self.at(pointer))
+    }
+
+    /// Its HTTP fields, whatever the protocol.
+    pub(super) fn http(&self) -> &Json {
+        let info = self.at("/entry/info");
+        let nested = ["llm", "mcp", "grpc"].into_iter().find_map(|protocol| info.get(protocol));
+        &nested.unwrap_or(info)["http"]
+    }
+
+    /// See [`octelium_actors::versions`]. Releases that didn't write them didn't write `hasQuery` either.
+    pub(super) fn versions(&self) -> Option<u128> {
+        u128::from_str_radix(self.text("/versions"), 16).ok()
+    }
+
+    fn seen(&self) -> Seen {
+        let (http, mut unknown) = (self.http(), vec!["headers", "size"]);
+        let sent = &http["request"];
+        let headers = [("user-agent", &sent["userAgent"]), ("origin", &sent["origin"])].into_iter();
+        let shown = sent["headers"].as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value));
+        // Without an answer from the gateway itself, header rules may have changed the first two.
+        let headers = headers.filter(|_| self.at("/config").is_null()).chain(shown).filter_map(|(name, value)| {
+            let value = value.as_str().filter(|value| value.len() < HEADER_CUT_BYTES)?;
+            Some((name.to_ascii_lowercase(), Value::string(value)))
+        });
+        let mut request = OwnedRequest {
+            ip: self.text("/clientAddress").to_owned(),
+            method: text(&sent["method"]).to_owned(),
+            path: text(&sent["path"]).to_owned(),
+            uri: text(&sent["uri"]).to_owned(),
+            host: self.text("/host").to_owned(),
+            scheme: text(&sent["scheme"]).to_owned(),
+            protocol: match text(&http["httpVersion"]) {
+                "HTTP10" => "HTTP/1.0",
+                "HTTP2" => "HTTP/2.0",
+                _ => "HTTP/1.1",
+            }
+            .to_owned(),
+            headers: Value::map(headers),
+            ..OwnedRequest::default()
+        };
+        let (llm, mcp) = (self.at("/entry/info/llm"), self.at("/entry/info/mcp"));
+        // Guards may have changed what is kept of a prompt or a call, and a body that no rule read is kept encoded.
+        let body = sent["body"].as_str().filter(|_| llm.is_null() && mcp.is_null());
+        let body = body.and_then(|body| BASE64_STANDARD.decode(body).ok());
+        request.body_map = body.as_ref().and_then(|body| Value::parse_object(body).ok());
+        (request.shows_body, request.body) = (request.body_map.is_some(), body.map(Arc::from));
+        unknown.extend((!request.shows_body).then_some("body"));
+        unknown.extend((sent["hasQuery"] == true || self.versions().is_none()).then_some("query"));
+        unknown.extend((request.uri.len() >= CUT_BYTES).then_some("request"));
+        for (name, field) in LlmField::ALL.iter().filter(|_| llm.is_object()) {
+            let value = llm_member(llm, name, *field);
+            unknown.extend(value.is_none().then_some(*name));
+            request.llm.extend(value.map(|value| (*field, Ok(value))));
+        }
+        for (name, field) in McpField::ALL.iter().filter(|_| mcp.is_object()) {
+            let value = mcp_member(mcp, name, *field);
+            unknown.extend(value.is_none().then_some(*name));
+            request.mcp.extend(value.map(|value| (*field, Ok(value))));
+        }
+        Seen { request, unknown, is_preflight: self.reason() == "CORS_PREFLIGHT", ..Seen::default() }
+    }
+}
+
+/// Empty unless it is a string.
+pub(super) fn text(json: &Json) -> &str {
+    json.as_str().unwrap_or_default()
+}
+
+/// `None` if it is absent, or may have been cut.
+fn kept(json: &Json) -> Option<Value> {
+    (!json.is_null() && text(json).len() < CUT_BYTES).then(|| Value::from_json(json))
+}
+
+fn llm_member(llm: &Json, name: &str, field: LlmField) -> Option<Value> {
+    let tools = llm["model"].is_object().then(|| llm["tools"]["count"].as_i64().unwrap_or_default());
+    match field {
+        LlmField::Model => kept(&llm["model"]["requested"]),
+        LlmField::HasTools => tools.map(|count| Value::Bool(count > 0)),
+        LlmField::ToolCount => tools.map(Value::Int),
+        LlmField::ToolNames => {
+            let names: Vec<_> = llm["tools"]["names"].as_array().into_iter().flatten().filter_map(kept).collect();
+            (names.len() as i64 == tools?).then(|| Value::list(names))
+        }
+        _ => kept(&llm[name]),
+    }
+}
+
+fn mcp_member(mcp: &Json, name: &str, field: McpField) -> Option<Value> {
+    let or_empty = |json: &Json| if json.is_null() { Some(Value::string("")) } else { kept(json) };
+    match field {
+        McpField::IsNotification => Some(Value::Bool(mcp[name] == true)),
+        // Without its version, the message wasn't read.
+        _ if mcp["protocolVersion"].is_null() => None,
+        McpField::Capabilities | McpField::Arguments | McpField::Annotations => None,
+        McpField::Client => Some(Value::map(
+            ["name", "version", "title"].map(|member| (member, Value::string(text(&mcp[name][member])))),
+        )),
+        _ => or_empty(&mcp[name]),
+    }
+}
+
+impl World {
+    /// The recorded request at its own time, with the Service and the caller of this state.
+    pub fn replay(&self, record: &Recorded) -> Case {
+        let route = match record.service() {
+            "" => self.routes.route(record.text("/host")),
+            service => self.route(service),
+        };
+        let mut case = Case::new(&self.state, route, record.started.timestamp_nanos_opt().unwrap_or_default());
+        case.seen = Seen { refusal: case.seen.refusal.take(), ..record.seen() };
+        case.record = Some(record.clone());
+        let Some(route) = route else { return case };
+        case.seen.refusal = route.check_served().err();
+        // A tunnel or a listener may have chosen the Service, and the host that rules see.
+        if self.routes.route(&case.seen.request.host).is_none_or(|named| !Arc::ptr_eq(named, route)) && !route.is_public
+        {
+            case.seen.request.host = octelium_api::name::hosts(&route.reference.name, &self.routes.domain).private_fqdn;
+        }
+        if record.text("/entry/common/mode") != route.mode.as_str_name() {
+            case.seen.unknown.push("request");
+        }
+        self.reader.reread(&mut case.seen.request, route);
+        if route.access == Access::Session && !case.seen.is_preflight {
+            self.recall_caller(record, route, &mut case);
+        }
+        case
+    }
+
+    fn recall_caller(&self, record: &Recorded, route: &Route, case: &mut Case) {
+        case.session = self.session(record.session());
+        if case.session.is_some() {
+            return;
+        }
+        case.session = self.assumed(record.text("/entry/common/userRef/uid"), route, Vec::new());
+        case.is_assumed = true;
+        let unauthenticated = |cause| Some(Rejection::new(Code::Unauthenticated, cause));
+        match &case.session {
+            Some(_) => {
+                case.seen.unknown.extend(["session", "device", "claims"]);
+                // The Session of a JWT is never stored, and has no policies or scopes.
+                let is_jwt = record.text("/entry/common/sessionRef/name").strip_suffix("-jwt") == Some(record.user());
+                case.lost = (!is_jwt).then_some("session");
+            }
+            None if !record.user().is_empty() => case.seen.refusal = unauthenticated("the User is gone"),
+            None if record.text("/error/code") == Code::Unauthenticated.text() => {
+                case.seen.refusal = unauthenticated(record.text("/error/cause"));
+            }
+            None => case.lost = Some("credential"),
+        }
+    }
+}
