@@ -39,6 +39,7 @@ mod upstream;
 mod usage;
 mod version;
 pub mod whoami;
+mod why;
 
 use anyhow::Context;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource};
@@ -171,6 +172,8 @@ enum Command {
     Session(session::Arguments),
     /// Print the recent access records of all nodes
     Logs(logs::Arguments),
+    /// Explain why a request was allowed or refused, or would be
+    Why(Box<why::Arguments>),
     /// Show the traffic of the last minute by Service, User and error
     Top(top::Arguments),
     /// Show the requests, errors and latency of up to 24 hours by Service and tool, and unhealthy Services
@@ -327,6 +330,7 @@ async fn command(
         Command::Cluster(arguments) => Box::pin(cluster::run(cluster, arguments)).await?,
         Command::Logs(arguments) => Box::pin(logs::run(cluster, arguments)).await?,
         Command::Traffic(arguments) => Box::pin(traffic::run(cluster, arguments)).await?,
+        Command::Why(arguments) => Box::pin(why::run(cluster, arguments)).await?,
         Command::Top(arguments) => Box::pin(top::run(cluster, arguments)).await?,
         Command::RateLimit(arguments) => Box::pin(rate_limit::run(cluster, arguments)).await?,
         Command::Price(arguments) => Box::pin(price::run(cluster, arguments)).await?,

@@ -10,7 +10,7 @@ use octelium_api::control::{AccessLogFilter, ReadAccessLogRequest};
 use prost_types::Timestamp;
 use serde_json::Value;
 
-use super::usage;
+use super::{usage, why};
 use crate::{
     UsageError, output, rpc,
     session::Cluster,
@@ -30,6 +30,9 @@ pub struct Arguments {
     pub follow: bool,
     #[command(flatten)]
     filter: Filter,
+    /// Only the record with this decision ID
+    #[arg(long, value_name = "ID", value_parser = why::decision_id)]
+    decision: Option<String>,
     /// Start with the last N records instead of all that the nodes keep
     #[arg(long, value_name = "N")]
     tail: Option<usize>,
@@ -109,11 +112,16 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 }
 
 async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let request = ReadAccessLogRequest { filter: Some(arguments.filter.message()?), ..Default::default() };
+    let filter =
+        AccessLogFilter { decision: arguments.decision.clone().unwrap_or_default(), ..arguments.filter.message()? };
+    let request = ReadAccessLogRequest { filter: Some(filter), ..Default::default() };
     let mut reader = Reader { request, form: arguments.out, lines: Vec::new(), warnings: Vec::new() };
     reader.catch_up(cluster).await?;
     if reader.lines.is_empty() && !arguments.follow {
-        output::note("no recent record matches");
+        output::note(match arguments.decision {
+            Some(_) => "no recent record matches: it may have left its node's ring, or its request hasn't ended",
+            None => "no recent record matches",
+        });
     }
     let mut tail = arguments.tail;
     while output::part(&output::any(&reader.take(tail.take())))? && arguments.follow {

@@ -1,0 +1,154 @@
+//! `why`: explains the decision about a request that was sent, or about one that never is.
+
+use std::path::Path;
+
+use clap::ArgGroup;
+use octelium_api::{
+    control::{ExplainDecisionRequest, ExplainRequestRequest, SampleCaller, SampleRequest, explanation::Verdict},
+    manifest, why,
+};
+
+use crate::{
+    UsageError, input,
+    output::{self, Colour, Format},
+    session::Cluster,
+};
+
+const BODY_BYTES_MAX: u64 = 1 << 20;
+
+const EXAMPLES: &str = "\
+Examples:
+  octeliumctl why a00a0349f5914a8e0000000000000004
+  octeliumctl why --as alice DELETE orders/v1/items/7
+  octeliumctl why --key ci POST https://orders.example.com/v1/items -H 'X-Team: a' -d @item.json
+  octeliumctl why --as alice ai --model gpt-5
+  octeliumctl why --as alice tools --tool github_delete_repo -d '{\"name\": \"site\"}'";
+
+/// The subcommand.
+#[derive(Debug, clap::Args)]
+#[command(group = ArgGroup::new("caller"), after_help = EXAMPLES)]
+pub struct Arguments {
+    /// A decision ID. Or, with a caller, [METHOD] URL, where URL may be SERVICE/PATH
+    #[arg(value_name = "ID | [METHOD] URL", required = true, num_args = 1..=2)]
+    words: Vec<String>,
+    /// Ask about a request of this User, with a new Session
+    #[arg(long = "as", value_name = "USER", group = "caller")]
+    user: Option<String>,
+    /// Ask about a request with this API key, given by its name
+    #[arg(long, value_name = "NAME", group = "caller")]
+    key: Option<String>,
+    /// Ask about a request of this Session
+    #[arg(long, value_name = "NAME", group = "caller")]
+    session: Option<String>,
+    /// Ask about a request without a credential
+    #[arg(long, group = "caller")]
+    anonymous: bool,
+    /// A scope of that new Session. May be repeated
+    #[arg(long, value_name = "SCOPE", requires = "user")]
+    scope: Vec<String>,
+    /// The claims of the caller's JWT, as a JSON object
+    #[arg(long, value_name = "JSON", requires = "user")]
+    claims: Option<String>,
+    /// The caller's IP address
+    #[arg(long, value_name = "IP", requires = "caller")]
+    from: Option<std::net::IpAddr>,
+    /// A header of the request. May be repeated
+    #[arg(short = 'H', long, value_name = "NAME: VALUE", requires = "caller")]
+    header: Vec<String>,
+    /// Its body, or a tool's arguments. `@PATH` reads a file, and `@-` stdin
+    #[arg(short, long, value_name = "TEXT", requires = "caller")]
+    data: Option<String>,
+    /// Ask about a short chat with this model
+    #[arg(long, value_name = "NAME", requires = "caller", conflicts_with_all = ["data", "tool"])]
+    model: Option<String>,
+    /// Ask about a call of this MCP tool
+    #[arg(long, value_name = "NAME", requires = "caller")]
+    tool: Option<String>,
+    /// The tool's annotations as a JSON object, in place of those that its server lists
+    #[arg(long, value_name = "JSON", requires = "tool")]
+    annotations: Option<String>,
+    /// Decide as at this time, such as 2030-01-31T22:00:00Z
+    #[arg(long, value_name = "TIME", requires = "caller")]
+    at: Option<prost_types::Timestamp>,
+    /// Print the explanation in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
+    out: Option<Format>,
+}
+
+impl Arguments {
+    fn question(&self) -> anyhow::Result<ExplainRequestRequest> {
+        let text = |option: &Option<String>| option.clone().unwrap_or_default();
+        let caller = SampleCaller {
+            user: text(&self.user).to_lowercase(),
+            key: text(&self.key),
+            session: text(&self.session),
+            scopes: self.scope.clone(),
+            claims: text(&self.claims),
+            address: self.from.map(|address| address.to_string()).unwrap_or_default(),
+        };
+        if !self.anonymous && [&caller.user, &caller.key, &caller.session].iter().all(|name| name.is_empty()) {
+            return Err(UsageError("the caller's name is empty".into()).into());
+        }
+        let request = SampleRequest {
+            method: self.words.iter().rev().nth(1).cloned().unwrap_or_default(),
+            url: self.words.last().cloned().unwrap_or_default(),
+            headers: self.header.clone(),
+            body: match self.data.as_deref().and_then(|data| data.strip_prefix('@')) {
+                Some(path) => input::read(Path::new(path), BODY_BYTES_MAX)?,
+                None => text(&self.data).into_bytes(),
+            },
+            model: text(&self.model),
+            tool: text(&self.tool),
+            annotations: text(&self.annotations),
+            time: self.at,
+        };
+        Ok(ExplainRequestRequest { caller: Some(caller), request: Some(request) })
+    }
+}
+
+/// Reads a decision ID.
+///
+/// # Errors
+/// If it is none.
+pub fn decision_id(text: &str) -> Result<String, String> {
+    match text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        true => Ok(text.to_ascii_lowercase()),
+        false => Err("a decision ID has 32 hexadecimal digits, as in the header X-Octelium-Decision".to_owned()),
+    }
+}
+
+/// Runs the subcommand. It succeeds whatever the verdict is.
+///
+/// # Errors
+/// If no node has the record, the question is invalid, or the cluster refuses.
+pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    let Arguments { user, key, session, anonymous, words, .. } = arguments;
+    let explanation = if *anonymous || user.is_some() || key.is_some() || session.is_some() {
+        let request = arguments.question()?;
+        cluster.control(async |control| control.explain_request(request.clone()).await).await?
+    } else {
+        let hint = "; to ask about a request, give --as USER, --key NAME, --session NAME or --anonymous";
+        let id = decision_id(&words.join(" ")).map_err(|message| UsageError(message + hint))?;
+        cluster
+            .control(async |control| control.explain_decision(ExplainDecisionRequest { id: id.clone() }).await)
+            .await?
+    };
+    let verdict = explanation.verdict();
+    Ok(output::result(&match arguments.out {
+        Some(format) => {
+            let mut document = manifest::message_to_json(&explanation);
+            // A default value is left out, but scripts ask for this one.
+            document["verdict"] = verdict.as_str_name().into();
+            output::document(&document, format)?
+        }
+        None => {
+            let colour = match verdict {
+                Verdict::Allowed => Colour::Green,
+                Verdict::Unknown => Colour::Yellow,
+                _ => Colour::Red,
+            };
+            let word = verdict.as_str_name();
+            why::text(&explanation).replacen(word, &output::paint(word, colour, output::coloured()), 1)
+        }
+    })?)
+}
