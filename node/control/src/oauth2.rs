@@ -280,6 +280,11 @@ impl<'a> Call<'a> {
         Ok(Self { form, headers: request.headers, from: request.client })
     }
 
+    /// The ID of a public client. Some libraries send it as the user of HTTP Basic.
+    fn client_id(&self) -> Result<Option<String>, ErrorResponse> {
+        Ok(self.form.get("client_id").cloned().or(basic(self.headers)?.map(|(id, _)| id)))
+    }
+
     /// The client's id and secret, from the form or from HTTP Basic; `None` if it shows neither.
     fn client(&mut self) -> Result<Option<(String, String)>, ErrorResponse> {
         let basic = basic(self.headers)?;

@@ -23,7 +23,7 @@ use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
 use super::{
-    Call, ErrorResponse, Request, basic,
+    Call, ErrorResponse, Request,
     consent::{Authorization, service_of},
     error_response, invalid_request,
 };
@@ -107,8 +107,7 @@ pub fn is_asked_for(inner: &Inner, call: &Call<'_>) -> bool {
 /// Answers a request with one of the [`GRANTS`].
 pub async fn token(logins: &Logins, request: &Request<'_>) -> Result<Value, ErrorResponse> {
     let call = Call::read_only(request, &PARAMETERS)?;
-    // Some libraries send the ID of a public client as the user of HTTP Basic.
-    let client_id = call.form.get("client_id").cloned().or(basic(call.headers)?.map(|(id, _)| id));
+    let client_id = call.client_id()?;
     let session = match call.form.get("grant_type").is_some_and(|grant| grant == "refresh_token") {
         true => renew(logins, &call, client_id.as_deref()).await?,
         false => redeem(logins, &call, &client_id.ok_or_else(|| invalid_request("`client_id` is missing"))?).await?,

@@ -21,9 +21,8 @@ use crate::{
 /// Ends the token in the form. One that isn't worth anything is ended already.
 pub async fn revoke(inner: &Inner, mut call: Call<'_>) -> Result<(), ErrorResponse> {
     let is_public = |id: &String| Client::registered(id).is_some() || Client::document_url(id).is_some();
-    let is_named = inner.store.views.routes.load().offers_login && call.form.get("client_id").is_some_and(is_public);
-    let public = if is_named { call.form.remove("client_id") } else { None };
-    let client = match call.client()? {
+    let public = call.client_id()?.filter(|id| inner.store.views.routes.load().offers_login && is_public(id));
+    let client = match if public.is_some() { None } else { call.client()? } {
         Some(shown) => Some(known_client(inner, &shown)?.stored.object.uid().to_owned()),
         None => None,
     };

@@ -4,6 +4,7 @@ mod grants;
 pub mod ide;
 mod requests;
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use octelium_api::{auth::RegisterDeviceBeginRequest, core::ListUserOptions, user::GetStatusRequest};
 use serde_json::{Value, json};
 use tonic::Code;
@@ -168,7 +169,10 @@ async fn its_tokens_are_good_for_one_service_and_make_no_others() {
     let revoked = [("token", own.refresh.as_str())];
     assert_eq!(error(&other.form("/oauth2/revoke", &revoked, &[]).await), "400 unauthorized_client");
     assert_eq!(ide.get("docs", "/", &own.access).await.status, 200);
-    assert_eq!(ide.form("/oauth2/revoke", &revoked, &[]).await.status, 200);
+    let by_basic = post(DOMAIN, "/oauth2/revoke", format!("token={}", own.refresh))
+        .header("Content-Type", "application/x-www-form-urlencoded")
+        .header("Authorization", &format!("Basic {}", STANDARD.encode(format!("{}:", ide.id))));
+    assert_eq!(ide.call(&by_basic).await.status, 200);
     assert_eq!(ide.get("docs", "/", &own.access).await.status, 401);
 
     // Without `allowOAuthClients`, tokens and open streams end.
