@@ -1,0 +1,10 @@
+start_cluster
+
+# after: octeliumctl apply -f shop/
+upstream 8000
+resolve orders.example.com 127.0.0.1
+token=$(token_of ci)
+for path in items second last; do
+    curl -fsS --cacert ca.pem -H "Authorization: Bearer $token" "https://orders.example.com/$path"
+done
+wait_until is_logged /last
