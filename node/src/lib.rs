@@ -16,6 +16,7 @@ mod operator;
 pub mod outbound;
 #[cfg_attr(not(feature = "kubernetes"), path = "pod/absent.rs")]
 pub mod pod;
+pub mod policy_test;
 pub mod quickstart;
 pub mod served;
 pub mod startup;

@@ -18,7 +18,7 @@ use octelium_node::{
     config::{Config, Settings, parse_duration},
     data_dir, files,
     node::Node,
-    quickstart,
+    policy_test, quickstart,
     system::{
         allocator,
         restart::{self, Restart},
@@ -41,7 +41,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[command(version, about, max_term_width = 120)]
 struct Cli {
     #[command(subcommand)]
-    command: Command,
+    command: AnyCommand,
+}
+
+#[derive(Subcommand)]
+enum AnyCommand {
+    #[command(flatten)]
+    OfNode(Box<Command>),
+    /// Validate a folder of manifests and run its PolicyTests, without a cluster
+    Test(policy_test::Options),
 }
 
 #[derive(Subcommand)]
@@ -152,7 +160,10 @@ impl WithFile {
 
 fn main() -> ExitCode {
     allocator::refuse_huge_pages();
-    let command = Cli::parse().command;
+    let command = match Cli::parse().command {
+        AnyCommand::OfNode(command) => *command,
+        AnyCommand::Test(options) => return policy_test::run(&options),
+    };
     let Ok(mut log) = OwnLog::start(std::io::stderr()) else { return ExitCode::FAILURE };
     let result = run(command, &log);
     if let Err(error) = &result {

@@ -107,4 +107,22 @@ pub fn change_of(field: &str) -> Option<(usize, &str)> {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_names_the_change_and_the_path_in_it() {
+        for (field, expected) in [
+            ("changes[3].spec.config.upstream.url", Some((3, "spec.config.upstream.url"))),
+            ("changes[12]", Some((12, ""))),
+            ("changes[0].spec.rules[1].effect", Some((0, "spec.rules[1].effect"))),
+            ("changes[x].spec", None),
+            ("changes[-1].spec", None),
+            ("changes[1]spec", None),
+            ("spec.port", None),
+            ("", None),
+        ] {
+            assert_eq!(change_of(field), expected, "{field}");
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use octelium_api::control::TestPoliciesRequest;
+use octelium_api::control::{PolicyTest, TestPoliciesRequest};
 use octelium_files::{Manifests, Report, check, count, junit};
 
 use super::apply::{self, Selection};
@@ -33,11 +33,27 @@ pub struct Arguments {
 pub fn read(arguments: &Arguments) -> anyhow::Result<Manifests> {
     let mut manifests = arguments.selection.read_all()?;
     check::has_tests(&manifests.tests)?;
+    if let Some(namespace) = &arguments.selection.namespace.name {
+        manifests.tests.iter_mut().for_each(|test| qualify(&mut test.object, namespace));
+    }
     if arguments.live && !manifests.documents.is_empty() {
         output::note(&format!("{} skipped by --live", count(manifests.documents.len(), "manifest")));
         manifests.documents.clear();
     }
     Ok(manifests)
+}
+
+/// Puts the Services that requests name without a Namespace into the one of the manifests. Otherwise the tests would ask
+/// Services of the same names that the change doesn't touch.
+fn qualify(test: &mut PolicyTest, namespace: &str) {
+    let tests = test.spec.iter_mut().flat_map(|spec| &mut spec.tests);
+    for request in tests.flat_map(|test| test.allow.iter_mut().chain(&mut test.deny)) {
+        let Some((method, url)) = request.method_and_url() else { continue };
+        let (host, rest) = url.split_at(url.find(['/', '?', '#', ':']).unwrap_or(url.len()));
+        if !host.contains('.') && !rest.starts_with("://") {
+            request.request = format!("{method} {host}.{namespace}{rest}").trim_start().to_owned();
+        }
+    }
 }
 
 /// Prints the results and returns whether a test has failed.

@@ -1,6 +1,7 @@
 //! Many resources as one change.
 
 mod parts;
+pub mod planned;
 
 use std::{str::FromStr, sync::Arc};
 

@@ -149,7 +149,7 @@ fn announce(plan: &mut Plan, node_id: u64, addresses: &[String]) {
 }
 
 /// Enters everything into the plan; the id is that of the Credential `root-init`.
-fn built_ins(plan: &mut Plan, domain: &str) -> Result<crate::plan::Id, Rejection> {
+pub(crate) fn built_ins(plan: &mut Plan, domain: &str) -> Result<crate::plan::Id, Rejection> {
     for (name, is_user_hidden) in [("default", false), ("octelium", true), (API_NAMESPACE, true)] {
         plan.make(Namespace {
             metadata: Some(Metadata { is_user_hidden, ..system(name) }),

@@ -45,6 +45,11 @@ pub struct Now {
 }
 
 impl Now {
+    /// A moment in Unix time, where there is no cluster that counts it.
+    pub fn at(unix: Duration) -> Self {
+        Self { wall: unix, counted: unix }
+    }
+
     /// The same moment by the [`counted`] time.
     pub fn counted(self) -> Self {
         Self { wall: self.counted, ..self }

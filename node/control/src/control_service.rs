@@ -19,8 +19,9 @@ use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
 use zeroize::Zeroizing;
 
 use crate::{
-    Inner, access_log, apply, backup, cache, certificates, grpc::actor, history, lock, login::Logins, models, nodes,
-    rate_limits, rejection::Rejection, serve::serve, tools, traffic, usage, user_tokens, wait,
+    Inner, access_log, apply, backup, cache, certificates, grpc::actor, history, impact, lock, login::Logins, models,
+    nodes, policy_test, rate_limits, rejection::Rejection, serve::serve, tools, traffic, usage, user_tokens, wait,
+    why::Rights,
 };
 
 const SERVICE: &str = "octelium.control.v1.ControlService";
@@ -37,6 +38,22 @@ serve!(impl ControlService for ControlApi {
     async fn apply(&self, request: Request<ApplyRequest>) -> Result<Response<ApplyResponse>, Status> {
         let actor = actor(&request, SERVICE, "Apply")?;
         apply::apply(&self.0, &actor, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn test_policies(
+        &self,
+        request: Request<api::TestPoliciesRequest>,
+    ) -> Result<Response<api::TestPoliciesResponse>, Status> {
+        let (actor, rights) = (actor(&request, SERVICE, "TestPolicies")?, Rights::of(&self.0, &request));
+        Ok(Response::new(policy_test::test(&self.0, actor, rights, request.into_inner()).await?))
+    }
+
+    async fn replay_access_log(
+        &self,
+        request: Request<api::ReplayAccessLogRequest>,
+    ) -> Result<Response<api::ReplayAccessLogResponse>, Status> {
+        let (actor, rights) = (actor(&request, SERVICE, "ReplayAccessLog")?, Rights::of(&self.0, &request));
+        Ok(Response::new(impact::replay(&self.0, actor, rights, request.into_inner()).await?))
     }
 
     async fn wait_for_index(

@@ -48,7 +48,7 @@ pub struct Grpc {
     login: LoginServiceServer<Logins>,
     user: UserServer<UserApi>,
     control: ControlServiceServer<ControlApi>,
-    /// For `Apply` alone, whose requests may be larger.
+    /// For the methods that take changes, whose requests may be larger.
     changes: ControlServiceServer<ControlApi>,
     replica: Replica,
 }
@@ -119,7 +119,8 @@ impl Service<Request<Body>> for Grpc {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.split_once('/'));
         let is_read = descriptor::is_read(request.uri().path());
-        let is_apply = path.is_some_and(|(_, method)| method == "Apply");
+        let has_changes =
+            path.is_some_and(|(_, method)| matches!(method, "Apply" | "TestPolicies" | "ReplayAccessLog"));
         match path.map(|(service, _)| service) {
             Some("octelium.api.main.user.v1.MainService") if is_read => {
                 self.after_catch_up(self.user.clone().call(request))
@@ -129,7 +130,7 @@ impl Service<Request<Body>> for Grpc {
             Some("octelium.api.main.auth.v1.MainService") => self.auth.call(request),
             Some("octelium.control.v1.LoginService") => self.login.call(request),
             Some("octelium.api.main.user.v1.MainService") => self.user.call(request),
-            Some("octelium.control.v1.ControlService") if is_apply => self.changes.call(request),
+            Some("octelium.control.v1.ControlService") if has_changes => self.changes.call(request),
             Some("octelium.control.v1.ControlService") => self.control.call(request),
             Some(tool) if tool.starts_with("grpc.") => {
                 if request.extensions().get::<Caller>().is_none() {

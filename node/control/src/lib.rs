@@ -22,6 +22,7 @@ pub mod expiry;
 pub mod gossip_keys;
 mod grpc;
 pub mod history;
+mod impact;
 pub mod lint;
 mod list;
 mod lock;
@@ -34,6 +35,7 @@ pub mod oauth2;
 pub mod owned;
 mod paging;
 mod plan;
+pub mod policy_test;
 mod random;
 mod rate_limits;
 mod rejection;
@@ -46,6 +48,7 @@ mod store;
 pub mod sweep;
 mod tools;
 mod traffic;
+mod trial;
 mod upgrade;
 mod upstreams;
 mod usage;
@@ -122,6 +125,7 @@ pub(crate) struct Inner {
     throttle: Throttle,
     backups: Arc<Semaphore>,
     listings: Semaphore,
+    trials: Arc<Semaphore>,
     pages: Arc<paging::Pages>,
     recent: Arc<OnceLock<Box<dyn access_log::Source>>>,
     /// Answers the questions that workers ask of all nodes.
@@ -202,6 +206,7 @@ impl Control {
                 throttle: Throttle::default(),
                 backups: Arc::new(Semaphore::new(1)),
                 listings: Semaphore::new(2),
+                trials: Arc::new(Semaphore::new(1)),
                 pages: Arc::default(),
                 recent,
                 for_workers,

@@ -115,17 +115,17 @@ fn state_after(before: &State, change: &Proposal, actor: &Actor, session: &str, 
     let touched: Vec<_> = touched.collect();
     state::apply(&mut after, before.index() + 1, &Command::new(now.unix_nanos(), writes));
     // Policies and Groups change often, and most don't concern the author.
-    let own = attached(&after, &actor.user_uid, session);
+    let own = attached(&after, API_SERVICE, &actor.user_uid, session);
     (is_certain || touched.iter().any(|id| own.contains(id))).then_some(after)
 }
 
-/// The Groups of the User, and the Policies that decide about its calls of the API.
-fn attached(state: &State, user: &str, session: &str) -> HashSet<(Kind, String)> {
+/// The resources that decide about a Session's requests to a Service, with their Policies.
+pub(crate) fn attached(state: &State, service: &str, user: &str, session: &str) -> HashSet<(Kind, String)> {
     let mut found = HashSet::new();
     let mut owners = vec![
         state.by_name(Kind::ClusterConfig, name::CLUSTER_CONFIG),
-        state.by_name(Kind::Namespace, API_NAMESPACE),
-        state.by_name(Kind::Service, API_SERVICE),
+        state.by_name(Kind::Namespace, name::split_service(service).1),
+        state.by_name(Kind::Service, service),
         state.get(Kind::User, user),
         state.get(Kind::Session, session),
     ];
@@ -139,6 +139,7 @@ fn attached(state: &State, user: &str, session: &str) -> HashSet<(Kind, String)>
         }
     }
     for owner in owners.into_iter().flatten() {
+        found.insert((owner.object.kind(), owner.object.name().to_owned()));
         for policy in owner.object.attached_policies() {
             let mut next = Some(policy.as_str());
             while let Some(policy) = next {
@@ -199,7 +200,7 @@ impl ApiAccess {
     }
 }
 
-fn of_rule(rule: &RuleId) -> String {
+pub(crate) fn of_rule(rule: &RuleId) -> String {
     let name = match rule.name.as_str() {
         "" => format!("a rule without a name (priority {})", rule.priority),
         name => format!("the rule `{name}`"),

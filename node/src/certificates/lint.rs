@@ -28,10 +28,23 @@ fn open_applied(Applied { object, secret }: &Applied<'_>) -> Option<Result<Certi
     Some(open(object.name(), as_certificate(object)?, (*secret)?))
 }
 
-impl Linter for CertificateLinter {
+/// Only rejects Secrets that hold no certificate, which needs no running node.
+pub struct WellFormed;
+
+impl Linter for WellFormed {
     fn violation(&self, resource: &Applied<'_>) -> Option<String> {
         let error = open_applied(resource)?.err()?;
         Some(format!("a Secret whose name starts with `{PREFIX}` is a certificate for callers, but {error:#}"))
+    }
+
+    fn warnings(&self, _: &[Option<Applied<'_>>]) -> Vec<Vec<String>> {
+        Vec::new()
+    }
+}
+
+impl Linter for CertificateLinter {
+    fn violation(&self, resource: &Applied<'_>) -> Option<String> {
+        WellFormed.violation(resource)
     }
 
     fn warnings(&self, resources: &[Option<Applied<'_>>]) -> Vec<Vec<String>> {

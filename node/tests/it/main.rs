@@ -56,6 +56,7 @@ mod people;
 mod plugin_order;
 mod plugins;
 mod policy;
+mod policy_test;
 mod ports;
 mod process;
 mod promises;

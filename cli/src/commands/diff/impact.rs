@@ -34,7 +34,7 @@ pub fn text(replay: &ReplayAccessLogResponse, coloured: bool) -> String {
         for impact in impacts() {
             let why = match impact.unknown.join(", ") {
                 unknown if unknown.is_empty() => unknown,
-                unknown => format!(": the records don't tell {unknown}"),
+                unknown => format!(": it depends on what records don't keep ({unknown})"),
             };
             text += &paint(&plain(&format!("{sign} {} {outcome}{why}", subject(impact))), colour, coloured);
             text += "\n";
@@ -44,7 +44,12 @@ pub fn text(replay: &ReplayAccessLogResponse, coloured: bool) -> String {
                     format!("such as {} (decision {})", example.request, example.decision_id),
                     example.summary.clone(),
                 ];
-                text.extend(lines.iter().map(|line| format!("    {}\n", plain(&line.replace('\n', " ")))));
+                text.extend(
+                    lines
+                        .iter()
+                        .filter(|line| !line.is_empty())
+                        .map(|line| format!("    {}\n", plain(&line.replace('\n', " ")))),
+                );
             }
         }
         sums.push(format!("{} {outcome}", impacts().map(|impact| impact.requests).sum::<u64>()));

@@ -1,8 +1,12 @@
+//! The file of a PolicyTest, and the reports of its results.
+
 use std::fs;
 
-use octelium_api::control::PolicyTestResult;
-
-use super::*;
+use octelium_api::{
+    control::{PolicyTest, PolicyTestResult},
+    manifest::{self, Document, Limits},
+};
+use octelium_files::{DotFiles, Manifests, Report, check, junit, read};
 
 const TEST: &str = "\
 kind: PolicyTest
@@ -108,21 +112,5 @@ fn reports_name_the_request_and_its_line() {
         r#"<failure message="&#34;no&#34;\u{1b}">"#,
     ] {
         assert!(xml.contains(part), "{xml}");
-    }
-}
-
-#[test]
-fn a_field_names_the_change_and_the_path_in_it() {
-    for (field, expected) in [
-        ("changes[3].spec.config.upstream.url", Some((3, "spec.config.upstream.url"))),
-        ("changes[12]", Some((12, ""))),
-        ("changes[0].spec.rules[1].effect", Some((0, "spec.rules[1].effect"))),
-        ("changes[x].spec", None),
-        ("changes[-1].spec", None),
-        ("changes[1]spec", None),
-        ("spec.port", None),
-        ("", None),
-    ] {
-        assert_eq!(change_of(field), expected, "{field}");
     }
 }
