@@ -30,6 +30,7 @@ mod ext_proc;
 mod gossip;
 mod grpc;
 mod headers;
+mod history;
 mod hostnames;
 mod http2;
 mod identity;

@@ -92,6 +92,8 @@ async fn a_new_cluster_becomes_what_the_old_one_was() {
     assert!(done.index > 0);
 
     let (before, after) = (old.replica.state(), new.replica.state());
+    let history: Vec<_> = before.key_names("history/").collect();
+    assert!(!history.is_empty() && history.iter().all(|name| after.key(name).is_none()), "each cluster has its own");
     for (kind, name) in [(Kind::Service, "api.default"), (Kind::User, "carol"), (Kind::Policy, "inner.outer")] {
         let (before, after) = (before.by_name(kind, name).unwrap(), after.by_name(kind, name).unwrap());
         assert_eq!(before.object.uid(), after.object.uid(), "{kind}");

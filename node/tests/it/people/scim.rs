@@ -14,10 +14,14 @@ use super::{
     accounts::{only_for_staff, outcome, with},
     support::{Office, PORTAL, WIKI, person, sessions_of},
 };
-use crate::support::{
-    cluster::{Cluster, DOMAIN},
-    shell::shell,
-    tool,
+use crate::{
+    history,
+    support::{
+        api::deletion,
+        cluster::{Cluster, DOMAIN},
+        shell::shell,
+        tool,
+    },
 };
 
 fn members(verb: &str, ids: &[&str]) -> Value {
@@ -41,6 +45,22 @@ async fn scim2_tester_finds_no_fault() {
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     print!("{text}");
     assert!(output.status.success(), "{text}");
+}
+
+#[tokio::test]
+async fn the_history_names_the_directory_and_does_not_undo_its_word() {
+    let (office, mut scim) = provisioned(json!({})).await;
+    let api = &office.cluster.api;
+    let id = scim.create("Users", &account("ann")).await;
+    scim.create("Groups", &json!({ "displayName": "Sales", "members": [{ "value": id }] })).await;
+    scim.set_active(&id, false).await;
+    let changes =
+        ["created", "updated (joined Sales)", "deactivated"].map(|it| format!("SCIM of company: User ann {it}"));
+    let story = history::story(api).await;
+    assert!(story.ends_with(&changes), "{story:#?}");
+    api.core().delete_user(deletion("ann")).await.unwrap();
+    let refused = history::roll_back(api, &history::newest(api).await).await.unwrap_err();
+    assert!(refused.message().contains("only its IdentityProvider can bring it back"), "{refused:?}");
 }
 
 /// Cases 16 and 32.

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{Browser, Office, PORTAL, Page, WIKI, between, configure, person, portal, sessions_of, since_an_hour, web};
 use crate::{
+    history::story,
     people::support::{application, company, manifests, provider::Provider},
     support::{
         http::get,
@@ -73,6 +74,12 @@ async fn a_personal_key_reaches_only_its_services_until_it_is_deleted() {
     assert_eq!(status("wiki").await, 401);
     office.provider.script().person = person("alice");
     assert!(alice.click(&list, "confirm that").await.text().contains("Make the key"));
+
+    let mut own = story(api).await;
+    own.retain(|line| line.starts_with("alice (self-service): "));
+    let changes =
+        ["User alice created".to_owned(), format!("Credential {name} created"), format!("Credential {name} deleted")];
+    assert_eq!(own, changes.map(|change| format!("alice (self-service): {change}")), "log-ins are no changes");
 }
 
 #[tokio::test]
