@@ -100,21 +100,21 @@ async fn counters(api: &Api) -> Vec<RateLimit> {
 }
 
 /// `octeliumctl`, logged in to the first node as root.
-struct Ctl<'a> {
+pub struct Ctl<'a> {
     gateway: &'a Gateway,
     program: PathBuf,
 }
 
 impl<'a> Ctl<'a> {
     /// `None` where the program isn't built.
-    async fn new(gateway: &'a Gateway) -> Option<Self> {
+    pub async fn new(gateway: &'a Gateway) -> Option<Self> {
         let this = Self { gateway, program: client_program("octeliumctl")? };
         this.run_with("login --auth-token -", &gateway.nodes[0].read("data/root.token")).await;
         Some(this)
     }
 
     /// The output of a command that must succeed.
-    async fn run(&self, line: &str) -> String {
+    pub async fn run(&self, line: &str) -> String {
         self.run_with(line, "").await
     }
 

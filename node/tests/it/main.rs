@@ -74,6 +74,7 @@ mod rolling;
 mod routing;
 mod secretless;
 mod services;
+mod shadow;
 mod sigv4;
 mod status;
 mod streams;
