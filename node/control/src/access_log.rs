@@ -1,5 +1,6 @@
 //! Reads the recent access records of all nodes, for `octeliumctl logs` and `top`.
 
+mod newest;
 mod record;
 mod ring;
 mod summary;
@@ -64,6 +65,9 @@ pub(crate) fn answer(source: Option<&dyn Source>, question: &[u8], now: SystemTi
 }
 
 fn page(ring: &Ring, request: ReadAccessLogRequest, now: SystemTime) -> AccessLogPage {
+    if request.newest > 0 {
+        return newest::page(ring, request, now);
+    }
     let selection = Selection::new(request.filter.unwrap_or_default(), now);
     let position = request.positions.get(&ring.id).copied();
     // An ID is found without parsing, so one page covers the whole ring.
@@ -91,6 +95,15 @@ fn page(ring: &Ring, request: ReadAccessLogRequest, now: SystemTime) -> AccessLo
 /// One page of each node.
 pub(crate) async fn read(inner: &Inner, request: ReadAccessLogRequest) -> Result<ReadAccessLogResponse, Rejection> {
     request.filter.iter().try_for_each(check)?;
+    if request.newest > newest::RECORDS_MAX || request.text.len() > NAME_BYTES_MAX {
+        return Err(Rejection::at(
+            "newest",
+            format!("at most {}, with {NAME_BYTES_MAX} bytes of `text`", newest::RECORDS_MAX),
+        ));
+    }
+    if request.newest == 0 && (!request.text.is_empty() || request.before.is_some()) {
+        return Err(Rejection::at("newest", "is needed with `text` and `before`"));
+    }
     if request.positions.len() > POSITIONS_MAX {
         return Err(Rejection::at("positions", format!("at most {POSITIONS_MAX}")));
     }
