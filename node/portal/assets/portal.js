@@ -89,9 +89,9 @@ for (const form of marked("form", "data-invitation")) {
   const open = () => {
     if (!location.hash) return;
     field(form, "token").value = location.hash.slice(1);
-    form.hidden = true;
     history.replaceState(null, "", location.pathname);
-    form.submit();
+    form.hidden = !("asks" in form.dataset);
+    if (form.hidden) form.submit();
   };
   addEventListener("hashchange", open);
   open();

@@ -1,4 +1,4 @@
-//! The style sheet, the script and the icon, compiled in.
+//! The style sheets, the scripts and the icon, compiled in.
 
 use std::sync::LazyLock;
 
@@ -7,9 +7,17 @@ use http::{HeaderValue, header};
 
 use crate::Response;
 
-const ASSETS: [(&str, &str, &str); 3] = [
+const ASSETS: [(&str, &str, &str); 6] = [
     ("/assets/portal.css", "text/css; charset=utf-8", include_str!("../assets/portal.css")),
     ("/assets/portal.js", "text/javascript; charset=utf-8", include_str!("../assets/portal.js")),
+    (
+        "/assets/console.css",
+        "text/css; charset=utf-8",
+        concat!(include_str!("../assets/console.css"), include_str!("../assets/charts.css")),
+    ),
+    ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
+    // By this name, its requests stay out of the traffic that the console shows.
+    ("/assets/console.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
     ("/assets/icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
 

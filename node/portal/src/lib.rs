@@ -1,10 +1,12 @@
-//! The pages at the cluster's domain: log-in, second factors, approvals, and a person's own Services, Sessions and keys.
+//! The pages at the cluster's domain: log-in, second factors, approvals, and a person's own Services, Sessions and keys. The
+//! [`console`] is there too.
 //!
 //! Pages are rendered here, and only passkeys need a script. All decisions are those of [`Logins`].
 
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
 mod assets;
+pub mod console;
 mod flow;
 mod page;
 mod pages;
@@ -43,6 +45,7 @@ pub struct Request {
     pub client: ClientInfo,
     /// The ID of its access record.
     pub decision: String,
+    pub api: console::api::Api,
 }
 
 /// A response, and what its access record says.
@@ -67,6 +70,9 @@ pub async fn answer(logins: Logins, request: Request) -> Answer {
 }
 
 async fn route(visit: &mut Visit) -> Outcome {
+    if console::entrance::is_path(&visit.request.path) {
+        return Ok(console::entrance::answer(visit).await);
+    }
     if let Some(provider) = visit.request.path.strip_prefix("/logout/").filter(|_| visit.request.method == Method::POST)
     {
         let provider = provider.to_owned();

@@ -23,6 +23,7 @@ pub struct Frame {
     pub tab: &'static str,
     pub has_keys: bool,
     pub has_connections: bool,
+    pub has_console: bool,
 }
 
 impl Frame {
@@ -38,6 +39,7 @@ impl Frame {
             tab: "",
             has_keys: false,
             has_connections: false,
+            has_console: false,
         }
     }
 
@@ -58,6 +60,7 @@ impl Frame {
         Self {
             tab,
             has_connections,
+            has_console: visit.has_console,
             has_keys: visit.logins.personal_key_life().is_some() || has_any(),
             ..Self::of(visit, title)
         }
@@ -94,10 +97,15 @@ pub fn protected(status: StatusCode, body: String) -> Response {
 
 /// A page. Its assets come from the portal's `origin`, also at a Service's host.
 pub fn html(status: StatusCode, origin: &str, page: &impl Template) -> Response {
+    html_allowing(status, origin, "", page)
+}
+
+/// The same with further `directives` in its policy.
+pub fn html_allowing(status: StatusCode, origin: &str, directives: &str, page: &impl Template) -> Response {
     let mut response = protected(status, page.render().expect("texts and numbers can be written to a String"));
     let policy = format!(
         "default-src 'none'; style-src {origin}/assets/; script-src {origin}/assets/; img-src {origin}/assets/ data:; \
-         form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
+         form-action 'self'; frame-ancestors 'none'; base-uri 'none'{directives}"
     );
     let policy = HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static("default-src 'none'"));
     response.headers_mut().extend([

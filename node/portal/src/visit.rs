@@ -10,7 +10,12 @@ use octelium_tokens::browser::{LOGIN_COOKIE, NONCE_COOKIE, browser_id, derive, f
 use subtle::ConstantTimeEq;
 use url::form_urlencoded;
 
-use crate::{Answer, Outcome, Request, Response, flow::Flow, page};
+use crate::{
+    Answer, Outcome, Request, Response,
+    console::entrance::{is_open_to, is_update},
+    flow::Flow,
+    page,
+};
 
 /// The login cookie's value after a log-out. It keeps the log-in page from going on by itself.
 const LOGGED_OUT: &str = "out";
@@ -25,6 +30,8 @@ pub struct Visit {
     pub refusal: Option<Refusal>,
     /// The token of its forms.
     pub csrf: String,
+    /// Whether the tabs link to the console.
+    pub has_console: bool,
     /// Whether the browser has sent no nonce cookie.
     is_new: bool,
     cookies: Vec<String>,
@@ -46,6 +53,7 @@ impl Visit {
             step: "portal",
             provider: String::new(),
             refusal: None,
+            has_console: false,
             logins,
             request,
             is_new,
@@ -74,7 +82,13 @@ impl Visit {
             }
         }
         if let Some(cookie) = cookie(&self.request, LOGIN_COOKIE) {
-            self.browser.session = self.logins.session(cookie).await?;
+            self.browser.session = match is_update(&self.request.method, &self.request.headers) {
+                true => self.logins.idle_session(cookie).await?,
+                false => self.logins.session(cookie).await?,
+            };
+        }
+        if let Some(session) = self.browser.session.as_ref().filter(|_| self.step == "portal") {
+            self.has_console = is_open_to(&self.request.api, session).await;
         }
         Ok(())
     }
@@ -90,6 +104,15 @@ impl Visit {
 
     pub fn fields(&self, name: &str) -> impl Iterator<Item = String> {
         values(&self.request.body, name)
+    }
+
+    pub fn cookie(&self, name: &str) -> Option<&[u8]> {
+        cookie(&self.request, name)
+    }
+
+    /// Takes a value of `Set-Cookie`.
+    pub fn set_cookie(&mut self, cookie: String) {
+        self.cookies.push(cookie);
     }
 
     pub fn has_logged_out(&self) -> bool {

@@ -364,7 +364,11 @@ pub fn is_valid(sessions: &Sessions, session: u128, token: u128, now_unix: i64) 
     entry.is_some_and(|(entry, _)| gate::closed_beside_factors(&entry).is_none())
 }
 
-fn check(entry: Arc<SessionEntry>, token: u128, now_unix: i64) -> Result<(Arc<SessionEntry>, LiveToken), &'static str> {
+pub(crate) fn check(
+    entry: Arc<SessionEntry>,
+    token: u128,
+    now_unix: i64,
+) -> Result<(Arc<SessionEntry>, LiveToken), &'static str> {
     if let Some(end) = gate::ended(&entry, now_unix) {
         return Err(end.reason());
     }

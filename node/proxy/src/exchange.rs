@@ -195,6 +195,8 @@ pub struct Outcome {
     pub is_from_plugin: bool,
     /// Whether it is a copy that a plugin sends, or a request of the gateway's own to an MCP server. These have no records.
     pub is_background: bool,
+    /// Whether a page of the console has updated itself. Only the calls that it makes have records.
+    pub is_unrecorded: bool,
 }
 
 /// A request's target, and where its path ends.
@@ -276,13 +278,21 @@ impl Exchange {
         Ok(())
     }
 
-    /// Takes what its record needs, and leaves all that others may be waiting for.
+    /// Takes what its record needs, but nothing that others may be waiting for. What the traffic figures count stays.
     pub(crate) fn take_for_record(&mut self) -> Self {
         let upstream_session = self.request.upstream_session.take();
+        let Outcome { rejection, is_from_plugin, effects, .. } = &mut self.outcome;
+        let for_figures = Outcome {
+            rejection: rejection.clone(),
+            is_from_plugin: *is_from_plugin,
+            effects: Effects { has_cache: effects.has_cache, ..Effects::default() },
+            ..Outcome::default()
+        };
+        let effects = Effects { ended_by: effects.ended_by.take(), ..Effects::default() };
         Self {
             request: Request { upstream_session, buffered: None, ..self.request.copy() },
             caller: self.caller.take(),
-            outcome: Outcome { effects: Effects::default(), endpoint: None, ..std::mem::take(&mut self.outcome) },
+            outcome: Outcome { effects, endpoint: None, ..std::mem::replace(&mut self.outcome, for_figures) },
             epoch: self.epoch,
             guard: None,
         }

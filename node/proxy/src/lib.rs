@@ -15,6 +15,7 @@ pub mod client_address;
 mod compress;
 pub mod configure;
 mod connection;
+pub mod console_call;
 pub mod context;
 mod cors;
 pub mod counts;

@@ -152,6 +152,9 @@ impl Guarded {
 
 impl Drop for Guarded {
     fn drop(&mut self) {
+        if self.exchange.outcome.is_unrecorded {
+            return;
+        }
         if self.log.is_cut() && !self.summary.is_complete && self.exchange.outcome.rejection.is_none() {
             self.exchange.outcome.rejection =
                 Some(Rejection::new(Code::RequestTimeout, "the node stopped after drainTimeout"));

@@ -21,9 +21,13 @@ use futures_util::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use http_body::Frame;
-use octelium_actors::access::ANONYMOUS;
+use octelium_actors::{access::ANONYMOUS, sessions::SessionEntry};
 use octelium_api::descriptor;
-use octelium_control::{Caller, ClientInfo, PrivateCause, ToolsQuestion, connect::Arrival, login::Asserted};
+use octelium_control::{
+    Caller, ClientInfo, PrivateCause, ToolsQuestion,
+    connect::Arrival,
+    login::{Asserted, CallingToken},
+};
 use octelium_http::{Body, BodyError, Request, Response, Source};
 use octelium_http1::{Drain, Handler, MalformedRequest};
 use octelium_policy::OwnedRequest;
@@ -67,6 +71,8 @@ const GET_CLUSTER: &str = "/octelium.control.v1.ControlService/GetCluster";
 const PREVIEW_TOOLS: &str = "/octelium.control.v1.ControlService/PreviewTools";
 /// May need them too.
 const EXPLAIN_REQUEST: &str = "/octelium.control.v1.ControlService/ExplainRequest";
+/// How long that waits for their lists. It then goes on without, so that a server which hangs stalls no other explanation.
+const LISTS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Opens a tunnel. Its messages go on for as long as that lasts.
 const CONNECT: &str = "/octelium.api.main.user.v1.MainService/Connect";
@@ -159,6 +165,9 @@ async fn call(api: &Api, request: Request) -> Response {
     if let Some(caller) = exchange.caller.as_ref().filter(|_| path == CONNECT) {
         request.extensions_mut().insert(Arrival { local: *local, token: caller.token });
     }
+    if let Some(caller) = &exchange.caller {
+        request.extensions_mut().insert(CallingToken { session: caller.session.uid, id: caller.token.id });
+    }
     let mut previewing = Fuse::terminated();
     if path == PREVIEW_TOOLS {
         let (sender, questions) = mpsc::channel(1);
@@ -248,8 +257,10 @@ async fn preview_tools(proxy: Rc<Proxy>, cause: exchange::Request, mut questions
 }
 
 async fn rehearse(proxy: Rc<Proxy>, mut questions: mpsc::Receiver<octelium_control::why::WorkerQuestion>) {
-    if let Some((question, reply)) = questions.recv().await {
-        reply.send(octelium_proxy::rehearsal::on_worker(&proxy, &question).await).ok(); // the call may have ended
+    if let Some((question, reply)) = questions.recv().await
+        && let Ok(seen) = timeout(LISTS_WITHIN, octelium_proxy::rehearsal::on_worker(&proxy, &question)).await
+    {
+        reply.send(seen).ok(); // the call may have ended
     }
 }
 
@@ -389,13 +400,16 @@ fn admit(proxy: &Proxy, exchange: &mut Exchange, path: &str, now: Now) -> Result
         };
         return Err(refused(code, message, rejection));
     }
-    let session = exchange.session().map(|session| Caller {
+    Ok(exchange.session().map(|session| caller_of(session)))
+}
+
+pub(super) fn caller_of(session: &SessionEntry) -> Caller {
+    Caller {
         session_uid: session.reference.uid.clone(),
         session_ref: (*session.reference).clone(),
         user_uid: session.user.reference.uid.clone(),
         user_name: session.user.reference.name.clone(),
-    });
-    Ok(session)
+    }
 }
 
 /// Refuses a call with a gRPC response that has headers alone.

@@ -216,7 +216,9 @@ impl BuiltInEndpoints for ControlEndpoints {
     fn serves(&self, exchange: &Exchange, routes: &Routes) -> bool {
         is_api_host(&exchange.request.host, &routes.domain)
             || exchange.request.host == *routes.domain
-                && (routes.offers_login || Endpoint::at(exchange.request.path(), routes).is_some())
+                && (routes.offers_login
+                    || Endpoint::at(exchange.request.path(), routes).is_some()
+                    || portal::serves_console(exchange.request.path(), routes))
             || front::serves(&self.control, &exchange.request)
     }
 

@@ -1,10 +1,13 @@
 //! Hands the domain's pages to the portal, on the control runtime.
 
 use http::Method;
-use octelium_actors::access::ANONYMOUS;
+use octelium_actors::{access::ANONYMOUS, router::Routes};
 use octelium_control::{Control, login::Reason, user_tokens::CALLBACK_PREFIX};
 use octelium_http::{Body, Response};
-use octelium_portal as portal;
+use octelium_portal::{
+    self as portal,
+    console::{api::Api, entrance},
+};
 use octelium_proxy::{
     Proxy,
     browser::LoginStep,
@@ -14,8 +17,16 @@ use octelium_proxy::{
 };
 use tracing::{Instrument, info_span};
 
-use super::control::{ControlEndpoints, client_of, read_form};
+use super::{
+    console::Calls,
+    control::{ControlEndpoints, client_of, read_form},
+};
 use crate::telemetry::own;
+
+/// Whether it is a path of the console, which is there without a log-in too, unless a Service has the domain.
+pub fn serves_console(path: &str, routes: &Routes) -> bool {
+    (entrance::is_path(path) || portal::asset(path).is_some()) && routes.route(&routes.domain).is_none()
+}
 
 pub async fn answer(
     endpoints: &ControlEndpoints,
@@ -23,11 +34,17 @@ pub async fn answer(
     exchange: &mut Exchange,
 ) -> Result<Response, Rejection> {
     exchange.outcome.decision = Some(ANONYMOUS);
+    let is_console = entrance::is_path(exchange.request.path());
+    if is_console || exchange.request.path().starts_with("/assets/console.") {
+        // Like other calls of the control API, it then stays out of the traffic that it shows.
+        exchange.request.route = proxy.routes().api.clone();
+    }
     if let Some(asset) = portal::asset(exchange.request.path()) {
         return Ok(asset.map(Body::full).into());
     }
     proxy.view_age.check()?;
     let is_post = exchange.request.method == Method::POST;
+    let (api, calls) = Api::channel();
     let request = portal::Request {
         body: if is_post { read_form(exchange).await? } else { Default::default() },
         method: exchange.request.method.clone(),
@@ -37,12 +54,17 @@ pub async fn answer(
         is_https: exchange.request.peer.is_https,
         client: client_of(exchange),
         decision: exchange.request.id.to_string(),
+        api,
     };
+    let is_update = is_console && entrance::is_update(&request.method, &request.headers);
     let span = own::within(&exchange.request.trace, info_span!(parent: None, "portal"));
     let is_change = is_post || request.path == "/callback" || request.path.starts_with(CALLBACK_PREFIX);
-    let answer = endpoints.run(is_change, portal::answer(endpoints.control().logins(), request).instrument(span)).await;
+    let answering = endpoints.run(is_change, portal::answer(endpoints.control().logins(), request).instrument(span));
+    let console = Calls { endpoints, proxy, page: &exchange.request, is_update };
+    let (answer, ()) = tokio::join!(answering, Box::pin(console.serve(calls)));
     let portal::Answer { response, cookies, step, provider, session, refusal } =
         answer.map_err(|error| Rejection::new(Code::ControlUnavailable, error.to_string()))?;
+    exchange.outcome.is_unrecorded = is_update && response.status().is_success() && session.is_some();
     exchange.caller = session.and_then(|session| Some(Caller { token: *session.tokens.first()?, session }));
     let reason = refusal.as_ref().map_or("", |refusal| refusal.reason.text());
     exchange.outcome.login = Some(Box::new(LoginStep { step, provider, reason, cookies, page: None }));

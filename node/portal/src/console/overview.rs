@@ -81,9 +81,8 @@ struct CauseRow {
 }
 
 pub async fn show(console: &Console) -> Outcome {
-    let range = console.parameter("range");
-    let since_seconds = RANGES.iter().find(|(value, ..)| *value == range).map_or(0, |(.., seconds)| *seconds);
-    let (traffic, mut attention) = tokio::join!(read_traffic(console, since_seconds), Attention::gather(console));
+    let (traffic, mut attention) =
+        tokio::join!(read_traffic(console, range_seconds(console)), Attention::gather(console));
     attention.add_exports(traffic.as_ref());
     let services = traffic.iter().flat_map(|traffic| &traffic.services).filter(|of| !of.service.is_empty());
     let causes = traffic.as_ref().map_or(&[][..], |traffic| &traffic.causes);
@@ -95,6 +94,17 @@ pub async fn show(console: &Console) -> Outcome {
         causes: causes.iter().take(ROWS_MAX).map(|cause| CauseRow::of(cause, most)).collect(),
     };
     Ok(console.page("Overview", &overview))
+}
+
+fn range_seconds(console: &Console) -> u32 {
+    let range = console.parameter("range");
+    RANGES.iter().find(|(value, ..)| *value == range).map_or(0, |(.., seconds)| *seconds)
+}
+
+/// The figures and charts of one Service. They are empty if the User may not see them.
+pub async fn of_service(console: &Console, name: &str) -> Html {
+    let request = GetTrafficRequest { since_seconds: range_seconds(console), services: vec![name.to_owned()] };
+    console.read(GET_TRAFFIC, request).await.map(|traffic| Html::of(&Charts::of(console, &traffic))).unwrap_or_default()
 }
 
 /// Reads figures, and warns of the nodes that they lack.
@@ -119,14 +129,14 @@ impl Charts {
             is_current: seconds == span,
         };
         let stat = |name, color, pick: fn(&Figures) -> u64, value, note| {
-            let values: Vec<_> = traffic.steps.iter().map(pick).collect();
+            // A step without requests has no latency, which isn't a low one.
+            let values: Vec<_> = traffic.steps.iter().map(pick).filter(|value| *value > 0 || color != "p50").collect();
             Stat { name, color, value, note, curve: chart::sparkline(&values, &format!("{name} over time")) }
         };
         let part = |count| format!("{} of requests", chart::percent(count, total.requests));
         let passed = f64::from(span - traffic.step_seconds) + f64::from(traffic.last_step_milliseconds) / 1000.0;
         let rate = rate(total.requests as f64 / passed.min(traffic.counted_seconds as f64).max(1.0));
-        let tail =
-            format!("p95 {} · p99 {}", chart::micros(total.p95_microseconds), chart::micros(total.p99_microseconds));
+        let tail = format!("99% within {}", chart::micros(total.p99_microseconds));
         Self {
             lead: lead(traffic, span.into()),
             ranges: RANGES.map(choice).into(),

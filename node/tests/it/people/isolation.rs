@@ -206,7 +206,7 @@ async fn a_cluster_without_a_log_in_answers_browsers_as_it_does_programs() {
         assert_eq!(page.short(), (401, "UNAUTHENTICATED"));
         assert_eq!(page.header("www-authenticate"), Some(r#"Bearer realm="octelium""#));
         assert_eq!([page.header("x-octelium-login"), page.header("set-cookie")], [None, None]);
-        for path in ["/", "/login", "/callback", "/assets/portal.css", "/oauth2/device", "/.well-known/jwks.json"] {
+        for path in ["/", "/login", "/callback", "/oauth2/device", "/.well-known/jwks.json"] {
             assert_eq!(browser.step(&format!("{PORTAL}{path}")).await.short(), (404, "HOST_UNKNOWN"), "{path}");
         }
         browser.set_cookie(WIKI, "octelium_auth", &token);

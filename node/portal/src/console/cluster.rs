@@ -1,0 +1,149 @@
+//! Nodes, certificates and tunnels.
+
+use askama::Template;
+use octelium_api::{
+    control::{Certificate, GetClusterRequest, ListCertificatesRequest, Node, certificate, node::Role},
+    core::{ListSessionOptions, Session, SessionList},
+};
+
+use super::{
+    Console, Outcome, api,
+    lists::{self, Pager, ROWS},
+    text::{State, cut, state},
+};
+use crate::words;
+
+#[derive(Template)]
+#[template(path = "console/cluster.html")]
+struct Cluster {
+    nodes: Option<Vec<NodeRow>>,
+    certificates: Option<Vec<CertificateRow>>,
+    certificate_count: usize,
+    tunnels: Option<(Vec<Tunnel>, Pager)>,
+}
+
+struct NodeRow {
+    id: String,
+    address: String,
+    role: &'static str,
+    state: State,
+    reason: String,
+    version: String,
+    lag: String,
+    load: String,
+    up: String,
+}
+
+struct CertificateRow {
+    name: String,
+    source: String,
+    state: State,
+    error: String,
+    issuer: String,
+    expires: String,
+}
+
+struct Tunnel {
+    session: String,
+    user: String,
+    node: String,
+    serves: String,
+    since: String,
+}
+
+pub async fn show(console: &Console) -> Outcome {
+    let (cluster, certificates, tunnels) = tokio::join!(
+        console.read(api::GET_CLUSTER, GetClusterRequest::default()),
+        console.read(api::LIST_CERTIFICATES, ListCertificatesRequest::default()),
+        connected(console),
+    );
+    if let Some(cluster) = cluster.as_ref().filter(|cluster| !cluster.warning.is_empty()) {
+        console.note("bad", &cluster.warning);
+    }
+    let now = console.now_unix();
+    let page = Cluster {
+        nodes: cluster.map(|cluster| cluster.nodes.into_iter().map(NodeRow::of).collect()),
+        certificate_count: certificates.as_ref().map_or(0, |list| list.certificates.len()),
+        certificates: certificates.map(|list| {
+            let mut all = list.certificates;
+            all.sort_by_key(|one| (one.state() == certificate::State::Valid, one.expires_at.map(|at| at.seconds)));
+            all.iter().take(ROWS as usize).map(|one| CertificateRow::of(one, now)).collect()
+        }),
+        tunnels: tunnels.map(|list| {
+            let rows = list.items.into_iter().map(|session| Tunnel::of(session, now));
+            (rows.collect(), Pager::of(console, list.list_response_meta))
+        }),
+    };
+    Ok(console.page("Cluster", &page))
+}
+
+async fn connected(console: &Console) -> Option<SessionList> {
+    if !console.may(api::LIST_SESSION).await {
+        return None;
+    }
+    let request = |common, search| ListSessionOptions { common, search, is_connected: true, ..Default::default() };
+    let list = lists::read(console, api::LIST_SESSION, lists::BY_NAME, request).await;
+    list.map_err(|failure| console.warn(failure.message)).ok()
+}
+
+impl NodeRow {
+    fn of(node: Node) -> Self {
+        let own = |text: String| if node.is_reachable { text } else { "–".to_owned() };
+        Self {
+            role: match node.role() {
+                Role::Leader => "Leader",
+                Role::Learner => "Learner",
+                _ => "Voter",
+            },
+            state: match () {
+                () if !node.is_reachable => state("bad", "Unreachable"),
+                () if node.is_drained => state("warn", "Drained"),
+                // Gossip says nothing of the node that answers.
+                () if node.is_heard == Some(true) && !node.is_ready => state("warn", "Not ready"),
+                () => state("good", "Ready"),
+            },
+            reason: cut(&node.unreachable_reason, 200),
+            version: own(cut(&node.version, 40)),
+            lag: words::number(node.lag),
+            load: if node.is_heard == Some(true) { words::number(node.load) } else { "–".to_owned() },
+            up: own(words::span(node.up_seconds)),
+            id: node.id,
+            address: node.address,
+        }
+    }
+}
+
+impl CertificateRow {
+    fn of(certificate: &Certificate, now: i64) -> Self {
+        let expires = certificate.expires_at.map(|at| words::when(Some(at.seconds), now));
+        Self {
+            name: certificate.name.clone(),
+            source: cut(&certificate.source, 100),
+            state: match certificate.state() {
+                certificate::State::Valid => state("good", "Valid"),
+                certificate::State::Pending => state("warn", "Pending"),
+                certificate::State::Failing => state("bad", "Failing"),
+                certificate::State::Expired => state("bad", "Expired"),
+                _ => state("", "Unused"),
+            },
+            error: cut(&certificate.last_error, 300),
+            issuer: cut(&certificate.issuer, 80),
+            expires: expires.unwrap_or_else(|| "–".to_owned()),
+        }
+    }
+}
+
+impl Tunnel {
+    fn of(session: Session, now: i64) -> Self {
+        let status = session.status.unwrap_or_default();
+        let connection = status.connection.unwrap_or_default();
+        let served = connection.upstreams.iter().filter_map(|upstream| upstream.service_ref.as_ref());
+        Self {
+            session: session.metadata.unwrap_or_default().name,
+            user: status.user_ref.unwrap_or_default().name,
+            serves: cut(&served.map(|service| words::service(&service.name)).collect::<Vec<_>>().join(", "), 120),
+            since: words::when(connection.started_at.map(|at| at.seconds), now),
+            node: connection.node_id,
+        }
+    }
+}

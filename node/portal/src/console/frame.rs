@@ -1,0 +1,106 @@
+//! What surrounds each page, and the page for a call that has failed.
+
+use askama::Template;
+use http::StatusCode;
+use tonic::Code;
+
+use super::{
+    Console,
+    api::Failure,
+    chart::Html,
+    sections::Section,
+    text::{self, Prose},
+};
+use crate::{Response, assets, page};
+
+const UPDATE_SECONDS: u32 = 10;
+
+pub struct Surroundings {
+    pub domain: String,
+    pub origin: String,
+    pub csrf: String,
+    pub person: String,
+    /// Whether a link has let the browser in, which then has no portal.
+    pub is_borrowed: bool,
+    pub sections: Vec<&'static Section>,
+}
+
+impl Surroundings {
+    /// Whether the visitor may open the section at this path.
+    pub fn has(&self, path: &str) -> bool {
+        self.sections.iter().any(|section| section.path == path)
+    }
+}
+
+#[derive(PartialEq)]
+pub struct Note {
+    pub tone: &'static str,
+    pub text: Prose,
+}
+
+#[derive(Template)]
+#[template(path = "console/frame.html")]
+struct Frame<'a> {
+    around: &'a Surroundings,
+    version: &'a str,
+    path: &'a str,
+    title: &'a str,
+    /// The section, if the page is one of its details.
+    parent: Option<&'static Section>,
+    /// 0 if the page doesn't update itself.
+    update_seconds: u32,
+    notes: Vec<Note>,
+    content: Html,
+}
+
+#[derive(Template)]
+#[template(path = "console/failure.html")]
+struct Failed<'a> {
+    message: Prose,
+    decision: &'a str,
+}
+
+impl Console {
+    /// A page that updates itself.
+    pub(super) fn page(&self, title: &str, content: &impl Template) -> Response {
+        self.page_every(UPDATE_SECONDS, title, content)
+    }
+
+    /// With 0 seconds, it stays as it is.
+    pub(super) fn page_every(&self, update_seconds: u32, title: &str, content: &impl Template) -> Response {
+        let mut sections = self.surroundings.sections.iter().copied();
+        let frame = Frame {
+            around: &self.surroundings,
+            version: &assets::VERSION,
+            path: &self.path,
+            title,
+            parent: sections.find(|section| section.path == self.path && section.label != title),
+            update_seconds,
+            notes: std::mem::take(&mut *self.notes.lock()),
+            content: Html::of(content),
+        };
+        page::html_allowing(StatusCode::OK, &self.surroundings.origin, "; connect-src 'self'", &frame)
+    }
+
+    pub(super) fn failure(&self, failure: &Failure) -> Response {
+        let title = match failure.code {
+            Code::PermissionDenied | Code::Unauthenticated => "You don't have access",
+            Code::NotFound => "Not found",
+            _ => "That didn't work",
+        };
+        let content = Failed { message: text::sentence(&failure.message), decision: &failure.decision };
+        with_status(failure, self.page_every(0, title, &content))
+    }
+}
+
+pub fn with_status(failure: &Failure, mut response: Response) -> Response {
+    *response.status_mut() = match failure.code {
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    response
+}

@@ -1,0 +1,203 @@
+//! Users, Sessions and keys, with the buttons that lock and revoke them.
+
+mod rows;
+
+use askama::Template;
+use octelium_api::{
+    Kind,
+    control::SetLockRequest,
+    core::{ListCredentialOptions, ListSessionOptions, ListUserOptions},
+    meta::{DeleteOptions, ObjectReference},
+    name,
+};
+use tonic::Code;
+
+use self::rows::Row;
+use super::{
+    Console, Outcome,
+    api::{self, Failure},
+    frame,
+    lists::{self, Pager},
+    overview::Choice,
+    url,
+};
+
+struct Tab {
+    value: &'static str,
+    label: &'static str,
+    kind: Kind,
+    /// What one of them is called.
+    noun: &'static str,
+    list: &'static str,
+    columns: [&'static str; 4],
+    /// What it takes to have one.
+    hint: (&'static str, &'static str),
+    locking: &'static str,
+    /// Empty if it can't be revoked.
+    revoking: &'static str,
+}
+
+static TABS: [Tab; 3] = [
+    Tab {
+        value: "users",
+        label: "Users",
+        kind: Kind::User,
+        noun: "User",
+        list: api::LIST_USER.path,
+        columns: ["User", "Type", "Groups", "Created"],
+        hint: ("Describe one in a manifest, and apply it:", "octeliumctl apply users.yaml"),
+        locking: "All its Sessions and keys are refused and their open streams are closed, until you unlock it.",
+        revoking: "",
+    },
+    Tab {
+        value: "sessions",
+        label: "Sessions",
+        kind: Kind::Session,
+        noun: "Session",
+        list: api::LIST_SESSION.path,
+        columns: ["Session", "Program", "Last log-in or use", "Expires"],
+        hint: ("A Session begins when a person or a program logs in:", "octeliumctl login"),
+        locking: "Its requests are refused and its open streams are closed, until you unlock it.",
+        revoking: "It ends for good, and its open streams are closed. Its User can log in again.",
+    },
+    Tab {
+        value: "keys",
+        label: "Keys",
+        kind: Kind::Credential,
+        noun: "key",
+        list: api::LIST_CREDENTIAL.path,
+        columns: ["Key", "Type", "Used", "Expires"],
+        hint: ("Give a User an API key:", "octeliumctl create key NAME --user USER"),
+        locking: "It is refused, with the Sessions that it has made, until you unlock it.",
+        revoking: "It is deleted, and the Sessions that it has made end. Its token never works again.",
+    },
+];
+
+#[derive(Template)]
+#[template(path = "console/people.html")]
+struct People {
+    tab: &'static Tab,
+    tabs: Vec<Choice>,
+    search: String,
+    rows: Vec<Row>,
+    /// Begins the URL of a confirmation.
+    confirm: String,
+    may_lock: bool,
+    may_revoke: bool,
+    pager: Pager,
+}
+
+#[derive(Template)]
+#[template(path = "console/confirm.html")]
+struct Confirm<'a> {
+    csrf: &'a str,
+    action: &'a str,
+    verb: &'a str,
+    noun: &'a str,
+    name: &'a str,
+    effect: &'a str,
+    /// The list, to which the form goes too.
+    back: String,
+}
+
+/// The tabs that the visitor may see, and the chosen one.
+async fn tabs(console: &Console) -> (Vec<&'static Tab>, &'static Tab) {
+    let (mut open, wanted) = (Vec::new(), console.parameter("tab"));
+    for tab in &TABS {
+        if console.api.may(console.caller, tab.list).await {
+            open.push(tab);
+        }
+    }
+    let chosen = TABS.iter().find(|tab| tab.value == wanted).or(open.first().copied());
+    (open, chosen.unwrap_or(&TABS[0]))
+}
+
+pub async fn show(console: &Console) -> Outcome {
+    let (open, tab) = tabs(console).await;
+    let (action, name) = (console.parameter("action"), console.parameter("name"));
+    if action.is_empty() {
+        return list(console, &open, tab).await;
+    }
+    let (verb, effect) = describe(tab, &action, &name)?;
+    let back = console.link(&[("tab", tab.value), ("action", ""), ("name", "")]);
+    let page =
+        Confirm { csrf: &console.surroundings.csrf, action: &action, verb, noun: tab.noun, name: &name, effect, back };
+    Ok(console.page_every(0, &format!("{verb} a {}", tab.noun), &page))
+}
+
+/// The verb of an action, and what it does.
+fn describe(tab: &Tab, action: &str, name: &str) -> Result<(&'static str, &'static str), Failure> {
+    match action {
+        _ if name::violation(tab.kind, name).is_some() => Err(Failure::new(Code::InvalidArgument, "that isn't a name")),
+        "lock" => Ok(("Lock", tab.locking)),
+        "unlock" => Ok(("Unlock", "Its requests are accepted again, as far as Policies allow them.")),
+        "revoke" if !tab.revoking.is_empty() => Ok(("Revoke", tab.revoking)),
+        _ => Err(Failure::new(Code::InvalidArgument, "there is no such action")),
+    }
+}
+
+/// Does what was confirmed, and shows the list.
+pub async fn act(console: &Console, action: &str, name: &str) -> Outcome {
+    let (open, tab) = tabs(console).await;
+    describe(tab, action, name)?;
+    let done = if action == "revoke" {
+        let method = if tab.kind == Kind::Session { api::DELETE_SESSION } else { api::DELETE_CREDENTIAL };
+        console.call(method, DeleteOptions { name: name.to_owned(), ..Default::default() }).await.map(drop)
+    } else {
+        let r#ref = Some(ObjectReference { name: name.to_owned(), ..Default::default() });
+        let request = SetLockRequest { kind: tab.kind.name().to_owned(), r#ref, is_locked: action == "lock" };
+        console.call(api::SET_LOCK, request).await.map(drop)
+    };
+    match done {
+        Ok(()) => {
+            console.note("good", &format!("the {} `{name}` is {}ed", tab.noun, action.trim_end_matches('e')));
+            list(console, &open, tab).await
+        }
+        Err(failure) if failure.decision.is_empty() => {
+            console.note("bad", &failure.message);
+            Ok(frame::with_status(&failure, list(console, &open, tab).await?))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+async fn list(console: &Console, open: &[&'static Tab], tab: &'static Tab) -> Outcome {
+    let now = console.now_unix();
+    let (rows, meta, may_revoke): (Vec<_>, _, _) = match tab.kind {
+        Kind::User => {
+            let request = |common, search| ListUserOptions { common, search };
+            let list = lists::read(console, api::LIST_USER, lists::BY_NAME, request).await?;
+            (list.items.into_iter().map(|user| Row::user(user, now)).collect(), list.list_response_meta, false)
+        }
+        Kind::Session => {
+            let request = |common, search| ListSessionOptions { common, search, ..Default::default() };
+            let may_revoke = console.may(api::DELETE_SESSION).await;
+            let list = lists::read(console, api::LIST_SESSION, lists::NEWEST_FIRST, request).await?;
+            let rows = list.items.into_iter().map(|session| Row::session(session, console.caller.session, now));
+            (rows.collect(), list.list_response_meta, may_revoke)
+        }
+        _ => {
+            let request = |common, search| ListCredentialOptions { common, search, ..Default::default() };
+            let may_revoke = console.may(api::DELETE_CREDENTIAL).await;
+            let list = lists::read(console, api::LIST_CREDENTIAL, lists::BY_NAME, request).await?;
+            (list.items.into_iter().map(|key| Row::key(key, now)).collect(), list.list_response_meta, may_revoke)
+        }
+    };
+    let (search, may_lock) = (console.parameter("q"), console.may(api::SET_LOCK).await);
+    let choice = |one: &&'static Tab| Choice {
+        name: one.label,
+        link: url("/console/people", &[("tab", one.value), ("q", &search)]),
+        is_current: one.value == tab.value,
+    };
+    let page = People {
+        tab,
+        tabs: open.iter().map(choice).collect(),
+        rows,
+        confirm: url("/console/people", &[("tab", tab.value), ("q", &search), ("page", &console.parameter("page"))]),
+        may_lock,
+        may_revoke,
+        pager: Pager::of(console, meta),
+        search,
+    };
+    Ok(console.page("People and keys", &page))
+}

@@ -1,0 +1,220 @@
+//! The list of Services, and the page of one.
+
+mod rules;
+
+use askama::Template;
+use octelium_api::{
+    Object, config,
+    control::{GetTrafficRequest, ListServiceHealthRequest, ServiceFigures, ServiceHealth, service_health},
+    core::{
+        ListServiceOptions, Service,
+        service::{Spec, spec::Mode},
+    },
+    meta::GetOptions,
+    name, portable,
+};
+
+use self::rules::Rules;
+use super::{
+    Console, Outcome, api,
+    chart::{self, Html},
+    lists::{self, Pager},
+    overview,
+    text::{self, Prose, State, state},
+    url,
+};
+use crate::words;
+
+const MANIFEST_BYTES_MAX: usize = 48 << 10;
+const UPSTREAMS_MAX: usize = 20;
+
+#[derive(Template)]
+#[template(path = "console/services.html")]
+struct Services {
+    search: String,
+    rows: Vec<Row>,
+    /// Whether nobody has published a Service yet.
+    is_new: bool,
+    has_health: bool,
+    /// The time that the figures cover; empty without them.
+    span: String,
+    pager: Pager,
+}
+
+struct Row {
+    about: About,
+    link: String,
+    health: State,
+    curve: Html,
+    requests: String,
+    errors: String,
+    latency: String,
+}
+
+struct About {
+    name: String,
+    description: String,
+    mode: &'static str,
+    /// Who can reach it.
+    reach: &'static str,
+    url: String,
+}
+
+#[derive(Template)]
+#[template(path = "console/service.html")]
+struct Detail {
+    about: About,
+    health: Option<State>,
+    problems: Vec<Prose>,
+    /// The name of a configuration, and where it sends requests.
+    upstreams: Vec<(String, String)>,
+    links: Vec<(&'static str, String)>,
+    charts: Html,
+    rules: Rules,
+    manifest: String,
+}
+
+pub async fn show(console: &Console) -> Outcome {
+    let name = console.parameter("name");
+    if name.is_empty() { list(console).await } else { detail(console, name).await }
+}
+
+async fn list(console: &Console) -> Outcome {
+    let request = |common, search| ListServiceOptions { common, search, ..Default::default() };
+    let list = lists::read(console, api::LIST_SERVICE, lists::BY_NAME, request).await?;
+    let services: Vec<_> = list.items.iter().map(|service| name_of(service).to_owned()).collect();
+    // Without names, both calls would be about all Services.
+    let (healths, traffic) = match services.is_empty() {
+        true => (None, None),
+        false => tokio::join!(
+            console.read(api::LIST_SERVICE_HEALTH, ListServiceHealthRequest { services: services.clone() }),
+            console.read(overview::GET_TRAFFIC, GetTrafficRequest { since_seconds: 0, services: services.clone() }),
+        ),
+    };
+    let row = |service: &Service| {
+        let health = healths.iter().flat_map(|all| &all.services).find(|of| of.service == name_of(service));
+        let figures = traffic.iter().flat_map(|all| &all.services).find(|of| of.service == name_of(service));
+        Row::of(console, service, health, figures)
+    };
+    let span = traffic.as_ref().map(|it| words::span(u64::from(it.step_seconds) * it.steps.len() as u64));
+    let page = Services {
+        search: console.parameter("q"),
+        rows: list.items.iter().map(row).collect(),
+        is_new: console.parameters().next().is_none() && services.iter().all(|name| is_built_in(name)),
+        has_health: healths.is_some(),
+        span: span.unwrap_or_default(),
+        pager: Pager::of(console, list.list_response_meta),
+    };
+    Ok(console.page("Services", &page))
+}
+
+async fn detail(console: &Console, name: String) -> Outcome {
+    let service = console.call(api::GET_SERVICE, GetOptions { name, ..Default::default() }).await?;
+    let (name, spec) = (name_of(&service), service.spec.clone().unwrap_or_default());
+    let (healths, charts, rules) = tokio::join!(
+        console.read(api::LIST_SERVICE_HEALTH, ListServiceHealthRequest { services: vec![name.to_owned()] }),
+        overview::of_service(console, name),
+        Rules::read(console, name, &spec),
+    );
+    let health = healths.as_ref().and_then(|all| all.services.first());
+    let mut links = vec![
+        ("Live traffic", "/console/traffic", vec![("service", name)]),
+        ("Changes", "/console/changes", vec![("kind", "Service"), ("name", name)]),
+    ];
+    links.retain(|(_, path, _)| console.surroundings.has(path));
+    let page = Detail {
+        about: About::of(console, &service, 2000),
+        health: health.map(|health| health_of(&service, Some(health))),
+        problems: health.iter().flat_map(|health| &health.problems).take(8).map(|it| text::sentence(it)).collect(),
+        upstreams: upstreams(&service, &spec),
+        links: links.into_iter().map(|(label, path, parameters)| (label, url(path, &parameters))).collect(),
+        charts,
+        rules,
+        manifest: text::cut(&portable::yaml(&Object::from(service.clone())), MANIFEST_BYTES_MAX),
+    };
+    Ok(console.page(words::service(name), &page))
+}
+
+fn name_of(service: &Service) -> &str {
+    service.metadata.as_ref().map_or("", |metadata| &metadata.name)
+}
+
+/// Whether it stands for the control API.
+fn is_built_in(name: &str) -> bool {
+    name::split_service(name).1 == name::API_NAMESPACE
+}
+
+fn health_of(service: &Service, health: Option<&ServiceHealth>) -> State {
+    match health.map(ServiceHealth::state) {
+        _ if service.spec.as_ref().is_some_and(|spec| spec.is_disabled) => state("", "Disabled"),
+        Some(service_health::State::Healthy) => state("good", "Healthy"),
+        Some(service_health::State::Degraded) => state("warn", "Degraded"),
+        Some(service_health::State::Failing) => state("bad", "Failing"),
+        _ => state("", "Idle"),
+    }
+}
+
+fn upstreams(service: &Service, spec: &Spec) -> Vec<(String, String)> {
+    let mut all = Vec::new();
+    for (_, config) in config::all(spec) {
+        let urls = config::upstream_urls(config, "").into_iter().map(|one| match one.user {
+            "" => one.url.to_owned(),
+            user => format!("{}, through {user}", one.url),
+        });
+        let pods = config::kubernetes_service(config).map(|one| format!("Kubernetes Service {}", one.name));
+        all.extend(urls.chain(pods).map(|target| (text::cut(&config.name, 100), text::cut(&target, 300))));
+    }
+    let containers = service.status.iter().flat_map(|status| &status.containers);
+    let ready = containers.map(|one| format!("Container, {} of {} ready", one.ready_replicas, one.replicas));
+    all.extend(ready.map(|target| (String::new(), target)));
+    all.truncate(UPSTREAMS_MAX);
+    all
+}
+
+impl About {
+    fn of(console: &Console, service: &Service, description_bytes_max: usize) -> Self {
+        let (name, around, none) = (name_of(service), &console.surroundings, Spec::default());
+        let (spec, hosts) = (service.spec.as_ref().unwrap_or(&none), name::hosts(name, &around.domain));
+        let host = match spec.hostnames.first() {
+            _ if is_built_in(name) => format!("{}.{}", name::API_NAMESPACE, around.domain),
+            Some(own) => own.clone(),
+            None => hosts.public_fqdn,
+        };
+        let public = octelium_tokens::browser::origin_of(&host, &around.origin);
+        let (reach, url) = match (spec.is_public, spec.is_anonymous) {
+            _ if is_built_in(name) => ("Built in", public),
+            (true, true) => ("Anonymous", public),
+            (true, false) => ("Public", public),
+            (false, _) => ("Private", hosts.private_fqdn),
+        };
+        let description = service.metadata.as_ref().map_or("", |metadata| &metadata.description);
+        Self {
+            name: words::service(name).to_owned(),
+            description: text::cut(description, description_bytes_max),
+            mode: if spec.mode() == Mode::Unset { "HTTP" } else { spec.mode().as_str_name() },
+            reach,
+            url,
+        }
+    }
+}
+
+impl Row {
+    fn of(
+        console: &Console,
+        service: &Service,
+        health: Option<&ServiceHealth>,
+        figures: Option<&ServiceFigures>,
+    ) -> Self {
+        let total = figures.and_then(|figures| figures.total).unwrap_or_default();
+        let curve = figures.map(|figures| chart::sparkline(&figures.requests, "Requests over time"));
+        Self {
+            about: About::of(console, service, 100),
+            link: overview::service_link(name_of(service)),
+            health: health_of(service, health),
+            curve: curve.unwrap_or_default(),
+            requests: if total.requests == 0 { "–".to_owned() } else { chart::count(total.requests) },
+            errors: if total.errors == 0 { "–".to_owned() } else { chart::percent(total.errors, total.requests) },
+            latency: chart::micros(total.p95_microseconds),
+        }
+    }
+}

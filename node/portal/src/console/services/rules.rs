@@ -1,0 +1,105 @@
+//! The rules that a Service and its Namespace bring to each request.
+
+use std::collections::BTreeSet;
+
+use octelium_api::{
+    core::{
+        Condition, InlinePolicy, condition,
+        policy::{self, spec::rule::Effect},
+        service,
+    },
+    meta::GetOptions,
+    name,
+};
+
+use crate::console::{
+    Console, api,
+    text::{self, Room},
+};
+
+/// Each is a call.
+const POLICIES_MAX: usize = 20;
+const RULES_BYTES_MAX: usize = 40 << 10;
+const CONDITION_BYTES_MAX: usize = 1500;
+
+#[derive(Default)]
+pub struct Rules {
+    pub rows: Vec<Rule>,
+    /// The Policies that the visitor may not read, or that are beyond the limit.
+    pub unread: Vec<String>,
+    pub is_cut: bool,
+}
+
+pub struct Rule {
+    pub is_deny: bool,
+    pub is_shadow: bool,
+    pub name: String,
+    pub source: String,
+    pub priority: i32,
+    pub condition: String,
+}
+
+impl Rules {
+    pub async fn read(console: &Console, service: &str, spec: &service::Spec) -> Self {
+        let get = |name: &str| GetOptions { name: name.to_owned(), ..Default::default() };
+        let namespace = console.read(api::GET_NAMESPACE, get(name::split_service(service).1)).await;
+        let outer = namespace.and_then(|namespace| namespace.spec?.authorization).unwrap_or_default();
+        let own = spec.authorization.clone().unwrap_or_default();
+        let mut rules = Self::default();
+        rules.add_inline("Inline", &own.inline_policies);
+        rules.add_inline("Inline in the Namespace", &outer.inline_policies);
+        for (index, name) in with_parents(&[own.policies, outer.policies].concat()).into_iter().enumerate() {
+            let policy = if index < POLICIES_MAX { console.read(api::GET_POLICY, get(&name)).await } else { None };
+            match policy {
+                Some(policy) => rules.add(&format!("Policy {name}"), policy.spec.as_ref()),
+                None => rules.unread.push(name),
+            }
+        }
+        // The order in which they are asked.
+        rules.rows.sort_by_key(|rule| (rule.priority, !rule.is_deny));
+        let (mut room, count) = (Room(RULES_BYTES_MAX), rules.rows.len());
+        rules.rows.retain(|rule| room.takes(300, &[&rule.name, &rule.source, &rule.condition]));
+        rules.is_cut = rules.rows.len() < count;
+        rules.unread.truncate(POLICIES_MAX);
+        rules
+    }
+
+    fn add_inline(&mut self, source: &str, policies: &[InlinePolicy]) {
+        policies.iter().for_each(|policy| self.add(source, policy.spec.as_ref()));
+    }
+
+    fn add(&mut self, source: &str, spec: Option<&policy::Spec>) {
+        let Some(spec) = spec.filter(|spec| !spec.is_disabled) else { return };
+        let limited = if spec.enforcement_rules.is_empty() { "" } else { ", where it is enforced" };
+        self.rows.extend(spec.rules.iter().map(|rule| Rule {
+            is_deny: rule.effect() == Effect::Deny,
+            is_shadow: rule.is_shadow,
+            name: rule.name.clone(),
+            source: format!("{source}{limited}"),
+            priority: rule.priority,
+            condition: text::cut(&rule.condition.as_ref().map(outline).unwrap_or_default(), CONDITION_BYTES_MAX),
+        }));
+    }
+}
+
+fn with_parents(names: &[String]) -> Vec<String> {
+    let all =
+        names.iter().flat_map(|name| std::iter::successors(Some(name.as_str()), |name| name::parent_policy(name)));
+    all.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+}
+
+fn outline(condition: &Condition) -> String {
+    let list = |head: &str, parts: &[Condition]| {
+        parts.iter().fold(head.to_owned(), |text, part| text + "\n  " + &outline(part).replace('\n', "\n  "))
+    };
+    match &condition.r#type {
+        Some(condition::Type::MatchAny(true)) => "always".to_owned(),
+        Some(condition::Type::MatchAny(false)) | None => "never".to_owned(),
+        Some(condition::Type::Match(expression)) => expression.trim().to_owned(),
+        Some(condition::Type::Not(expression)) => format!("not {}", expression.trim()),
+        Some(condition::Type::All(all)) => list("all of", &all.of),
+        Some(condition::Type::Any(any)) => list("any of", &any.of),
+        Some(condition::Type::None(none)) => list("none of", &none.of),
+        Some(condition::Type::Opa(_)) => "Rego".to_owned(),
+    }
+}

@@ -1,0 +1,142 @@
+//! Why a request was decided as it was.
+
+use askama::Template;
+use octelium_api::{
+    control::{ExplainDecisionRequest, ExplainedPart, ExplainedRule, Explanation, explanation::Verdict},
+    why,
+};
+
+use super::{
+    Console, Outcome, api, frame,
+    overview::service_link,
+    text::{self, Prose, Room},
+    url,
+};
+
+const RULES_BYTES_MAX: usize = 120 << 10;
+/// As many levels as the style sheet indents.
+const DEPTH_MAX: u32 = 6;
+
+#[derive(Template)]
+#[template(path = "console/why.html")]
+struct Why {
+    id: String,
+    answer: Option<Answer>,
+}
+
+struct Answer {
+    tone: &'static str,
+    verdict: &'static str,
+    cause: &'static str,
+    summary: Prose,
+    advice: Prose,
+    facts: Vec<(&'static str, String)>,
+    caveats: Vec<(&'static str, Prose)>,
+    links: Vec<(&'static str, String)>,
+    rules: Vec<Rule>,
+    is_cut: bool,
+}
+
+struct Rule {
+    effect: String,
+    name: String,
+    policy: Prose,
+    priority: i32,
+    outcome: String,
+    is_deciding: bool,
+    parts: Vec<Part>,
+}
+
+struct Part {
+    depth: u32,
+    /// `input`, `yes`, `no` or `open`.
+    class: &'static str,
+    text: String,
+    value: String,
+}
+
+pub async fn show(console: &Console) -> Outcome {
+    // People paste the whole header, too.
+    let id = console.parameter("id").rsplit([' ', ':']).next().unwrap_or_default().to_owned();
+    let page = |answer| console.page_every(0, "Why", &Why { id: id.clone(), answer });
+    if id.is_empty() {
+        return Ok(page(None));
+    }
+    match console.call(api::EXPLAIN_DECISION, ExplainDecisionRequest { id: id.clone() }).await {
+        Ok(explanation) => Ok(page(Some(Answer::of(console, &explanation)))),
+        Err(failure) => {
+            console.warn(failure.message.clone());
+            Ok(frame::with_status(&failure, page(None)))
+        }
+    }
+}
+
+impl Answer {
+    fn of(console: &Console, of: &Explanation) -> Self {
+        let (tone, verdict) = match of.verdict() {
+            Verdict::Allowed => ("good", "Allowed"),
+            Verdict::Denied => ("warn", "Denied"),
+            Verdict::Refused => ("warn", "Refused"),
+            Verdict::Failed => ("bad", "Failed"),
+            Verdict::Unknown => ("", "Unknown"),
+        };
+        let facts = why::facts(of).into_iter().filter(|(_, text)| !text.is_empty());
+        let caveats = why::caveats(of).into_iter().chain(of.notes.iter().take(10).map(|note| ("Note", note.clone())));
+        let links = [
+            ("The Service", "/console/services", &of.service, service_link(&of.service)),
+            ("This User's traffic", "/console/traffic", &of.user, url("/console/traffic", &[("user", &of.user)])),
+        ];
+        let links = links.into_iter().filter(|(_, path, name, _)| !name.is_empty() && console.surroundings.has(path));
+        let mut room = Room(RULES_BYTES_MAX);
+        // The last rule decides, so it must not be the one that finds no room.
+        let mut rules: Vec<_> = of.rules.iter().rev().map(|rule| Rule::of(rule, &mut room)).collect();
+        rules.reverse();
+        Self {
+            tone,
+            verdict,
+            cause: of.cause().as_str_name(),
+            summary: text::prose(&of.summary),
+            advice: text::prose(&of.advice),
+            facts: facts.map(|(label, text)| (label, text::cut(&text, 1500))).collect(),
+            caveats: caveats
+                .filter(|(_, text)| !text.is_empty())
+                .map(|(label, it)| (label, text::sentence(&it)))
+                .collect(),
+            links: links.map(|(label, .., link)| (label, link)).collect(),
+            rules,
+            is_cut: room.0 == 0,
+        }
+    }
+}
+
+impl Rule {
+    fn of(rule: &ExplainedRule, room: &mut Room) -> Self {
+        Self {
+            effect: rule.effect.clone(),
+            name: rule.name.clone(),
+            policy: text::prose(&rule.policy),
+            priority: rule.priority,
+            outcome: text::cut(&why::outcome(rule), 200),
+            is_deciding: rule.is_deciding,
+            parts: rule
+                .parts
+                .iter()
+                .map(Part::of)
+                .take_while(|part| room.takes(120, &[&part.text, &part.value]))
+                .collect(),
+        }
+    }
+}
+
+impl Part {
+    fn of(part: &ExplainedPart) -> Self {
+        let class = match part.value.as_str() {
+            _ if part.is_input => "input",
+            "true" => "yes",
+            "false" | "absent" => "no",
+            _ => "open",
+        };
+        let (text, value) = (text::cut(&part.text, 1500), text::cut(&part.value, 500));
+        Self { depth: part.depth.min(DEPTH_MAX), class, text, value }
+    }
+}

@@ -1,0 +1,58 @@
+//! Admits the calls of the control API that the console makes for a browser.
+
+use octelium_actors::{context_of, router::Routes};
+use octelium_api::name::API_NAMESPACE;
+use octelium_policy::OwnedRequest;
+
+use super::{
+    Now, Proxy, authenticate, authorize,
+    context::RequestContext,
+    exchange::{Caller, Exchange, Outcome, Request},
+    grpc,
+    respond::{Code, Rejection},
+};
+
+/// The exchange of a call of the method at `path`. Rules see it as a gRPC call from the browser that has sent `page`.
+pub fn exchange(proxy: &Proxy, page: &Request, path: &str, routes: &Routes) -> Exchange {
+    let mut request = Request {
+        id: proxy.next_id(),
+        started: Now::read().time,
+        method: http::Method::POST,
+        host: format!("{API_NAMESPACE}.{}", routes.domain),
+        decoded_path: None,
+        target: path.to_owned().into(),
+        has_readings: false,
+        declared_bytes: Some(0),
+        route: routes.api.clone(),
+        ..page.copy()
+    };
+    authorize::hide_credentials(&mut request, &proxy.token_verifier, routes);
+    Exchange { request, caller: None, outcome: Outcome::default(), epoch: proxy.in_flight.epoch(), guard: None }
+}
+
+/// Decides it by the gates and policies of a Session, as [`authorize::api_call`] does. It doesn't count as a use of that Session.
+/// Returns the call as policies have seen it, if `keeps_call`.
+///
+/// # Errors
+/// [`Code::Denied`] if the Session may not call it; another code if the Session or its token has ended.
+pub fn admit(
+    proxy: &Proxy,
+    exchange: &mut Exchange,
+    (session, token): (u128, u128),
+    keeps_call: bool,
+) -> Result<Option<OwnedRequest>, Rejection> {
+    proxy.view_age.check()?;
+    let (now, route) = (Now::read(), exchange.request.route.clone());
+    let api =
+        route.ok_or_else(|| Rejection::new(Code::ControlUnavailable, "Service default.octelium-api is missing"))?;
+    let entry = proxy.views.sessions.get(session).ok_or("the Session is gone");
+    let found = entry.and_then(|entry| authenticate::check(entry, token, now.unix));
+    let (session, token) = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
+    exchange.caller = Some(Caller { session: session.clone(), token });
+    let (decision, call) = {
+        let request = RequestContext::new(&exchange.request, grpc::parse_path(exchange.request.escaped_path()));
+        let context = context_of(&api, Some(&*session), Some(&request), now.unix_nanos);
+        (authorize::decide(&api, Some(&session), &context), keeps_call.then(|| OwnedRequest::of(&request)))
+    };
+    authorize::enforce(exchange, decision).map(|()| call)
+}
