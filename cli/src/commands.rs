@@ -9,6 +9,7 @@ mod cluster;
 mod clusters;
 mod completion;
 mod connection;
+mod console;
 mod create;
 mod delete;
 mod describe;
@@ -156,6 +157,8 @@ enum Command {
     Restore(restore::Arguments),
     /// Show the documentation of a kind or field. Works offline
     Explain(explain::Arguments),
+    /// Print a link that opens the console in a browser, with your rights
+    Console,
     /// Print a link with which a person registers a passkey and logs in
     Invite(invite::Arguments),
     /// Test the settings of an IdentityProvider
@@ -285,11 +288,15 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
     if logout {
         cluster.needs_kept_session()?;
     }
-    if matches!(arguments.command, Command::Token) {
+    // What these print needs their Session.
+    if matches!(arguments.command, Command::Token | Command::Console) {
         if logout {
             return Err(UsageError("logging out would invalidate the printed token".into()).into());
         }
-        return token::run(&mut cluster).await;
+        return match arguments.command {
+            Command::Console => Box::pin(console::run(&mut cluster)).await,
+            _ => token::run(&mut cluster).await,
+        };
     }
     cluster.end_with_process(arguments.command.handles_interrupts())?;
     let done = Box::pin(command(&mut cluster, arguments, manifests, logout)).await;
@@ -342,6 +349,7 @@ async fn command(
         Command::Auth(arguments) => Box::pin(auth::run(cluster, arguments)).await?,
         Command::Logout
         | Command::Token
+        | Command::Console
         | Command::Config(_)
         | Command::Version(_)
         | Command::Completion(_)

@@ -1,6 +1,7 @@
 //! A first look: a node or a small cluster, a demo upstream, the files of `docs/quickstart/`, and what to type next.
 
 mod ai;
+mod console;
 mod demo_model;
 mod demo_page;
 mod demo_tools;
@@ -129,7 +130,7 @@ pub async fn run(mut options: Options) -> Result<Vec<Node>> {
         Some(apply_files(node).await? + Box::pin(login::create(node, &home)).await.context("setting up the log-in")?)
     };
     let client = client(node, &home).await?;
-    let login = login::explain(node, &home, port);
+    let login = Box::pin(console::explain(node, &config.data_dir)).await + &login::explain(node, &home, port);
     if options.ai {
         let screen = Box::pin(ai::start(node, &config, &home, options.ai_url.as_deref())).await?;
         explain_ai(&config, &home, port, &screen, &login, made.is_some());
