@@ -118,7 +118,7 @@ impl<'a> Ctl<'a> {
         self.run_with(line, "").await
     }
 
-    async fn json(&self, line: &str) -> Value {
+    pub async fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.run(line).await).unwrap()
     }
 

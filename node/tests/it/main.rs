@@ -87,3 +87,5 @@ mod upstream_tls;
 mod upstream_tokens;
 mod upstreams;
 mod weights;
+#[cfg(all(feature = "lua", feature = "opa"))]
+mod why;

@@ -10,6 +10,7 @@ pub mod mcp;
 pub mod pod;
 pub mod process;
 pub mod provider;
+pub mod refusals;
 pub mod shell;
 #[path = "../../../.ci/skip.rs"]
 mod skip;
