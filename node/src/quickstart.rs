@@ -403,9 +403,9 @@ Paste in another terminal, in this directory:
   # with that token: 200; the upstream receives its own credential instead
   curl -i --cacert {ca} -H "Authorization: Bearer $TOKEN" {service}/hello
 
-  # a policy denies DELETE: 403; the access log has the reason
+  # a policy denies DELETE: 403; `why` tells the reason, also for its decision ID
   curl -i --cacert {ca} -H "Authorization: Bearer $TOKEN" -X DELETE {service}/hello
-  octeliumctl logs --denied
+  octeliumctl why --as build-bot DELETE demo/hello
 "#
         ),
         None => {
