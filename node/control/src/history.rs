@@ -105,6 +105,13 @@ pub struct Unsent {
     marks: Vec<String>,
 }
 
+impl Unsent {
+    /// Whether others have left the history before a collector took them.
+    pub fn has_gap(&self) -> bool {
+        self.marks.iter().any(|mark| mark == rings::GAP)
+    }
+}
+
 /// The most revisions in one [`Unsent`], and the number of changes at which it takes no further revision.
 const UNSENT_REVISIONS_MAX: usize = 256;
 const UNSENT_CHANGES_ENOUGH: usize = 1_000;

@@ -1,5 +1,5 @@
 //! The audit trail. The leader sends the revisions that no receiver has taken yet, and then notes in the log that one has. So a
-//! node that dies just after a change, or a receiver that is away, loses none of them.
+//! node that dies just after a change, or a receiver that is away, loses none that the history still has.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -8,6 +8,7 @@ use octelium_api::{
     revision::verb,
 };
 use octelium_control::Control;
+use octelium_proxy::{Now, telemetry::unix_nanos};
 use octelium_telemetry::{
     Signal,
     otlp::{Attributes, LogRecord},
@@ -19,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::metrics::Sources;
 
 const EVENT: &str = "octelium.change";
+const GAP_EVENT: &str = "octelium.change.gap";
 const CHUNK_RECORDS_MAX: usize = 256;
 /// How often the queues are looked at while records wait in them.
 const POLL: Duration = Duration::from_millis(20);
@@ -41,7 +43,8 @@ pub async fn send(control: Control, sources: Sources) {
             continue;
         };
         let chars_max = sources.telemetry.options().value_limits.logs;
-        let chunks: Vec<_> = unsent.revisions.iter().flat_map(|revision| encode(revision, chars_max)).collect();
+        let changes = unsent.revisions.iter().flat_map(|revision| encode(revision, chars_max));
+        let chunks: Vec<_> = unsent.has_gap().then(gap).into_iter().chain(changes).collect();
         if deliver(&sources, &chunks).await {
             while let Err(refusal) = control.mark_sent(&unsent).await {
                 tracing::debug!(%refusal, "what the audit trail has sent can't be noted now");
@@ -77,6 +80,17 @@ async fn deliver(sources: &Sources, chunks: &[Chunk]) -> bool {
         sleep(POLL).await;
     }
     false
+}
+
+fn gap() -> Chunk {
+    let record = LogRecord { time: unix_nanos(Now::read().time), event: GAP_EVENT, span: None, value_chars_max: None };
+    let mut bytes = Vec::new();
+    record.write(
+        &mut bytes,
+        |_| {},
+        |out| out.text("message", "revisions left the history before a receiver took them"),
+    );
+    Chunk { bytes: bytes.into(), items: 1, is_excess: false }
 }
 
 /// A record for each change, and one for each count of changes whose names weren't kept.

@@ -13,6 +13,8 @@ use crate::seal;
 pub const PREFIX: &str = "history/";
 /// With a position, it marks a revision that no collector has taken yet.
 const UNSENT_PREFIX: &str = "history/unsent/";
+/// Marks that such a revision had to make room. It sorts before all positions.
+pub const GAP: &str = "history/unsent/-";
 /// Of each ring. Changes at several nodes at once exceed this by one each, until the next change.
 const REVISIONS_MAX: usize = 1_000;
 
@@ -106,15 +108,19 @@ pub fn keep(state: &State, sealing: &SealingKey, revision: &mut Revision) -> Vec
     let (mut count, mut bytes) =
         ring.list(state).fold((1, sealed.len()), |(count, bytes), kept| (count + 1, bytes + kept.sealed.len()));
     // A backup of release 0.2.0 opens every key, so a mark is sealed too.
-    let mark = Write::PutKey { sealed: seal::seal_key(sealing, &mark, b""), name: mark };
-    let mut writes = vec![Write::PutKey { name, sealed }, mark];
+    let put_mark = |name: String| Write::PutKey { sealed: seal::seal_key(sealing, &name, b""), name };
+    let (mut writes, mut leaves_gap) = (vec![Write::PutKey { name, sealed }, put_mark(mark)], false);
     for oldest in ring.list(state) {
         if count <= REVISIONS_MAX && bytes <= ring.bytes_max {
             break;
         }
         (count, bytes) = (count - 1, bytes - oldest.sealed.len());
         let names = [oldest.name.to_owned(), format!("{UNSENT_PREFIX}{}", oldest.position)];
+        leaves_gap |= state.key(&names[1]).is_some();
         writes.extend(names.map(|name| Write::DeleteKey { name }));
+    }
+    if leaves_gap && state.key(GAP).is_none() {
+        writes.push(put_mark(GAP.to_owned()));
     }
     writes
 }
@@ -147,6 +153,7 @@ mod tests {
         }
         assert_eq!(DIRECTORIES.list(&state).count(), 3);
         assert_eq!(find(&state, &administrators).unwrap().open(&sealing).unwrap().id, administrators);
-        assert_eq!(unsent(&state).count(), 1 + REVISIONS_MAX + 3, "a mark goes with its revision");
+        assert_eq!(unsent(&state).next(), Some(GAP));
+        assert_eq!(unsent(&state).skip(1).count(), 1 + REVISIONS_MAX + 3, "a mark goes with its revision");
     }
 }
