@@ -8,5 +8,5 @@ export default [
   { files: ["**/*.mjs"], languageOptions: { globals: globals.nodeBuiltin } },
   { files: ["node/portal/assets/*.js"], languageOptions: { sourceType: "script" } },
   // The cases send functions to the browser.
-  { files: ["node/portal/assets/*.js", "node/tests/browser/cases.mjs"], languageOptions: { globals: globals.browser } },
+  { files: ["node/portal/assets/*.js", "node/tests/browser/{cases,console}.mjs"], languageOptions: { globals: globals.browser } },
 ];

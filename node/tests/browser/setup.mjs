@@ -15,6 +15,7 @@ import { promisify } from "node:util";
 
 const require = createRequire(new URL("../../../target/tools/browser/tests/", import.meta.url));
 export const { Provider } = require("oidc-provider");
+export const AXE = fs.readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
 const { chromium } = require("playwright-core");
 
 const [octeliumctl, dataDir, address] = process.argv.slice(2).map((text, at) => (at < 2 ? path.resolve(text) : text));

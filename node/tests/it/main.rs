@@ -19,6 +19,7 @@ mod clients;
 mod clouds;
 mod cluster;
 mod compression;
+mod console;
 mod control_api;
 mod cors;
 mod direct;

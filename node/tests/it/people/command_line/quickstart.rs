@@ -27,6 +27,10 @@ async fn the_quickstart_invites_a_person_to_a_protected_page() {
     let (address, ca) = (([127, 0, 0, 1], port).into(), data.join("ca.pem"));
     let browser = Browser::new(&[address], &ca);
 
+    let operator = Browser::new(&[address], &ca);
+    let console = crate::console::support::follow(&operator, &url("/console/open#")).await;
+    assert_eq!((console.status, console.url.path()), (200, "/console"), "{console:?}");
+
     let login = browser.open(&page).await;
     assert_eq!(login.url.path(), "/login", "{login:?}");
     login.form("/login/passkey");

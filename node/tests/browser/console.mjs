@@ -1,0 +1,106 @@
+// An operator in the console. `it/console/chromium.rs` runs this, with ten refusals in the variable INPUT.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { AXE, DOMAIN, PORTAL, ctl, fetchFromNode, launch } from "./setup.mjs";
+
+const refusals = JSON.parse(process.env.INPUT);
+const [DESKTOP, PHONE] = [{ width: 1280, height: 800 }, { width: 375, height: 700 }];
+const [browser, link] = await Promise.all([launch(false), ctl("console")]);
+const key = await ctl("create", "key", "nightly", "--user", "ci", "--expire-in", "1d");
+const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: DESKTOP });
+page.setDefaultTimeout(30_000);
+
+/** What pages have written to the browser's console, which includes violations of their CSP. */
+const complaints = [];
+page.on("pageerror", (error) => complaints.push(String(error)));
+page.on("console", (message) => ["error", "warning"].includes(message.type()) && complaints.push(message.text()));
+
+const open = (rest) => page.goto(`${PORTAL}/console${rest}`);
+const order = async (path) => (await fetchFromNode(`https://orders.${DOMAIN}${path}`, { headers: { authorization: `Bearer ${key}` } })).status;
+
+const step = (name, steps) =>
+  test(name, async () => {
+    await steps();
+    assert.deepEqual(complaints.splice(0), []);
+  });
+
+/** Checks the page that is open in the light, and then in the dark on a phone. */
+async function audit() {
+  await page.evaluate(AXE);
+  for (const [colorScheme, viewport, runOnly] of [["light", DESKTOP], ["dark", PHONE, ["color-contrast", "target-size", "link-in-text-block"]]]) {
+    await Promise.all([page.emulateMedia({ colorScheme }), page.setViewportSize(viewport)]);
+    const { violations } = await page.evaluate((options) => window.axe.run(options), { runOnly, resultTypes: ["violations"] });
+    const serious = violations.filter(({ impact }) => ["serious", "critical"].includes(impact));
+    assert.deepEqual(serious.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`), [], `${page.url()}, ${colorScheme}`);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${page.url()} is too wide`);
+  }
+  await page.setViewportSize(DESKTOP);
+}
+
+await step("the link opens the console, and leaves no secret in the address", async () => {
+  await page.goto(link, { waitUntil: "commit" });
+  await page.waitForURL(`${PORTAL}/console`);
+  await page.getByText("Traffic on 3 nodes").waitFor();
+});
+
+await step("a click leads from each refusal to its reason", async () => {
+  await open("/traffic");
+  const rows = refusals.map(({ id }) => page.locator(`#r${id} a`));
+  const links = await Promise.all(rows.map((row) => row.getAttribute("href")));
+  for (const [index, { cause, summary }] of refusals.entries()) {
+    await (index === 0 ? rows[0].click() : page.goto(PORTAL + links[index]));
+    assert.equal(await page.locator(`[data-cause="${cause}"] .summary`).innerText(), summary.replaceAll("`", ""));
+  }
+});
+
+await step("every page shows its content, and is accessible", async () => {
+  const pages = [
+    ["", "Busiest Services"],
+    ["/services", `https://orders.${DOMAIN}`],
+    ["/services?name=orders", "only-admins-delete"],
+    ["/traffic", "RATE_LIMITED"],
+    [`/why?id=${refusals[0].id}`, "matches and decides"],
+    ["/models", "gpt-ok"],
+    ["/people?tab=sessions", "this Session"],
+    ["/cluster", "Leader"],
+    ["/changes?kind=Policy", "Policy orders"],
+  ];
+  for (const [rest, text] of pages) {
+    await open(rest);
+    await page.locator("main").getByText(text).filter({ visible: true }).first().waitFor();
+    await audit();
+  }
+});
+
+await step("traffic arrives by itself, but not in a hidden tab, and a half-filled form stays", async () => {
+  await open("/traffic");
+  await page.getByLabel("User").fill("half");
+  assert.equal(await order("/just-now"), 200);
+  await page.getByText("/just-now").waitFor();
+  // Only the page of the link has left records: those of its assets.
+  assert.ok((await page.locator("tbody tr", { hasText: /\/(assets|console)/ }).count()) < 8);
+  assert.equal(await page.evaluate(() => document.activeElement.value), "half");
+  const fetchesWhenHidden = await page.evaluate(async () => {
+    let count = 0;
+    window.fetch = () => new Promise(() => count++);
+    Object.defineProperty(document, "hidden", { value: true });
+    await window.update();
+    return count;
+  });
+  assert.equal(fetchesWhenHidden, 0);
+});
+
+await step("a key is revoked after a confirmation", async () => {
+  await open("/people?tab=keys");
+  await page.getByLabel("Revoke nightly").click();
+  await page.getByText("Its token never works again").waitFor();
+  await audit();
+  assert.equal(await order("/"), 200);
+  await page.getByRole("button", { name: "Revoke" }).click();
+  await page.getByText("The key nightly is revoked.").waitFor();
+  assert.equal(await order("/"), 401);
+});
+
+await browser.close();
