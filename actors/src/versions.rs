@@ -8,8 +8,12 @@ use octelium_policy::{Policy, digest};
 use crate::{router::Route, sessions::SessionEntry, subject::Resource};
 
 /// What each quarter of the number stands for, from the highest.
-const PARTS: [&str; 4] =
-    ["the rules", "the Service or its Namespace", "the User or its Groups", "the Session or its Device"];
+const PARTS: [&str; 4] = [
+    "the rules",
+    "the Service or its Namespace",
+    "the User or its Groups",
+    "the Session, or its Credential, provider or Device",
+];
 
 /// The four digests. Each route and each Session's entry makes its own once, as a change replaces them.
 #[inline]
@@ -23,7 +27,13 @@ pub fn of(route: &Route, session: Option<&SessionEntry>) -> u128 {
             let user = [entry.user.user.stored()].into_iter().chain(entry.user.groups.stored());
             let own = [Some(&entry.session), entry.device.as_ref().map(|device| &device.device)].into_iter().flatten();
             let rules = rules(&entry.user.policies).wrapping_add(rules(&entry.policies));
-            [rules, versions(user), versions(own.map(Resource::stored))]
+            let ends = [
+                entry.credential.is_off.into(),
+                entry.is_provider_off.into(),
+                entry.credential.expires_unix.unwrap_or_default(),
+            ];
+            let ends = digest([ends.map(i64::to_le_bytes).as_flattened()]);
+            [rules, versions(user), versions(own.map(Resource::stored)).wrapping_add(ends)]
         })
     });
     [of_route.wrapping_add(of_caller), service, user, session]

@@ -15,7 +15,7 @@ pub struct Unknown {
 }
 
 impl Unknown {
-    /// `parts`: `request`, `address`, `query`, `size`, `body`, `session`, `device`, `claims`, members of `ctx.request.llm` and
+    /// `parts`: `request`, `address`, `host`, `query`, `size`, `body`, `session`, `device`, `claims`, members of `ctx.request.llm` and
     /// `ctx.request.mcp`, and `headers`, which stands for those that the request doesn't have.
     pub fn new(parts: Vec<&'static str>) -> Self {
         Self { parts, met: RefCell::default() }
@@ -34,6 +34,7 @@ impl Unknown {
             Access::Http(_, HttpField::Headers | HttpField::HeadersAll) => Some("headers"),
             Access::Http(_, HttpField::Uri | HttpField::QueryParams | HttpField::QueryParamsAll)
             | Access::QueryParam(..) => Some("query"),
+            Access::Http(_, HttpField::Host) => Some("host"),
             Access::Http(_, HttpField::Size) => Some("size"),
             Access::Http(_, HttpField::Body | HttpField::BodyMap) => Some("body"),
             Access::Llm(field) => LlmField::ALL.iter().find(|(_, one)| one == field).map(|(name, _)| *name),

@@ -21,7 +21,10 @@ use super::{
     user_token::UserClient,
     visibility::Visibility,
 };
-use crate::subject::Resource;
+use crate::{
+    sessions::{SessionEntry, gate},
+    subject::Resource,
+};
 
 /// A compiled Service.
 ///
@@ -99,6 +102,31 @@ impl Route {
             _ if self.is_disabled => Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled")),
             Some(reason) => Err(Rejection::new(Code::ServiceInvalid, &**reason)),
             None => Ok(()),
+        }
+    }
+
+    /// Refuses a Session whose log-in is too weak or too old for the Service.
+    ///
+    /// # Errors
+    /// If it is.
+    #[inline]
+    pub fn check_assurance(&self, session: &SessionEntry, now_unix: i64) -> Result<(), Rejection> {
+        let is_met =
+            |block: &Authentication| session.status().is_some_and(|status| block.assurance.is_met(status, now_unix));
+        match self.authentication.as_deref().is_none_or(is_met) {
+            true => Ok(()),
+            false => Err(Rejection::new(Code::StepUpRequired, "the Session doesn't meet `minAAL` or `maxAge`")),
+        }
+    }
+
+    /// The same, but first one that has ended: what a request with a genuine token is asked before the gates.
+    ///
+    /// # Errors
+    /// If either is so.
+    pub fn check_session(&self, session: &SessionEntry, now_unix: i64) -> Result<(), Rejection> {
+        match gate::ended(session, now_unix) {
+            Some(end) => Err(Rejection::new(Code::Unauthenticated, end.reason())),
+            None => self.check_assurance(session, now_unix),
         }
     }
 }

@@ -289,17 +289,7 @@ pub(crate) fn accept(
     if is_cookie {
         browser::check(request, session)?;
     }
-    check_assurance(request.route.as_deref(), session, now_unix)
-}
-
-/// Refuses a Session whose log-in is too weak or too old for the Service.
-#[inline]
-pub(crate) fn check_assurance(route: Option<&Route>, session: &SessionEntry, now_unix: i64) -> Result<(), Rejection> {
-    let block = route.and_then(|route| route.authentication.as_deref());
-    match block.is_none_or(|block| session.status().is_some_and(|status| block.assurance.is_met(status, now_unix))) {
-        true => Ok(()),
-        false => Err(Rejection::new(Code::StepUpRequired, "the Session doesn't meet `minAAL` or `maxAge`")),
-    }
+    request.route.as_ref().map_or(Ok(()), |route| route.check_assurance(session, now_unix))
 }
 
 fn of_cookie(

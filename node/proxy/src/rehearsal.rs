@@ -14,7 +14,7 @@ use octelium_actors::{
     context_of,
     rehearsal::{Question, Reader, Seen},
     router::{Access, EffectiveConfig, Route},
-    sessions::{entry::LiveToken, gate},
+    sessions::entry::LiveToken,
 };
 use octelium_api::core::service::spec::Mode;
 use octelium_consensus::SealingKey;
@@ -164,9 +164,8 @@ fn identify(
         (|cause| Rejection::new(Code::Unauthenticated, cause), now_unix_nanos / 1_000_000_000);
     let session = session.clone().ok_or_else(|| unauthenticated("no credential"))?;
     if !is_assumed {
-        gate::ended(&session, now_unix).map_or(Ok(()), |end| Err(unauthenticated(end.reason())))?;
         oauth::check_audience(Some(route), &session).map_err(unauthenticated)?;
-        crate::authenticate::check_assurance(Some(route), &session, now_unix)?;
+        route.check_session(&session, now_unix)?;
     }
     Ok(Some(Caller { session, token: LiveToken { id: 0, until_unix: 0 } }))
 }

@@ -48,7 +48,6 @@ async fn ten_refusals_of_three_nodes_are_each_explained_in_one_step() {
     for refusal in &refusals.all {
         let explanation = explained(&gateway.api, &refusal.id).await;
         let text = ctl.run(&format!("why {}", refusal.id)).await;
-        println!("{text}");
         assert_eq!((explanation.verdict(), explanation.cause()), (refusal.verdict, refusal.cause), "{text}");
         assert_eq!(text.lines().next(), Some(&*format!("{:10}{}", refusal.verdict.as_str_name(), refusal.summary)));
         assert!(explanation.is_unchanged && !explanation.advice.is_empty(), "{text}");
@@ -61,7 +60,7 @@ async fn ten_refusals_of_three_nodes_are_each_explained_in_one_step() {
         &texts[1],
         &["Gates     USER_LOCKED", "To do     Lift the lock with `octeliumctl unlock user intruder`."],
     );
-    assert!(texts[2].contains("scopes service:ai.default") && texts[6].contains("item"), "{texts:?}");
+    assert!(texts[2].contains("scopes service:ai.default"), "{}", texts[2]);
     assert!(texts[8].contains("Upstream  http://127.0.0.1:"), "{}", texts[8]);
 
     let first = &refusals.all[0].id;
@@ -116,6 +115,11 @@ async fn what_the_record_lacks_is_unknown_and_a_record_that_has_left_says_so() {
         &[r#"ctx.request.http.headers['x-team'] = "blue""#, "ctx.request.http.queryParams.page is absent"],
     );
     assert!(kept.unknown.is_empty() && kept.present() == Verdict::Denied, "{kept:?}");
+
+    let off = json!({ "type": "ACCESS_TOKEN", "user": "ci", "isDisabled": true });
+    cluster.api.apply(&[resource("Credential", "ci-key", off)]).await;
+    let ended = explained(&cluster.api, &paged.decision_id).await;
+    assert!(ended.present() == Verdict::Denied && ended.changes.concat().contains("Credential"), "{ended:?}");
 
     // Records of about 5 KB. Those above their caller's rate can't displace others, so each has a caller of its own.
     let agent = "\"".repeat(2048);

@@ -8,7 +8,7 @@ use octelium_actors::{
     rehearsal::Seen,
     router::{Access, Route},
 };
-use octelium_api::control::explanation::Verdict;
+use octelium_api::{control::explanation::Verdict, name::API_SERVICE};
 use octelium_http::{Code, Rejection};
 use octelium_policy::{LlmField, McpField, OwnedRequest, Value};
 use serde_json::Value as Json;
@@ -176,19 +176,26 @@ fn mcp_member(mcp: &Json, name: &str, field: McpField) -> Option<Value> {
 impl World {
     /// The recorded request at its own time, with the Service and the caller of this state.
     pub fn replay(&self, record: &Recorded) -> Case {
-        let route = match record.service() {
-            "" => self.routes.route(record.text("/host")),
-            service => self.route(service),
+        self.replay_after(self, record)
+    }
+
+    /// The same for a state that follows `before`. If the host has chosen the Service there, it does so here.
+    pub fn replay_after(&self, before: &Self, record: &Recorded) -> Case {
+        let host = record.text("/host");
+        let is_by_host = before.routes.route(host).is_some_and(|route| route.reference.name == record.service());
+        let route = if is_by_host || record.service().is_empty() {
+            self.routes.route(host)
+        } else {
+            self.route(record.service())
         };
         let mut case = Case::new(&self.state, route, record.started.timestamp_nanos_opt().unwrap_or_default());
         case.seen = Seen { refusal: case.seen.refusal.take(), ..record.seen() };
         case.record = Some(record.clone());
         let Some(route) = route else { return case };
         case.seen.refusal = route.check_served().err();
-        // A tunnel or a listener may have chosen the Service, and the host that rules see.
-        if self.routes.route(&case.seen.request.host).is_none_or(|named| !Arc::ptr_eq(named, route)) && !route.is_public
-        {
-            case.seen.request.host = octelium_api::name::hosts(&route.reference.name, &self.routes.domain).private_fqdn;
+        // A tunnel or a listener may have chosen the Service. Rules then saw another host than the record has.
+        if !(is_by_host && route.is_public || route.reference.name == API_SERVICE) {
+            case.seen.unknown.push("host");
         }
         if record.text("/entry/common/mode") != route.mode.as_str_name() {
             case.seen.unknown.push("request");
@@ -202,7 +209,9 @@ impl World {
 
     fn recall_caller(&self, record: &Recorded, route: &Route, case: &mut Case) {
         case.session = self.session(record.session());
-        if case.session.is_some() {
+        if let Some(session) = &case.session {
+            case.seen.refusal =
+                case.seen.refusal.take().or_else(|| route.check_session(session, record.started.timestamp()).err());
             return;
         }
         case.session = self.assumed(record.text("/entry/common/userRef/uid"), route, Vec::new());

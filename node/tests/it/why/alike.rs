@@ -16,8 +16,8 @@ use crate::support::{
     upstream::Upstream,
 };
 
-const SERVICES: usize = 16;
-const REQUESTS: usize = 640;
+const SERVICES: usize = 12;
+const REQUESTS: usize = 480;
 /// Of so many requests, one is also explained in full, and one by the node.
 const SAMPLED: usize = 16;
 

@@ -82,7 +82,11 @@ async fn requests_models_and_tools_are_explained_without_being_sent() {
         ),
         ("--as ann orders -H X-Api-Key:of-upstream", "DENIED", &["ctx.request.http.headers['x-api-key'] is withheld"]),
         ("--as ann orders -d []", "REFUSED", &["Response  400 BODY_INVALID"]),
-        ("--as ann https://orders.octelium.test:8443/x/..//admin", "DENIED", &[r#"ctx.request.http.path = "/admin""#]),
+        (
+            "--as ann https://orders.octelium.test:8443/x/..//admin -H X-Team:red",
+            "DENIED",
+            &[r#"ctx.request.http.path = "/admin""#],
+        ),
         ("--as ann orders/a%2Fb/../c", "REFUSED", &["Response  400 PATH_INVALID"]),
         (
             "--as ann orders/office",
