@@ -1,5 +1,6 @@
 //! The console's pages and buttons.
 
+mod charts;
 mod chromium;
 mod entrance;
 pub mod support;

@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-fn cluster_config(telemetry: Value) -> Value {
+pub fn cluster_config(telemetry: Value) -> Value {
     resource("ClusterConfig", "default", json!({ "telemetry": telemetry }))
 }
 
@@ -38,7 +38,7 @@ fn limited(limit: u32) -> Value {
 }
 
 /// A URL that refuses connections for as long as the socket is kept.
-fn closed_port() -> (String, TcpSocket) {
+pub fn closed_port() -> (String, TcpSocket) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     (format!("http://{}", socket.local_addr().unwrap()), socket)

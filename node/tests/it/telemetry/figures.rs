@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{anonymous, closed_port, limited};
 use crate::{
+    console::support::{open, visit},
     octeliumctl::shell,
     support::{
         api::Api,
@@ -16,7 +17,7 @@ use crate::{
         http::{Connection, get},
         llm::{Gateway, ask::chat, model},
         manifest::service,
-        mcp::{self, Client, MODERN, server::Server},
+        mcp::{Client, MODERN, server::Server},
         until,
         upstream::{Upstream, answer},
     },
@@ -116,7 +117,12 @@ async fn a_node_without_a_log_counts_each_request_once_by_how_it_ended() {
 async fn three_nodes_add_up_tools_and_targets_and_a_silent_one_is_named() {
     let (mut gateway, server) = tokio::join!(Gateway::three(), Server::start("m1", MODERN));
     let models = json!({ "models": [model("fast", &["oai/s429-600", "oai/ok"])] });
-    gateway.apply(&[mcp::service(&[server.config()], json!({})), gateway.service("ai", models)]).await;
+    let tools = service(
+        "tools",
+        &server.url().replace("/own/mcp", ""),
+        json!({ "config": { "http": { "mcp": {}, "path": { "addPrefix": "/own" } } } }),
+    );
+    gateway.apply(&[tools, gateway.service("ai", models)]).await;
     for (index, node) in gateway.nodes.iter().enumerate() {
         Connection::plain(node.http).await.call(&get("made-up", "/")).await;
         assert_eq!(gateway.ask(&chat("fast").on(index)).await.status, 200);
@@ -146,4 +152,8 @@ async fn three_nodes_add_up_tools_and_targets_and_a_silent_one_is_named() {
     gateway.nodes[2].process.take().unwrap().kill().await;
     let rest = traffic(&gateway.api, 0, &["ai"], 2).await;
     assert_eq!((rest.nodes, json!(rest.missing_nodes)), (2, json!([membership["nodeId"]])));
+    let process = gateway.nodes[0].process();
+    let page = visit(&open(&gateway.api, &[process.https], &process.ca_file()).await, "").await.text();
+    let id = &rest.missing_nodes[0];
+    assert!(page.contains(&format!("Node {id} doesn")) && page.contains(&format!("these nodes: {id}")), "{page}");
 }
