@@ -39,6 +39,11 @@ pub(super) enum Span<'a> {
 }
 
 impl Period {
+    /// The name of the calendar period that a time is in; empty for a window.
+    pub fn name_at(&self, unix_nanos: i64) -> String {
+        self.span(unix_nanos).name()
+    }
+
     pub(super) fn span(&self, unix_nanos: i64) -> Span<'_> {
         match self {
             Self::Window(window) => Span::Window(*window),

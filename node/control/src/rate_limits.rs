@@ -1,7 +1,10 @@
 //! The counters of strict rate limits: how full they are, and how to empty them. How full is known from the log; what a counter
 //! counts is known to the nodes that met requests of it, since the log has only a digest. Of budgets, the log has both.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use octelium_actors::{
     Views,
@@ -93,7 +96,12 @@ pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Resu
     let of_requests = state.grants().counters().take_while(|_| !request.only_budgets);
     let mut counters: Vec<(CounterDigest, RateLimit)> =
         of_requests.map(|(id, counter)| (*id, shown(id, counter, now))).collect();
-    counters.extend(state.budgets().iter().map(|(id, account)| (*id, shown_budget(id, account, now))));
+    let in_force = request.only_budgets.then(|| budgets_in_force(inner));
+    let is_wanted = |Account { name, .. }: &Account| {
+        in_force.as_ref().is_none_or(|all| all.get(&*name.plugin).is_some_and(|periods| periods.contains(&name.period)))
+    };
+    let budgets = state.budgets().iter().filter(|(_, account)| is_wanted(account));
+    counters.extend(budgets.map(|(id, account)| (*id, shown_budget(id, account, now))));
     counters.retain(|(_, shown)| shown.used > 0 || shown.held > 0);
     counters.sort_by(|(_, a), (_, b)| fullness(b).total_cmp(&fullness(a)).then_with(|| b.used.cmp(&a.used)));
     let is_partial = counters.len() > LOOKED_AT_MAX;
@@ -149,6 +157,16 @@ pub(crate) fn budgets_of(inner: &Inner, user_uid: &str) -> Vec<RateLimit> {
     own.map(named)
         .filter(|budget| (budget.used > 0 || budget.held > 0) && !budget.plugin.ends_with(SHADOW_SUFFIX))
         .collect()
+}
+
+/// The present periods of the budgets that can refuse a request, by the names of their plugins. The log keeps a period long after its end.
+fn budgets_in_force(inner: &Inner) -> HashMap<Arc<str>, BTreeSet<String>> {
+    let (routes, now) = (inner.store.views.routes.load_full(), inner.store.now().unix_nanos());
+    let mut all = HashMap::<_, BTreeSet<_>>::new();
+    for limit in routes.hosts.values().flat_map(|route| route.models()).flat_map(|models| &models.limits) {
+        all.entry(limit.budget.plugin.clone()).or_default().insert(limit.budget.period.name_at(now));
+    }
+    all
 }
 
 /// Empties the counters that were asked for.

@@ -4,7 +4,7 @@ use std::{fs, time::Instant};
 
 use chrono::{Datelike, TimeZone, Utc};
 use futures_util::future::join_all;
-use octelium_api::control::rate_limit::Unit;
+use octelium_api::control::{ListRateLimitsRequest, rate_limit::Unit};
 use serde_json::{Value, json};
 
 use super::{assert_error, assert_refused, count, counters};
@@ -181,6 +181,8 @@ async fn b8_a_month_begins_at_local_midnight() {
         (found == [(format!("{year}-01"), 100), (format!("{year}-02"), 100)]).then_some(())
     })
     .await;
+    let in_force = ListRateLimitsRequest { only_budgets: true, ..Default::default() };
+    assert_eq!(gateway.api.control().list_rate_limits(in_force).await.unwrap().into_inner().rate_limits, []);
 }
 
 #[tokio::test]
