@@ -116,7 +116,9 @@ async fn three_signals_arrive_over_mutual_tls_and_wait_for_a_killed_collector() 
     let mut malformed = cluster.connect().await;
     malformed.send("GET / HTTP/1.1\r\n\r\n").await;
     assert_eq!((denied.status, malformed.answer().await.status), (403, 400));
-    failures::until_sum(&cluster, &["octelium_exporter_up"], |up| up == 0.0).await;
+    for signal in ["\"logs\"", "\"metrics\"", "\"traces\""] {
+        failures::until_sum(&cluster, &["octelium_exporter_up", signal], |up| up == 0.0).await;
+    }
     collector.run().await;
     assert_eq!(collector.record(denied.decision()).await["attributes"]["octelium.decision"], "DENIED");
     collector.find("Logs", |log| log["body"]["error"]["code"] == "REQUEST_MALFORMED").await;
