@@ -94,7 +94,10 @@ async fn a_bad_change_is_found_and_rolled_back_on_the_command_line() {
     assert_eq!((&listed["revisions"][0]["rollbackOf"], &listed["revisions"][1]), (&json!(id), &Value::Null));
 
     let again = shell.run(&["rollback", id]).await;
-    has_all(&again.errors, &[&format!("Service `orders.default` was changed since, by root in revision {undoing}")]);
+    has_all(
+        &again.errors,
+        &[&format!("Service `orders.default` was changed since, by root in revision {undoing}"), "has undone this one"],
+    );
     shell.run(&["rollback", &undoing, "service/orders"]).await.ok();
     assert_eq!(status().await, 403, "a rollback is undone like any change");
 

@@ -52,7 +52,7 @@ pub async fn rollback(
         let changes = choose(read::open(store, &id)?, &selection, &readable)?;
         check_rights(&changes, rights)?;
         let undos = prepare(store, changes, linter.as_deref())?;
-        check_unchanged(&store.state(), &undos, Some(store))?;
+        check_unchanged(&store.state(), &undos, Some((store, &id)))?;
         Ok((undos, readable))
     });
     let (undos, readable) = preparing.await?;
@@ -139,7 +139,8 @@ fn prepare(store: &Store, changes: Vec<RevisionChange>, linter: Option<&dyn Lint
             }
             _ => {
                 let why = if change.obstacle.is_empty() { "this node can't read it" } else { &change.obstacle };
-                let message = format!("{} `{}` {} can't be undone: {why}", change.kind, change.name, change.what());
+                let message =
+                    format!("{} `{}` was {}, which can't be undone: {why}", change.kind, change.name, change.what());
                 refused.push(refusal(IRREVERSIBLE, message));
             }
         }
@@ -153,8 +154,8 @@ fn prepare(store: &Store, changes: Vec<RevisionChange>, linter: Option<&dyn Lint
     Err(refused.into())
 }
 
-/// Refuses to overwrite or delete later work. With a `store`, it names the revisions of that work.
-fn check_unchanged(state: &State, undos: &[Undo], store: Option<&Store>) -> Result<(), Rejection> {
+/// Refuses to overwrite or delete later work. With the store and the id of the revision, it names those of that work.
+fn check_unchanged(state: &State, undos: &[Undo], history: Option<(&Store, &str)>) -> Result<(), Rejection> {
     let created = undos.iter().filter(|undo| undo.change.operation() == Operation::Created);
     let deleted: HashSet<_> = created.map(|undo| (undo.kind, undo.change.name.as_str())).collect();
     let mut refused = Vec::new();
@@ -188,11 +189,11 @@ fn check_unchanged(state: &State, undos: &[Undo], store: Option<&Store>) -> Resu
             }
             _ => continue,
         };
-        // A node of release 0.2.0 records nothing, so the last revision may be the one that is rolled back.
-        let searched = store.filter(|_| refused.len() < SEARCHED_MAX);
-        let last = searched.and_then(|store| read::last_of(store, *kind, name, |_| true));
-        let by = last.filter(|last| last.changes.iter().all(|it| it.resource_version != change.resource_version));
-        let by = by.map(|last| format!(", by {} in revision {}: roll that back first", last.who(), last.id));
+        let by = history.filter(|_| refused.len() < SEARCHED_MAX).and_then(|(store, id)| {
+            let last = read::last_of(store, *kind, name, |revision| revision.id != id)?;
+            let advice = if last.rollback_of == id { "which has undone this one" } else { "so roll that back first" };
+            Some(format!(", by {} in revision {}, {advice}", last.who(), last.id))
+        });
         refused.push(refusal(CHANGED_SINCE, format!("{kind} `{name}` was {since} since{}", by.unwrap_or_default())));
     }
     if refused.is_empty() { Ok(()) } else { Err(refused.into()) }
