@@ -15,6 +15,9 @@ use serde_json::{Value, json};
 
 pub const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 
+/// What is below these repeats `spec.config`. With its descriptions, the definition would be too large for `kubectl apply`.
+const NAMED_CONFIGS: &str = "Service.spec.dynamicConfig.configs.";
+
 /// Gives the description for a path like `Service.spec.mode`; empty for none.
 pub type Describe = fn(&str) -> String;
 
@@ -56,7 +59,13 @@ impl Walk {
             _ if is_number_or_name(field) => json!({ "x-kubernetes-int-or-string": true }),
             single => self.single(single, &path),
         };
-        described(nullable(schema), &(self.describe)(&path))
+        match parent.strip_prefix(NAMED_CONFIGS) {
+            Some(_) => nullable(schema),
+            None if parent == NAMED_CONFIGS.trim_end_matches('.') && schema["properties"].is_object() => {
+                described(nullable(schema), &format!("See `spec.config.{}`.", field.name()))
+            }
+            None => described(nullable(schema), &(self.describe)(&path)),
+        }
     }
 
     fn single(&mut self, of: Type, path: &str) -> Value {
