@@ -169,6 +169,22 @@ spec:
                                     x-kubernetes-preserve-unknown-fields: true
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
+                              googleServiceAccount:
+                                description: Trades a Google service account's key for access tokens (RFC 7523).
+                                nullable: true
+                                properties:
+                                  fromSecret:
+                                    description: Name of the Secret that holds its JSON key file. Required.
+                                    nullable: true
+                                    type: string
+                                  scopes:
+                                    description: "At most 64. Default: `https://www.googleapis.com/auth/cloud-platform`."
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
                               oauth2ClientCredentials:
                                 description: "Gets an access token from an OAuth2 server, keeps it while it is valid, and sends it as `Authorization: Bearer`."
                                 nullable: true
@@ -225,6 +241,108 @@ spec:
                                     description: AWS name of the upstream's service, e.g. `s3`. Required.
                                     nullable: true
                                     type: string
+                                  sessionToken:
+                                    description: The session token of a temporary key.
+                                    nullable: true
+                                    properties:
+                                      fromSecret:
+                                        description: The Secret's name. Required.
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              userToken:
+                                description: >-
+                                  Sends the calling User's own OAuth2 token, which they agree to once in a
+                                  browser.
+                                nullable: true
+                                properties:
+                                  authorizationURL:
+                                    description: For a server without metadata, with `tokenURL`. Its query is kept.
+                                    nullable: true
+                                    type: string
+                                  clientID:
+                                    description: The client's id at the server. ASCII, at most 256 characters. Required.
+                                    nullable: true
+                                    type: string
+                                  clientSecret:
+                                    description: "Default: none, for a public client."
+                                    nullable: true
+                                    properties:
+                                      fromSecret:
+                                        description: The Secret's name. Required.
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  issuerURL:
+                                    description: "The server, whose metadata has its endpoints (RFC 8414). Default: the one that the upstream names (RFC 9728)."
+                                    nullable: true
+                                    type: string
+                                  revocationURL:
+                                    description: >-
+                                      Where an ended connection's token is revoked (RFC 7009), with
+                                      `authorizationURL`.
+                                    nullable: true
+                                    type: string
+                                  scopes:
+                                    description: Scopes to ask for. At most 64 of 256 bytes.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                  tokenURL:
+                                    description: Needed with `authorizationURL`.
+                                    nullable: true
+                                    type: string
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              workloadIdentity:
+                                description: >-
+                                  Trades the pod's projected token for a cloud's credential. The node's
+                                  `workloadIdentityHosts` must list the upstream.
+                                nullable: true
+                                properties:
+                                  aws:
+                                    description: Signs with a temporary key of an AWS role.
+                                    nullable: true
+                                    properties:
+                                      region:
+                                        description: As in `sigv4`. Required.
+                                        nullable: true
+                                        type: string
+                                      service:
+                                        description: As in `sigv4`, e.g. `bedrock`. Required.
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  azure:
+                                    description: Sends a token of Microsoft Entra.
+                                    nullable: true
+                                    properties:
+                                      scopes:
+                                        description: "At most 64. Default: that of Azure OpenAI, or Google's `cloud-platform`."
+                                        items:
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  google:
+                                    description: Sends a token of Google Cloud.
+                                    nullable: true
+                                    properties:
+                                      scopes:
+                                        description: "At most 64. Default: that of Azure OpenAI, or Google's `cloud-platform`."
+                                        items:
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
                             type: object
@@ -844,6 +962,10 @@ spec:
                                     - DENY
                                     nullable: true
                                     type: string
+                                  isShadow:
+                                    description: "It decides nothing. Access records say where it would have. Default: false."
+                                    nullable: true
+                                    type: boolean
                                   name:
                                     description: "Shown in access logs when the rule decides. A plain name. Default: none."
                                     nullable: true

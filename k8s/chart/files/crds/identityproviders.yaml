@@ -235,8 +235,8 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               groupRules:
                 description: >-
-                  Groups that people get at each log-in. The provider's groups count in no other
-                  way. At most 1000.
+                  Groups that people get at each log-in and recheck. The provider's groups count
+                  in no other way. At most 1000.
                 items:
                   properties:
                     condition:
@@ -311,7 +311,9 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     from:
-                      description: A group at the provider, as its `groups` claim has it. At most 256 bytes.
+                      description: >-
+                        A group at the provider, as its `groups` claim or SCIM has it. At most 256
+                        bytes.
                       nullable: true
                       type: string
                     group:
@@ -389,6 +391,53 @@ spec:
                     description: "Asks the provider for further claims. Default: false."
                     nullable: true
                     type: boolean
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+              oidcIdentityToken:
+                description: >-
+                  An issuer of tokens for programs, e.g. of a CI system or of Kubernetes. The
+                  identifier is `sub`.
+                nullable: true
+                properties:
+                  audience:
+                    description: "What tokens must say in `aud`. At most 512 bytes. Default: `https://<domain>`."
+                    nullable: true
+                    type: string
+                  audienceClaim:
+                    description: "The claim that must have the audience. At most 256 bytes. Default: `aud`."
+                    nullable: true
+                    type: string
+                  isBearerOnly:
+                    description: "Its tokens never start a Session, and count only on Services that list it in `bearerProviders`. They may then stand for HUMAN Users too. Default: false."
+                    nullable: true
+                    type: boolean
+                  issuer:
+                    description: >-
+                      What tokens must say in `iss`. At most 2048 bytes. Only with `jwksURL` and
+                      `jwksContent`.
+                    nullable: true
+                    type: string
+                  issuerURL:
+                    description: The issuer's https URL, where its keys are found by discovery.
+                    nullable: true
+                    type: string
+                  jwksContent:
+                    description: "The issuer's keys themselves: JSON of at most 256 KiB. Needs `issuer`."
+                    nullable: true
+                    type: string
+                  jwksURL:
+                    description: https URL of the issuer's keys. Needs `issuer`.
+                    nullable: true
+                    type: string
+                  kubernetes:
+                    description: Reads issuer and keys from the API server of the nodes' own cluster.
+                    nullable: true
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  sessionDuration:
+                    description: "The longest life of a Session that a token starts; at least 1 minute. Default: 1 hour."
+                    nullable: true
+                    x-kubernetes-preserve-unknown-fields: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               postAuthenticationRules:
@@ -482,6 +531,28 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                 nullable: true
                 type: array
+              recheckInterval:
+                description: "How often the provider is asked whether a person may stay logged in. At most 1 day. Default: 15 minutes."
+                nullable: true
+                x-kubernetes-preserve-unknown-fields: true
+              scim:
+                description: >-
+                  Lets the provider create, group and deactivate people at
+                  `https://<domain>/scim/<name>/v2`. Needs `oidc` or `github`.
+                nullable: true
+                properties:
+                  token:
+                    description: The client's bearer token, of at least 32 characters. Required.
+                    nullable: true
+                    properties:
+                      fromSecret:
+                        description: Name of the Secret that holds it. Required.
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               tls:
                 description: "How the provider's certificate is verified. Default: by the system's CAs."
                 nullable: true
@@ -522,6 +593,95 @@ spec:
                   most 100.
                 items:
                   type: string
+                nullable: true
+                type: array
+              userRules:
+                description: "Only with `oidcIdentityToken`: the User of a token whose `sub` no User has among its `identities`. The first rule whose condition is true says. At most 128."
+                items:
+                  properties:
+                    condition:
+                      description: Over `ctx.assertionMap`. Required.
+                      nullable: true
+                      properties:
+                        all:
+                          description: True if every one of these is.
+                          nullable: true
+                          properties:
+                            of:
+                              description: 1 to 100 conditions. They nest at most 16 levels deep.
+                              items:
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              nullable: true
+                              type: array
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        any:
+                          description: True if at least one of these is.
+                          nullable: true
+                          properties:
+                            of:
+                              description: 1 to 100 conditions. They nest at most 16 levels deep.
+                              items:
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              nullable: true
+                              type: array
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        match:
+                          description: >-
+                            A CEL expression over `ctx` (and `attrs` in Policies) that must be true. At
+                            most 10000 bytes.
+                          nullable: true
+                          type: string
+                        matchAny:
+                          description: "true: always. false: never."
+                          nullable: true
+                          type: boolean
+                        none:
+                          description: True if not a single one of these is.
+                          nullable: true
+                          properties:
+                            of:
+                              description: 1 to 100 conditions. They nest at most 16 levels deep.
+                              items:
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              nullable: true
+                              type: array
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        not:
+                          description: >-
+                            A CEL expression over `ctx` (and `attrs` in Policies) that must not be true. At
+                            most 10000 bytes.
+                          nullable: true
+                          type: string
+                        opa:
+                          description: A Rego module.
+                          nullable: true
+                          properties:
+                            inline:
+                              description: The module itself, at most 20000 bytes.
+                              nullable: true
+                              type: string
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    emailEval:
+                      description: >-
+                        A CEL expression over `ctx.assertionMap` that gives the User's `email`. Needs
+                        `isBearerOnly`.
+                      nullable: true
+                      type: string
+                    user:
+                      description: Name of a User that exists.
+                      nullable: true
+                      type: string
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
                 nullable: true
                 type: array
             type: object

@@ -223,6 +223,10 @@ spec:
                       - DENY
                       nullable: true
                       type: string
+                    isShadow:
+                      description: "It decides nothing. Access records say where it would have. Default: false."
+                      nullable: true
+                      type: boolean
                     name:
                       description: "Shown in access logs when the rule decides. A plain name. Default: none."
                       nullable: true

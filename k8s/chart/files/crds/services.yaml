@@ -59,10 +59,24 @@ spec:
                     description: "Accepts a token or key as the password of HTTP Basic, for git, pip and docker. Default: false."
                     nullable: true
                     type: boolean
+                  allowOAuthClients:
+                    description: >-
+                      People can approve OAuth clients, such as IDEs, for this Service. Needs
+                      `isPublic`. Always so for MCP.
+                    nullable: true
+                    type: boolean
                   alsoLogInTo:
                     description: >-
                       Services that this one's pages call, by name or by one of their `hostnames`. A
                       browser logs in to them too. At most 3.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  bearerProviders:
+                    description: >-
+                      IdentityProviders of type `oidcIdentityToken` whose JWTs count as bearer tokens
+                      here. At most 16.
                     items:
                       type: string
                     nullable: true
@@ -291,6 +305,10 @@ spec:
                                     - DENY
                                     nullable: true
                                     type: string
+                                  isShadow:
+                                    description: "It decides nothing. Access records say where it would have. Default: false."
+                                    nullable: true
+                                    type: boolean
                                   name:
                                     description: "Shown in access logs when the rule decides. A plain name. Default: none."
                                     nullable: true
@@ -434,6 +452,22 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
+                          googleServiceAccount:
+                            description: Trades a Google service account's key for access tokens (RFC 7523).
+                            nullable: true
+                            properties:
+                              fromSecret:
+                                description: Name of the Secret that holds its JSON key file. Required.
+                                nullable: true
+                                type: string
+                              scopes:
+                                description: "At most 64. Default: `https://www.googleapis.com/auth/cloud-platform`."
+                                items:
+                                  type: string
+                                nullable: true
+                                type: array
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
                           oauth2ClientCredentials:
                             description: "Gets an access token from an OAuth2 server, keeps it while it is valid, and sends it as `Authorization: Bearer`."
                             nullable: true
@@ -490,6 +524,108 @@ spec:
                                 description: AWS name of the upstream's service, e.g. `s3`. Required.
                                 nullable: true
                                 type: string
+                              sessionToken:
+                                description: The session token of a temporary key.
+                                nullable: true
+                                properties:
+                                  fromSecret:
+                                    description: The Secret's name. Required.
+                                    nullable: true
+                                    type: string
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          userToken:
+                            description: >-
+                              Sends the calling User's own OAuth2 token, which they agree to once in a
+                              browser.
+                            nullable: true
+                            properties:
+                              authorizationURL:
+                                description: For a server without metadata, with `tokenURL`. Its query is kept.
+                                nullable: true
+                                type: string
+                              clientID:
+                                description: The client's id at the server. ASCII, at most 256 characters. Required.
+                                nullable: true
+                                type: string
+                              clientSecret:
+                                description: "Default: none, for a public client."
+                                nullable: true
+                                properties:
+                                  fromSecret:
+                                    description: The Secret's name. Required.
+                                    nullable: true
+                                    type: string
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              issuerURL:
+                                description: "The server, whose metadata has its endpoints (RFC 8414). Default: the one that the upstream names (RFC 9728)."
+                                nullable: true
+                                type: string
+                              revocationURL:
+                                description: >-
+                                  Where an ended connection's token is revoked (RFC 7009), with
+                                  `authorizationURL`.
+                                nullable: true
+                                type: string
+                              scopes:
+                                description: Scopes to ask for. At most 64 of 256 bytes.
+                                items:
+                                  type: string
+                                nullable: true
+                                type: array
+                              tokenURL:
+                                description: Needed with `authorizationURL`.
+                                nullable: true
+                                type: string
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          workloadIdentity:
+                            description: >-
+                              Trades the pod's projected token for a cloud's credential. The node's
+                              `workloadIdentityHosts` must list the upstream.
+                            nullable: true
+                            properties:
+                              aws:
+                                description: Signs with a temporary key of an AWS role.
+                                nullable: true
+                                properties:
+                                  region:
+                                    description: As in `sigv4`. Required.
+                                    nullable: true
+                                    type: string
+                                  service:
+                                    description: As in `sigv4`, e.g. `bedrock`. Required.
+                                    nullable: true
+                                    type: string
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              azure:
+                                description: Sends a token of Microsoft Entra.
+                                nullable: true
+                                properties:
+                                  scopes:
+                                    description: "At most 64. Default: that of Azure OpenAI, or Google's `cloud-platform`."
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              google:
+                                description: Sends a token of Google Cloud.
+                                nullable: true
+                                properties:
+                                  scopes:
+                                    description: "At most 64. Default: that of Azure OpenAI, or Google's `cloud-platform`."
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                         type: object
@@ -1100,6 +1236,10 @@ spec:
                               description: "Skips the step. Default: false."
                               nullable: true
                               type: boolean
+                            isShadow:
+                              description: A limit or guard only records what it would do.
+                              nullable: true
+                              type: boolean
                             jsonSchema:
                               description: "Refuses bodies that don't fit a schema, or aren't JSON. Of the requests for which it runs the whole body is read: at most 2 MiB."
                               nullable: true
@@ -1449,132 +1589,8 @@ spec:
                     nullable: true
                     properties:
                       auth:
-                        description: >-
-                          The credential that the gateway adds for the upstream. Credentials of the
-                          caller are never passed on.
+                        description: The same as `http.auth`.
                         nullable: true
-                        properties:
-                          basic:
-                            description: "Sends `Authorization: Basic` with a name and a Secret."
-                            nullable: true
-                            properties:
-                              password:
-                                description: Required.
-                                nullable: true
-                                properties:
-                                  fromSecret:
-                                    description: Name of the Secret that holds the password.
-                                    nullable: true
-                                    type: string
-                                type: object
-                                x-kubernetes-preserve-unknown-fields: true
-                              username:
-                                description: Printable ASCII without `:`, at most 150 characters. Required.
-                                nullable: true
-                                type: string
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
-                          bearer:
-                            description: "Sends `Authorization: Bearer` with a Secret."
-                            nullable: true
-                            properties:
-                              fromSecret:
-                                description: Name of the Secret that holds the token.
-                                nullable: true
-                                type: string
-                              fromSecretEval:
-                                description: >-
-                                  A CEL expression that makes that name for each request, e.g. `"github-" +
-                                  ctx.user.metadata.name`. It can name any Secret, so build it only from what callers
-                                  can't choose.
-                                nullable: true
-                                type: string
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
-                          custom:
-                            description: Sends a Secret in a header of another name, e.g. `X-Api-Key`.
-                            nullable: true
-                            properties:
-                              header:
-                                description: >-
-                                  Name of the header, at most 256 characters. Headers that the gateway needs
-                                  itself, such as `Host`, are refused. Required.
-                                nullable: true
-                                type: string
-                              value:
-                                description: Required.
-                                nullable: true
-                                properties:
-                                  fromSecret:
-                                    description: Name of the Secret that holds the value.
-                                    nullable: true
-                                    type: string
-                                  fromSecretEval:
-                                    description: A CEL expression that makes that name for each request, as in `bearer`.
-                                    nullable: true
-                                    type: string
-                                type: object
-                                x-kubernetes-preserve-unknown-fields: true
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
-                          oauth2ClientCredentials:
-                            description: "Gets an access token from an OAuth2 server, keeps it while it is valid, and sends it as `Authorization: Bearer`."
-                            nullable: true
-                            properties:
-                              clientID:
-                                description: The client's id at the server. ASCII, at most 256 characters. Required.
-                                nullable: true
-                                type: string
-                              clientSecret:
-                                description: Required.
-                                nullable: true
-                                properties:
-                                  fromSecret:
-                                    description: Name of the Secret that holds the client's secret.
-                                    nullable: true
-                                    type: string
-                                type: object
-                                x-kubernetes-preserve-unknown-fields: true
-                              scopes:
-                                description: Scopes to ask for. At most 64 of 256 bytes.
-                                items:
-                                  type: string
-                                nullable: true
-                                type: array
-                              tokenURL:
-                                description: The server's token endpoint, `https://` or `http://`. Required.
-                                nullable: true
-                                type: string
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
-                          sigv4:
-                            description: Signs requests for AWS with Signature Version 4. Bodies are buffered for it.
-                            nullable: true
-                            properties:
-                              accessKeyID:
-                                description: The access key's id. ASCII, at most 150 characters. Required.
-                                nullable: true
-                                type: string
-                              region:
-                                description: AWS region that the upstream is in, e.g. `eu-central-1`. Required.
-                                nullable: true
-                                type: string
-                              secretAccessKey:
-                                description: Required.
-                                nullable: true
-                                properties:
-                                  fromSecret:
-                                    description: Name of the Secret that holds it.
-                                    nullable: true
-                                    type: string
-                                type: object
-                                x-kubernetes-preserve-unknown-fields: true
-                              service:
-                                description: AWS name of the upstream's service, e.g. `s3`. Required.
-                                nullable: true
-                                type: string
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       callerID:
@@ -2016,6 +2032,19 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                         nullable: true
                         type: array
+                      passThrough:
+                        description: "Further routes that are served, untranslated. `spec.config` only. Default: none."
+                        items:
+                          enum:
+                          - PASS_THROUGH_UNSET
+                          - AUDIO
+                          - IMAGES
+                          - RERANK
+                          - REALTIME
+                          - BATCHES
+                          type: string
+                        nullable: true
+                        type: array
                       path:
                         description: Edits of the path, after the request was allowed.
                         nullable: true
@@ -2291,8 +2320,146 @@ spec:
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            guardrail:
+                              description: Looks for patterns in requests and responses.
+                              nullable: true
+                              properties:
+                                denyMessage:
+                                  description: What a refused caller is told, after the plugin's name. At most 1024 bytes.
+                                  nullable: true
+                                  type: string
+                                external:
+                                  description: A service that judges the texts, after the patterns.
+                                  nullable: true
+                                  properties:
+                                    chunk:
+                                      description: "A model's stream is judged and released in pieces of so many characters. At most 100000. Default: 2000."
+                                      nullable: true
+                                      type: integer
+                                    config:
+                                      description: >-
+                                        The named configuration that has its `upstream`, `tls`, `auth` and `header`.
+                                        Required.
+                                      nullable: true
+                                      type: string
+                                    format:
+                                      description: How it is asked. Required.
+                                      enum:
+                                      - FORMAT_UNSET
+                                      - OPENAI_MODERATION
+                                      - WEBHOOK
+                                      nullable: true
+                                      type: string
+                                    onError:
+                                      description: "What happens without a verdict. Default: DENY."
+                                      enum:
+                                      - ON_ERROR_UNSET
+                                      - DENY
+                                      - ALLOW
+                                      nullable: true
+                                      type: string
+                                    parallel:
+                                      description: "Judges a request while the model works on it. A denied text has then reached the provider. Default: false."
+                                      nullable: true
+                                      type: boolean
+                                    timeout:
+                                      description: "How long a verdict may take. At most 1 minute. Default: 5 seconds."
+                                      nullable: true
+                                      x-kubernetes-preserve-unknown-fields: true
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                leg:
+                                  description: "What is inspected. Default: REQUEST."
+                                  enum:
+                                  - LEG_UNSET
+                                  - REQUEST
+                                  - RESPONSE
+                                  - BOTH
+                                  nullable: true
+                                  type: string
+                                patterns:
+                                  description: What is looked for. At most 64. Required, unless there is `external`.
+                                  items:
+                                    properties:
+                                      action:
+                                        description: "What happens to a match. Default: DENY."
+                                        enum:
+                                        - ACTION_UNSET
+                                        - DENY
+                                        - REDACT
+                                        - STRIP
+                                        - REPLACE
+                                        nullable: true
+                                        type: string
+                                      regex:
+                                        description: A regular expression in the syntax of RE2. At most 1024 bytes.
+                                        nullable: true
+                                        type: string
+                                      replace:
+                                        description: The text that takes its place. Required with REPLACE.
+                                        nullable: true
+                                        properties:
+                                          eval:
+                                            description: A CEL expression over `ctx` that makes it.
+                                            nullable: true
+                                            type: string
+                                          opa:
+                                            description: A Rego module, package `octelium.eval`, whose rule `result` is it.
+                                            nullable: true
+                                            type: string
+                                          value:
+                                            description: The text, as written. At most 256 bytes.
+                                            nullable: true
+                                            type: string
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      secrets:
+                                        description: Keys and tokens of known forms.
+                                        nullable: true
+                                        properties:
+                                          excludeRules:
+                                            description: Names of forms that aren't looked for, like `jwt`. At most 64.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      type:
+                                        description: A kind of personal data.
+                                        enum:
+                                        - TYPE_UNSET
+                                        - EMAIL
+                                        - CREDIT_CARD
+                                        - IBAN
+                                        - US_SSN
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  nullable: true
+                                  type: array
+                                scopes:
+                                  description: "Which parts of a request are inspected; a response is inspected whole. Default: CONTENT."
+                                  items:
+                                    enum:
+                                    - SCOPE_UNSET
+                                    - CONTENT
+                                    - INSTRUCTIONS
+                                    - TOOL_DEFINITIONS
+                                    - TOOL_RESULTS
+                                    - ALL
+                                    type: string
+                                  nullable: true
+                                  type: array
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             isDisabled:
                               description: "Skips the step. Default: false."
+                              nullable: true
+                              type: boolean
+                            isShadow:
+                              description: A limit or guard only records what it would do.
                               nullable: true
                               type: boolean
                             jsonSchema:
@@ -2476,6 +2643,48 @@ spec:
                                   description: How far back requests are counted. At least 1 second; required.
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            semanticCache:
+                              description: Answers from memory what was answered before.
+                              nullable: true
+                              properties:
+                                maxSize:
+                                  description: "Most bytes of a response that is kept. At most 8 MiB. Default: 1 MiB."
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
+                                scope:
+                                  description: "Who shares stored responses. Default: `perUser`."
+                                  nullable: true
+                                  properties:
+                                    eval:
+                                      description: >-
+                                        Those for which this CEL expression over `ctx` gives the same text. At most
+                                        10000 bytes.
+                                      nullable: true
+                                      type: string
+                                    perSession:
+                                      description: "true: those of one Session."
+                                      nullable: true
+                                      type: boolean
+                                    perUser:
+                                      description: "true: the requests of one User."
+                                      nullable: true
+                                      type: boolean
+                                    shared:
+                                      description: "true: everybody."
+                                      nullable: true
+                                      type: boolean
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                ttl:
+                                  description: "How long a response is kept. At least 1 second. Default: 10 minutes."
+                                  nullable: true
+                                  x-kubernetes-preserve-unknown-fields: true
+                                useXCacheHeader:
+                                  description: "Says `X-Cache: HIT` or `MISS` in responses. Default: false."
+                                  nullable: true
+                                  type: boolean
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             tokenRateLimit:
@@ -2680,10 +2889,21 @@ spec:
                         description: What the upstream speaks.
                         nullable: true
                         properties:
+                          chatOnly:
+                            description: "The upstream has no `/v1/responses`, so those requests are translated to Chat. Only with OPENAI. Default: false."
+                            nullable: true
+                            type: boolean
                           defaultMaxOutputTokens:
-                            description: "The `max_tokens` of requests without one, which Anthropic's API refuses. Only with ANTHROPIC. Default: none."
+                            description: "The `max_tokens` of requests without one, which Anthropic's API refuses. Only with ANTHROPIC. Default: 4096 for a translated request, otherwise none."
                             nullable: true
                             x-kubernetes-int-or-string: true
+                          platform:
+                            description: "The cloud that serves the protocol. Only with ANTHROPIC or GEMINI. Default: none."
+                            enum:
+                            - PLATFORM_UNSET
+                            - VERTEX
+                            nullable: true
+                            type: string
                           upstreamProtocol:
                             description: "Whose API the upstream speaks. Default: OPENAI for a model's target, otherwise `protocol`."
                             enum:
@@ -2696,6 +2916,15 @@ spec:
                             type: string
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
+                      unsupported:
+                        description: "What happens to a parameter that a translation can't carry. Default: AUTO."
+                        enum:
+                        - UNSUPPORTED_UNSET
+                        - AUTO
+                        - REFUSE
+                        - DROP
+                        nullable: true
+                        type: string
                       visibility:
                         description: What of requests and responses is kept in access logs.
                         nullable: true
@@ -2757,130 +2986,8 @@ spec:
                     nullable: true
                     properties:
                       auth:
-                        description: The credential that the gateway adds for the upstream.
+                        description: The same as `http.auth`.
                         nullable: true
-                        properties:
-                          basic:
-                            description: "Sends `Authorization: Basic` with a name and a Secret."
-                            nullable: true
-                            properties:
-                              password:
-                                description: Required.
-                                nullable: true
-                                properties:
-                                  fromSecret:
-                                    description: Name of the Secret that holds the password.
-                                    nullable: true
-                                    type: string
-                                type: object
-                                x-kubernetes-preserve-unknown-fields: true
-                              username:
-                                description: Printable ASCII without `:`, at most 150 characters. Required.
-                                nullable: true
-                                type: string
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
-                          bearer:
-                            description: "Sends `Authorization: Bearer` with a Secret."
-                            nullable: true
-                            properties:
-                              fromSecret:
-                                description: Name of the Secret that holds the token.
-                                nullable: true
-                                type: string
-                              fromSecretEval:
-                                description: >-
-                                  A CEL expression that makes that name for each request, e.g. `"github-" +
-                                  ctx.user.metadata.name`. It can name any Secret, so build it only from what callers
-                                  can't choose.
-                                nullable: true
-                                type: string
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
-                          custom:
-                            description: Sends a Secret in a header of another name, e.g. `X-Api-Key`.
-                            nullable: true
-                            properties:
-                              header:
-                                description: >-
-                                  Name of the header, at most 256 characters. Headers that the gateway needs
-                                  itself, such as `Host`, are refused. Required.
-                                nullable: true
-                                type: string
-                              value:
-                                description: Required.
-                                nullable: true
-                                properties:
-                                  fromSecret:
-                                    description: Name of the Secret that holds the value.
-                                    nullable: true
-                                    type: string
-                                  fromSecretEval:
-                                    description: A CEL expression that makes that name for each request, as in `bearer`.
-                                    nullable: true
-                                    type: string
-                                type: object
-                                x-kubernetes-preserve-unknown-fields: true
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
-                          oauth2ClientCredentials:
-                            description: "Gets an access token from an OAuth2 server, keeps it while it is valid, and sends it as `Authorization: Bearer`."
-                            nullable: true
-                            properties:
-                              clientID:
-                                description: The client's id at the server. ASCII, at most 256 characters. Required.
-                                nullable: true
-                                type: string
-                              clientSecret:
-                                description: Required.
-                                nullable: true
-                                properties:
-                                  fromSecret:
-                                    description: Name of the Secret that holds the client's secret.
-                                    nullable: true
-                                    type: string
-                                type: object
-                                x-kubernetes-preserve-unknown-fields: true
-                              scopes:
-                                description: Scopes to ask for. At most 64 of 256 bytes.
-                                items:
-                                  type: string
-                                nullable: true
-                                type: array
-                              tokenURL:
-                                description: The server's token endpoint, `https://` or `http://`. Required.
-                                nullable: true
-                                type: string
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
-                          sigv4:
-                            description: Signs requests for AWS with Signature Version 4. Bodies are buffered for it.
-                            nullable: true
-                            properties:
-                              accessKeyID:
-                                description: The access key's id. ASCII, at most 150 characters. Required.
-                                nullable: true
-                                type: string
-                              region:
-                                description: AWS region that the upstream is in, e.g. `eu-central-1`. Required.
-                                nullable: true
-                                type: string
-                              secretAccessKey:
-                                description: Required.
-                                nullable: true
-                                properties:
-                                  fromSecret:
-                                    description: Name of the Secret that holds it.
-                                    nullable: true
-                                    type: string
-                                type: object
-                                x-kubernetes-preserve-unknown-fields: true
-                              service:
-                                description: AWS name of the upstream's service, e.g. `s3`. Required.
-                                nullable: true
-                                type: string
-                            type: object
-                            x-kubernetes-preserve-unknown-fields: true
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       cors:
@@ -3380,8 +3487,147 @@ spec:
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            guardrail:
+                              description: Looks for patterns in requests and results.
+                              nullable: true
+                              properties:
+                                denyMessage:
+                                  description: What a refused caller is told, after the plugin's name. At most 1024 bytes.
+                                  nullable: true
+                                  type: string
+                                external:
+                                  description: A service that judges the texts, after the patterns.
+                                  nullable: true
+                                  properties:
+                                    chunk:
+                                      description: "A model's stream is judged and released in pieces of so many characters. At most 100000. Default: 2000."
+                                      nullable: true
+                                      type: integer
+                                    config:
+                                      description: >-
+                                        The named configuration that has its `upstream`, `tls`, `auth` and `header`.
+                                        Required.
+                                      nullable: true
+                                      type: string
+                                    format:
+                                      description: How it is asked. Required.
+                                      enum:
+                                      - FORMAT_UNSET
+                                      - OPENAI_MODERATION
+                                      - WEBHOOK
+                                      nullable: true
+                                      type: string
+                                    onError:
+                                      description: "What happens without a verdict. Default: DENY."
+                                      enum:
+                                      - ON_ERROR_UNSET
+                                      - DENY
+                                      - ALLOW
+                                      nullable: true
+                                      type: string
+                                    parallel:
+                                      description: "Judges a request while the model works on it. A denied text has then reached the provider. Default: false."
+                                      nullable: true
+                                      type: boolean
+                                    timeout:
+                                      description: "How long a verdict may take. At most 1 minute. Default: 5 seconds."
+                                      nullable: true
+                                      x-kubernetes-preserve-unknown-fields: true
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                leg:
+                                  description: "What is inspected. Default: REQUEST."
+                                  enum:
+                                  - LEG_UNSET
+                                  - REQUEST
+                                  - RESPONSE
+                                  - BOTH
+                                  nullable: true
+                                  type: string
+                                patterns:
+                                  description: What is looked for. At most 64. Required, unless there is `external`.
+                                  items:
+                                    properties:
+                                      action:
+                                        description: "What happens to a match. Default: DENY."
+                                        enum:
+                                        - ACTION_UNSET
+                                        - DENY
+                                        - REDACT
+                                        - STRIP
+                                        - REPLACE
+                                        nullable: true
+                                        type: string
+                                      regex:
+                                        description: A regular expression in the syntax of RE2. At most 1024 bytes.
+                                        nullable: true
+                                        type: string
+                                      replace:
+                                        description: The text that takes its place. Required with REPLACE.
+                                        nullable: true
+                                        properties:
+                                          eval:
+                                            description: A CEL expression over `ctx` that makes it.
+                                            nullable: true
+                                            type: string
+                                          opa:
+                                            description: A Rego module, package `octelium.eval`, whose rule `result` is it.
+                                            nullable: true
+                                            type: string
+                                          value:
+                                            description: The text, as written. At most 256 bytes.
+                                            nullable: true
+                                            type: string
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      secrets:
+                                        description: Keys and tokens of known forms.
+                                        nullable: true
+                                        properties:
+                                          excludeRules:
+                                            description: Names of forms that aren't looked for, like `jwt`. At most 64.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      type:
+                                        description: A kind of personal data.
+                                        enum:
+                                        - TYPE_UNSET
+                                        - EMAIL
+                                        - CREDIT_CARD
+                                        - IBAN
+                                        - US_SSN
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  nullable: true
+                                  type: array
+                                scopes:
+                                  description: "Which parts are inspected. Default: TOOL_ARGUMENTS and TOOL_RESULTS."
+                                  items:
+                                    enum:
+                                    - SCOPE_UNSET
+                                    - TOOL_ARGUMENTS
+                                    - TOOL_RESULTS
+                                    - RESOURCE_CONTENTS
+                                    - PROMPT_MESSAGES
+                                    - TOOL_DEFINITIONS
+                                    - ALL
+                                    type: string
+                                  nullable: true
+                                  type: array
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             isDisabled:
                               description: "Skips the step. Default: false."
+                              nullable: true
+                              type: boolean
+                            isShadow:
+                              description: A limit or guard only records what it would do.
                               nullable: true
                               type: boolean
                             jsonSchema:
@@ -4285,22 +4531,13 @@ spec:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         clientCertificate:
-                          description: >-
-                            An older place for `tls.clientCertificate`. Where both are given, this one
-                            counts.
+                          description: See `spec.config.clientCertificate`.
                           nullable: true
                           properties:
                             fromSecret:
-                              description: >-
-                                Name of the Secret with the certificate chain in `spec.data.value` and the
-                                private key in `data.value`. Required.
                               nullable: true
                               type: string
                             trustedCAs:
-                              description: >-
-                                PEM certificates of the authorities that the upstream's certificate may come
-                                from. At most 32. Where there are some, they count instead of all that `tls` says
-                                about whom to trust.
                               items:
                                 type: string
                               nullable: true
@@ -4318,165 +4555,215 @@ spec:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         http:
-                          description: Settings of modes HTTP, WEB and GRPC.
+                          description: See `spec.config.http`.
                           nullable: true
                           properties:
                             auth:
-                              description: >-
-                                The credential that the gateway adds for the upstream, so that callers never
-                                hold it. Exactly one kind.
                               nullable: true
                               properties:
                                 basic:
-                                  description: "Sends `Authorization: Basic` with a name and a Secret."
                                   nullable: true
                                   properties:
                                     password:
-                                      description: Required.
                                       nullable: true
                                       properties:
                                         fromSecret:
-                                          description: Name of the Secret that holds the password.
                                           nullable: true
                                           type: string
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     username:
-                                      description: Printable ASCII without `:`, at most 150 characters. Required.
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 bearer:
-                                  description: "Sends `Authorization: Bearer` with a Secret."
                                   nullable: true
                                   properties:
                                     fromSecret:
-                                      description: Name of the Secret that holds the token.
                                       nullable: true
                                       type: string
                                     fromSecretEval:
-                                      description: >-
-                                        A CEL expression that makes that name for each request, e.g. `"github-" +
-                                        ctx.user.metadata.name`. It can name any Secret, so build it only from what callers
-                                        can't choose.
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 custom:
-                                  description: Sends a Secret in a header of another name, e.g. `X-Api-Key`.
                                   nullable: true
                                   properties:
                                     header:
-                                      description: >-
-                                        Name of the header, at most 256 characters. Headers that the gateway needs
-                                        itself, such as `Host`, are refused. Required.
                                       nullable: true
                                       type: string
                                     value:
-                                      description: Required.
                                       nullable: true
                                       properties:
                                         fromSecret:
-                                          description: Name of the Secret that holds the value.
                                           nullable: true
                                           type: string
                                         fromSecretEval:
-                                          description: A CEL expression that makes that name for each request, as in `bearer`.
                                           nullable: true
                                           type: string
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
+                                googleServiceAccount:
+                                  nullable: true
+                                  properties:
+                                    fromSecret:
+                                      nullable: true
+                                      type: string
+                                    scopes:
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
                                 oauth2ClientCredentials:
-                                  description: "Gets an access token from an OAuth2 server, keeps it while it is valid, and sends it as `Authorization: Bearer`."
                                   nullable: true
                                   properties:
                                     clientID:
-                                      description: The client's id at the server. ASCII, at most 256 characters. Required.
                                       nullable: true
                                       type: string
                                     clientSecret:
-                                      description: Required.
                                       nullable: true
                                       properties:
                                         fromSecret:
-                                          description: Name of the Secret that holds the client's secret.
                                           nullable: true
                                           type: string
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     scopes:
-                                      description: Scopes to ask for. At most 64 of 256 bytes.
                                       items:
                                         type: string
                                       nullable: true
                                       type: array
                                     tokenURL:
-                                      description: The server's token endpoint, `https://` or `http://`. Required.
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 sigv4:
-                                  description: Signs requests for AWS with Signature Version 4. Bodies are buffered for it.
                                   nullable: true
                                   properties:
                                     accessKeyID:
-                                      description: The access key's id. ASCII, at most 150 characters. Required.
                                       nullable: true
                                       type: string
                                     region:
-                                      description: AWS region that the upstream is in, e.g. `eu-central-1`. Required.
                                       nullable: true
                                       type: string
                                     secretAccessKey:
-                                      description: Required.
                                       nullable: true
                                       properties:
                                         fromSecret:
-                                          description: Name of the Secret that holds it.
                                           nullable: true
                                           type: string
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     service:
-                                      description: AWS name of the upstream's service, e.g. `s3`. Required.
                                       nullable: true
                                       type: string
+                                    sessionToken:
+                                      nullable: true
+                                      properties:
+                                        fromSecret:
+                                          nullable: true
+                                          type: string
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                userToken:
+                                  nullable: true
+                                  properties:
+                                    authorizationURL:
+                                      nullable: true
+                                      type: string
+                                    clientID:
+                                      nullable: true
+                                      type: string
+                                    clientSecret:
+                                      nullable: true
+                                      properties:
+                                        fromSecret:
+                                          nullable: true
+                                          type: string
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                    issuerURL:
+                                      nullable: true
+                                      type: string
+                                    revocationURL:
+                                      nullable: true
+                                      type: string
+                                    scopes:
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    tokenURL:
+                                      nullable: true
+                                      type: string
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                workloadIdentity:
+                                  nullable: true
+                                  properties:
+                                    aws:
+                                      nullable: true
+                                      properties:
+                                        region:
+                                          nullable: true
+                                          type: string
+                                        service:
+                                          nullable: true
+                                          type: string
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                    azure:
+                                      nullable: true
+                                      properties:
+                                        scopes:
+                                          items:
+                                            type: string
+                                          nullable: true
+                                          type: array
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                    google:
+                                      nullable: true
+                                      properties:
+                                        scopes:
+                                          items:
+                                            type: string
+                                          nullable: true
+                                          type: array
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             body:
-                              description: >-
-                                How bodies are read, and what they must be. `mode` and `maxRequestSize` need
-                                `enableRequestBuffering`, and stand in `spec.config` only.
                               nullable: true
                               properties:
                                 maxRequestSize:
-                                  description: "Most bytes of a body; larger ones get 413. At most 67108864 (64 MiB). Default: 32 MiB."
                                   nullable: true
                                   type: integer
                                 mode:
-                                  description: "JSON: anything but a JSON object gets 400, and rules can read its members. Default: bodies are not looked into."
                                   enum:
                                   - MODE_UNSET
                                   - JSON
                                   nullable: true
                                   type: string
                                 validation:
-                                  description: What every body must look like, in JSON; so an empty one gets 400.
                                   nullable: true
                                   properties:
                                     jsonSchema:
-                                      description: The description as a JSON Schema.
                                       nullable: true
                                       properties:
                                         inline:
-                                          description: The schema itself, as JSON text of 1 to 30000 bytes.
                                           nullable: true
                                           type: string
                                       type: object
@@ -4486,13 +4773,9 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             compression:
-                              description: >-
-                                Compresses responses for callers that accept it; being there is enough to
-                                switch it on.
                               nullable: true
                               properties:
                                 algorithms:
-                                  description: "What is offered, the preferred one first. Default: ZSTD, BROTLI, GZIP."
                                   items:
                                     enum:
                                     - ALGORITHM_UNSET
@@ -4503,94 +4786,65 @@ spec:
                                   nullable: true
                                   type: array
                                 contentTypes:
-                                  description: "Media types, like `application/json` or `text/*`. At most 64. Default: HTML, CSS, JavaScript, JSON, XML, SVG, WebAssembly and plain text."
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 minSize:
-                                  description: "Responses that are known to have fewer bytes stay as they are. Default: 1024."
                                   nullable: true
                                   type: integer
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             cors:
-                              description: >-
-                                What pages of other origins may do with the Service from a browser.
-                                `spec.config` only. Without it, browsers' questions (preflights) are the upstream's to
-                                answer.
                               nullable: true
                               properties:
                                 allowClusterServices:
-                                  description: "Trusts https origins under the cluster's own domain, with credentials. Default: false."
                                   nullable: true
                                   type: boolean
                                 allowCredentials:
-                                  description: "Lets pages of other origins send cookies. Default: false."
                                   nullable: true
                                   type: boolean
                                 allowHeaders:
-                                  description: "Value of `Access-Control-Allow-Headers`, names separated by commas, at most 2048 bytes. Default, and with `*`: the headers that were asked for."
                                   nullable: true
                                   type: string
                                 allowMethods:
-                                  description: "Value of `Access-Control-Allow-Methods`, names separated by commas, at most 2048 bytes. Default, and with `*`: the method that was asked for."
                                   nullable: true
                                   type: string
                                 allowOriginStringMatch:
-                                  description: >-
-                                    Origins that are allowed, as browsers send them, e.g.
-                                    `https://app.example.com`, or `null`; `*` allows all. At most 64 of 256 bytes, none twice.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 exposeHeaders:
-                                  description: "Value of `Access-Control-Expose-Headers`: which response headers pages can read. Names separated by commas, at most 2048 bytes."
                                   nullable: true
                                   type: string
                                 maxAge:
-                                  description: "Value of `Access-Control-Max-Age`: for how many seconds a browser remembers the answer. At most nine digits."
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             enableRequestBuffering:
-                              description: "Reads the whole body before anything is decided, so that rules and plugins can see it. `spec.config` only. Larger bodies than `body.maxRequestSize` get 413. Default: false."
                               nullable: true
                               type: boolean
                             header:
-                              description: Headers to add and remove, and what the upstream learns about the caller.
                               nullable: true
                               properties:
                                 addRequestHeaders:
-                                  description: Set on requests to the upstream. At most 256.
                                   items:
                                     properties:
                                       append:
-                                        description: "Adds a value beside those that are there. Default: false, they are replaced."
                                         nullable: true
                                         type: boolean
                                       eval:
-                                        description: >-
-                                          A CEL expression over `ctx` that makes the value, a string; if it makes none,
-                                          nothing is sent. At most 10000 bytes.
                                         nullable: true
                                         type: string
                                       key:
-                                        description: >-
-                                          The header's name, at most 256 bytes. Those that frame a message or belong to
-                                          the gateway are refused. Required.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: >-
-                                          A Rego module, package `octelium.eval`, whose rule `result` is the value, as
-                                          with `eval`. At most 20000 bytes.
                                         nullable: true
                                         type: string
                                       value:
-                                        description: "The header's value, as written: printable ASCII, at most 8192 bytes."
                                         nullable: true
                                         type: string
                                     type: object
@@ -4598,33 +4852,21 @@ spec:
                                   nullable: true
                                   type: array
                                 addResponseHeaders:
-                                  description: Set on responses to the caller. At most 256.
                                   items:
                                     properties:
                                       append:
-                                        description: "Adds a value beside those that are there. Default: false, they are replaced."
                                         nullable: true
                                         type: boolean
                                       eval:
-                                        description: >-
-                                          A CEL expression over `ctx` that makes the value, a string; if it makes none,
-                                          nothing is sent. At most 10000 bytes.
                                         nullable: true
                                         type: string
                                       key:
-                                        description: >-
-                                          The header's name, at most 256 bytes. Those that frame a message or belong to
-                                          the gateway are refused. Required.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: >-
-                                          A Rego module, package `octelium.eval`, whose rule `result` is the value, as
-                                          with `eval`. At most 20000 bytes.
                                         nullable: true
                                         type: string
                                       value:
-                                        description: "The header's value, as written: printable ASCII, at most 8192 bytes."
                                         nullable: true
                                         type: string
                                     type: object
@@ -4632,7 +4874,6 @@ spec:
                                   nullable: true
                                   type: array
                                 authorizationMode:
-                                  description: "What happens to the `Authorization` header that the caller sent. Default: DELETE, PASS for anonymous Services."
                                   enum:
                                   - AUTHORIZATION_MODE_UNSET
                                   - PASS
@@ -4640,7 +4881,6 @@ spec:
                                   nullable: true
                                   type: string
                                 forwardedMode:
-                                  description: "What the upstream learns from `Forwarded`, `X-Forwarded-*` and `X-Real-IP`. Default: DROP."
                                   enum:
                                   - UNSET
                                   - DROP
@@ -4650,59 +4890,44 @@ spec:
                                   nullable: true
                                   type: string
                                 host:
-                                  description: "The `Host` that the upstream gets. Default: host and port of its URL."
                                   nullable: true
                                   properties:
                                     eval:
-                                      description: "The result of a CEL expression over `ctx`: the same form; if it makes none, nothing is sent. At most 10000 bytes."
                                       nullable: true
                                       type: string
                                     opa:
-                                      description: >-
-                                        A Rego module, package `octelium.eval`, whose rule `result` is the host, as
-                                        with `eval`. At most 20000 bytes.
                                       nullable: true
                                       type: string
                                     preserve:
-                                      description: "true: the Service's public host name."
                                       nullable: true
                                       type: boolean
                                     value:
-                                      description: "This text: a host and maybe a port, at most 256 bytes."
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 identityToken:
-                                  description: >-
-                                    Sends the upstream a signed JWT that names the caller. Its keys are at
-                                    `/.well-known/jwks.json` of the domain.
                                   nullable: true
                                   properties:
                                     groups:
-                                      description: "The Groups that it names if the caller has them. At most 64. Default: none."
                                       items:
                                         type: string
                                       nullable: true
                                       type: array
                                     header:
-                                      description: "Default: `X-Octelium-Identity`."
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 keepUpstreamAddresses:
-                                  description: "Passes on `Location`, `Content-Location`, `Refresh` and the domains of cookies as the upstream sent them. Default: false, its own address in them becomes the caller's."
                                   nullable: true
                                   type: boolean
                                 removeRequestHeaders:
-                                  description: Names of headers that the upstream doesn't get. At most 256.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 removeResponseHeaders:
-                                  description: Names of headers that the caller doesn't get. At most 256.
                                   items:
                                     type: string
                                   nullable: true
@@ -4710,11 +4935,9 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             isUpstreamHTTP2:
-                              description: "Speaks HTTP/2, and nothing else, to an `https` upstream. In the clear, the scheme says so: `h2c://`. Default: false; true in mode GRPC."
                               nullable: true
                               type: boolean
                             listenHTTP2:
-                              description: "Changes nothing: callers reach every Service over HTTP/2 as well as HTTP/1.1, with TLS and without. `spec.config` only."
                               nullable: true
                               type: boolean
                             llm:
@@ -4728,23 +4951,17 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             path:
-                              description: Edits of the path, after the request was allowed.
                               nullable: true
                               properties:
                                 addPrefix:
-                                  description: Put before the path. Starts with `/`; at most 512 bytes.
                                   nullable: true
                                   type: string
                                 removePrefix:
-                                  description: >-
-                                    Taken off the path's beginning, if it is there. Starts with `/`; at most 512
-                                    bytes.
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             pluginOrder:
-                              description: "The order of the plugins of a phase. Default: BY_TYPE."
                               enum:
                               - PLUGIN_ORDER_UNSET
                               - BY_TYPE
@@ -4752,61 +4969,43 @@ spec:
                               nullable: true
                               type: string
                             plugins:
-                              description: >-
-                                Steps that a request goes through, in the order that `pluginOrder` says. At
-                                most 256.
                               items:
                                 properties:
                                   cache:
-                                    description: Answers from memory what was answered before.
                                     nullable: true
                                     properties:
                                       allowUnsafeMethods:
-                                        description: "Keeps responses to other methods too; the body is then part of the key. Default: false."
                                         nullable: true
                                         type: boolean
                                       key:
-                                        description: "What makes two requests the same. Default: method, host, path, query and Session, so that nobody gets another's response."
                                         nullable: true
                                         properties:
                                           eval:
-                                            description: >-
-                                              A CEL expression over `ctx`; requests with the same result share a response,
-                                              whoever sends them. At most 10000 bytes.
                                             nullable: true
                                             type: string
                                           opa:
-                                            description: >-
-                                              A Rego module, package `octelium.eval`, whose rule `result` is the key, as with
-                                              `eval`. At most 20000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       maxSize:
-                                        description: "Most bytes of a body that is kept. More than 32 MiB is taken as that; at most 256000000. Default: 4 MiB."
                                         nullable: true
                                         x-kubernetes-int-or-string: true
                                       ttl:
-                                        description: "How long a response is fresh, at least 1 second; a shorter `max-age` of the response wins. Default: 10 minutes."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       useXCacheHeader:
-                                        description: "Says `X-Cache: HIT` or `MISS` in responses. Default: false."
                                         nullable: true
                                         type: boolean
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   condition:
-                                    description: "For which requests it runs. Required; write `matchAny: true` for all."
                                     nullable: true
                                     properties:
                                       all:
-                                        description: True if every one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -4815,11 +5014,9 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       any:
-                                        description: True if at least one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -4828,21 +5025,15 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       match:
-                                        description: >-
-                                          A CEL expression over `ctx` (and `attrs` in Policies) that must be true. At
-                                          most 10000 bytes.
                                         nullable: true
                                         type: string
                                       matchAny:
-                                        description: "true: always. false: never."
                                         nullable: true
                                         type: boolean
                                       none:
-                                        description: True if not a single one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -4851,17 +5042,12 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       not:
-                                        description: >-
-                                          A CEL expression over `ctx` (and `attrs` in Policies) that must not be true. At
-                                          most 10000 bytes.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: A Rego module.
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: The module itself, at most 20000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
@@ -4869,33 +5055,26 @@ spec:
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   direct:
-                                    description: Answers at once, without the upstream.
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       headers:
-                                        description: Headers of the answer. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -4903,51 +5082,40 @@ spec:
                                         nullable: true
                                         type: array
                                       statusCode:
-                                        description: "HTTP status, 200 to 599. Default: 200."
                                         nullable: true
                                         type: integer
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   extProc:
-                                    description: Asks an outside program over gRPC what to do with the request.
                                     nullable: true
                                     properties:
                                       address:
-                                        description: "`host:port` of the processor."
                                         nullable: true
                                         type: string
                                       allowModeOverride:
-                                        description: "Lets the processor change `processingMode` for one request, in its answer to headers. Default: false."
                                         nullable: true
                                         type: boolean
                                       container:
-                                        description: A managed container with one replica.
                                         nullable: true
                                         properties:
                                           image:
-                                            description: Reference of the image, 1 to 256 bytes.
                                             nullable: true
                                             type: string
                                           port:
-                                            description: Port that the processor listens on.
                                             nullable: true
                                             type: integer
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       maxMessageTimeout:
-                                        description: "Longest wait that the processor may ask for with `override_message_timeout`. At most 60 seconds. Default: it may not ask."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       messageTimeout:
-                                        description: "Longest wait for each of its answers. At most 6 seconds. Default: 800 milliseconds."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       processingMode:
-                                        description: What is sent to the processor.
                                         nullable: true
                                         properties:
                                           requestBodyMode:
-                                            description: "Default: NONE."
                                             enum:
                                             - BODY_SEND_MODE_UNSET
                                             - NONE
@@ -4957,7 +5125,6 @@ spec:
                                             nullable: true
                                             type: string
                                           requestHeaderMode:
-                                            description: "Default: SEND."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -4965,7 +5132,6 @@ spec:
                                             nullable: true
                                             type: string
                                           requestTrailerMode:
-                                            description: "Default: SKIP, and SEND with FULL_DUPLEX_STREAMED. Upstreams never get a request's trailers."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -4973,7 +5139,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseBodyMode:
-                                            description: "Default: NONE."
                                             enum:
                                             - BODY_SEND_MODE_UNSET
                                             - NONE
@@ -4983,7 +5148,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseHeaderMode:
-                                            description: "Default: SEND."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -4991,7 +5155,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseTrailerMode:
-                                            description: "Default: SKIP, and SEND with FULL_DUPLEX_STREAMED."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -5001,49 +5164,33 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       requestAttributes:
-                                        description: >-
-                                          Envoy's attributes that are sent with the first message of the request, e.g.
-                                          `request.path`. At most 32.
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       responseAttributes:
-                                        description: >-
-                                          Those that are sent with the first message of the response, e.g.
-                                          `response.code`. At most 32.
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       tls:
-                                        description: "If set, the processor is reached over TLS; `{}` trusts the system's authorities. Default: plaintext."
                                         nullable: true
                                         properties:
                                           appendToSystemPool:
-                                            description: "Trusts `trustedCAs` beside the system's authorities. Default: false."
                                             nullable: true
                                             type: boolean
                                           clientCertificate:
-                                            description: The certificate that the gateway shows to the upstream.
                                             nullable: true
                                             properties:
                                               fromSecret:
-                                                description: >-
-                                                  Name of the Secret with the certificate chain in `spec.data.value` and the
-                                                  private key in `data.value`.
                                                 nullable: true
                                                 type: string
                                             type: object
                                             x-kubernetes-preserve-unknown-fields: true
                                           insecureSkipVerify:
-                                            description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                                             nullable: true
                                             type: boolean
                                           trustedCAs:
-                                            description: >-
-                                              PEM certificates of the authorities to trust instead of the system's. At most
-                                              32.
                                             items:
                                               type: string
                                             nullable: true
@@ -5053,37 +5200,32 @@ spec:
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   isDisabled:
-                                    description: "Skips the step. Default: false."
+                                    nullable: true
+                                    type: boolean
+                                  isShadow:
                                     nullable: true
                                     type: boolean
                                   jsonSchema:
-                                    description: "Refuses bodies that don't fit a schema, or aren't JSON. Of the requests for which it runs the whole body is read: at most 2 MiB."
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Body of refusals. Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       headers:
-                                        description: Headers of refusals. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -5091,37 +5233,30 @@ spec:
                                         nullable: true
                                         type: array
                                       inline:
-                                        description: The JSON Schema, as JSON text of 1 to 30000 bytes.
                                         nullable: true
                                         type: string
                                       statusCode:
-                                        description: "HTTP status of refusals, 200 to 599. Default: 400."
                                         nullable: true
                                         type: integer
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   lua:
-                                    description: Runs a Lua script.
                                     nullable: true
                                     properties:
                                       allowedDestinations:
-                                        description: "Private destinations that the script's HTTP client may reach, at most 64: a name, `*.domain` or an address, each with an optional `:port`, or a network like `10.0.0.0/8`. Public addresses and `*.svc` need no entry. Loopback, link-local and metadata addresses and those of the node itself need an entry with that very address."
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       inline:
-                                        description: The script itself, 1 to 20000 bytes.
                                         nullable: true
                                         type: string
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   name:
-                                    description: A plain name, unique in the list.
                                     nullable: true
                                     type: string
                                   onError:
-                                    description: "What happens if the step fails. What it refuses on purpose stays refused. Default: DENY."
                                     enum:
                                     - ON_ERROR_UNSET
                                     - DENY
@@ -5129,23 +5264,17 @@ spec:
                                     nullable: true
                                     type: string
                                   path:
-                                    description: Edits the path.
                                     nullable: true
                                     properties:
                                       addPrefix:
-                                        description: Put before the path. Starts with `/`; at most 512 bytes.
                                         nullable: true
                                         type: string
                                       removePrefix:
-                                        description: >-
-                                          Taken off the path's beginning, if it is there. Starts with `/`; at most 512
-                                          bytes.
                                         nullable: true
                                         type: string
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   phase:
-                                    description: "Whether it runs before or after the caller is known. Default: POST_AUTH."
                                     enum:
                                     - PHASE_UNSET
                                     - PRE_AUTH
@@ -5153,37 +5282,29 @@ spec:
                                     nullable: true
                                     type: string
                                   rateLimit:
-                                    description: Refuses callers that ask too often.
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Body of refusals. Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       burst:
-                                        description: "In mode SMOOTH: how many more requests may come at once, at most 1000000. Default: 0."
                                         nullable: true
                                         type: integer
                                       headers:
-                                        description: Headers of refusals. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -5191,37 +5312,26 @@ spec:
                                         nullable: true
                                         type: array
                                       key:
-                                        description: "Whose requests are counted together. Default: those of one Session."
                                         nullable: true
                                         properties:
                                           eval:
-                                            description: >-
-                                              Those for which this CEL expression over `ctx` gives the same text. At most
-                                              10000 bytes.
                                             nullable: true
                                             type: string
                                           opa:
-                                            description: >-
-                                              A Rego module, package `octelium.eval`, whose rule `result` is the key, as with
-                                              `eval`. At most 20000 bytes.
                                             nullable: true
                                             type: string
                                           perSession:
-                                            description: "true: those of one Session."
                                             nullable: true
                                             type: boolean
                                           perUser:
-                                            description: "true: those of one User, on all its Sessions."
                                             nullable: true
                                             type: boolean
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       limit:
-                                        description: How many requests a window may have. More than 0; required.
                                         nullable: true
                                         x-kubernetes-int-or-string: true
                                       mode:
-                                        description: "Who keeps count. Default: STRICT."
                                         enum:
                                         - MODE_UNSET
                                         - STRICT
@@ -5230,7 +5340,6 @@ spec:
                                         nullable: true
                                         type: string
                                       onUnavailable:
-                                        description: "What happens while it can't be known whether the limit is reached. Default: DENY."
                                         enum:
                                         - ON_UNAVAILABLE_UNSET
                                         - DENY
@@ -5238,11 +5347,9 @@ spec:
                                         nullable: true
                                         type: string
                                       statusCode:
-                                        description: "HTTP status of refusals, 200 to 599. Default: 429."
                                         nullable: true
                                         type: integer
                                       window:
-                                        description: How far back requests are counted. At least 1 second; required.
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
@@ -5257,27 +5364,21 @@ spec:
                               nullable: true
                               type: array
                             response:
-                              description: An answer of the gateway itself, without an upstream.
                               nullable: true
                               properties:
                                 direct:
-                                  description: The answer, as written.
                                   nullable: true
                                   properties:
                                     contentType:
-                                      description: Media type of the body, at most 128 bytes.
                                       nullable: true
                                       type: string
                                     inline:
-                                      description: The body as text, at most 50000 bytes; empty with 204, 205 and 304.
                                       nullable: true
                                       type: string
                                     inlineBytes:
-                                      description: The body as base64, at most 35000 bytes.
                                       nullable: true
                                       type: string
                                     statusCode:
-                                      description: "HTTP status, 200 to 599. Default: 200."
                                       nullable: true
                                       type: integer
                                   type: object
@@ -5285,37 +5386,27 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             retry:
-                              description: Repeats failed requests; being there is enough to switch it on.
                               nullable: true
                               properties:
                                 initialInterval:
-                                  description: "Pause before the second attempt. At least 1 second. Default: half a second."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 maxElapsedTime:
-                                  description: "No attempt begins later than this after the first. At least 1 second. Default: 10 seconds."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 maxInterval:
-                                  description: "Longest pause. At least 1 second. Default: 60 seconds."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 maxRetries:
-                                  description: "Most attempts. At most 100. Default: 12."
                                   nullable: true
                                   type: integer
                                 multiplier:
-                                  description: "How much longer each pause is than the one before, 1 to 100 times. Default: 1.5."
                                   nullable: true
                                   type: number
                                 retryOnServerErrors:
-                                  description: "The same for all statuses from 500 on. Default: false."
                                   nullable: true
                                   type: boolean
                                 statusCodes:
-                                  description: >-
-                                    Statuses after which every request is repeated, POST too; 200 to 599. At most
-                                    64.
                                   items:
                                     type: integer
                                   nullable: true
@@ -5323,75 +5414,59 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             timeouts:
-                              description: Time limits that replace the node's.
                               nullable: true
                               properties:
                                 connect:
-                                  description: "For each attempt to connect, with DNS and TLS. Default: the node's `upstreamConnectTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 idle:
-                                  description: "For silence within a response, a stream or a WebSocket. Default: the node's setting for each of these."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 responseHead:
-                                  description: "For each attempt, from the end of the request to the head of the response. Default: the node's `upstreamHeadTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 total:
-                                  description: "For the whole request with its retries and its response, but not for an open WebSocket. Default: the node's `requestTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             visibility:
-                              description: What of requests and responses is kept in access logs.
                               nullable: true
                               properties:
                                 enableRequestBody:
-                                  description: "Keeps request bodies of at most 32 KiB. Default: false."
                                   nullable: true
                                   type: boolean
                                 enableRequestBodyMap:
-                                  description: "Keeps request bodies that are JSON objects, as such. Default: false."
                                   nullable: true
                                   type: boolean
                                 enableResponseBody:
-                                  description: "Keeps the first 32 KiB of response bodies. Default: false."
                                   nullable: true
                                   type: boolean
                                 enableResponseBodyMap:
-                                  description: "Keeps response bodies that are JSON objects, as such. Default: false."
                                   nullable: true
                                   type: boolean
                                 excludeRequestHeaders:
-                                  description: Names of request headers never to keep.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 excludeResponseHeaders:
-                                  description: Names of response headers never to keep.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 includeAllRequestHeaders:
-                                  description: "Keeps all request headers but the excluded ones and those named like credentials. Default: false."
                                   nullable: true
                                   type: boolean
                                 includeAllResponseHeaders:
-                                  description: "Keeps all response headers but the excluded ones and those named like credentials. Default: false."
                                   nullable: true
                                   type: boolean
                                 includeRequestHeaders:
-                                  description: Names of request headers to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 includeResponseHeaders:
-                                  description: Names of response headers to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
@@ -5401,215 +5476,67 @@ spec:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         llm:
-                          description: Settings of mode LLM.
+                          description: See `spec.config.llm`.
                           nullable: true
                           properties:
                             auth:
-                              description: >-
-                                The credential that the gateway adds for the upstream. Credentials of the
-                                caller are never passed on.
+                              description: The same as `http.auth`.
                               nullable: true
-                              properties:
-                                basic:
-                                  description: "Sends `Authorization: Basic` with a name and a Secret."
-                                  nullable: true
-                                  properties:
-                                    password:
-                                      description: Required.
-                                      nullable: true
-                                      properties:
-                                        fromSecret:
-                                          description: Name of the Secret that holds the password.
-                                          nullable: true
-                                          type: string
-                                      type: object
-                                      x-kubernetes-preserve-unknown-fields: true
-                                    username:
-                                      description: Printable ASCII without `:`, at most 150 characters. Required.
-                                      nullable: true
-                                      type: string
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
-                                bearer:
-                                  description: "Sends `Authorization: Bearer` with a Secret."
-                                  nullable: true
-                                  properties:
-                                    fromSecret:
-                                      description: Name of the Secret that holds the token.
-                                      nullable: true
-                                      type: string
-                                    fromSecretEval:
-                                      description: >-
-                                        A CEL expression that makes that name for each request, e.g. `"github-" +
-                                        ctx.user.metadata.name`. It can name any Secret, so build it only from what callers
-                                        can't choose.
-                                      nullable: true
-                                      type: string
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
-                                custom:
-                                  description: Sends a Secret in a header of another name, e.g. `X-Api-Key`.
-                                  nullable: true
-                                  properties:
-                                    header:
-                                      description: >-
-                                        Name of the header, at most 256 characters. Headers that the gateway needs
-                                        itself, such as `Host`, are refused. Required.
-                                      nullable: true
-                                      type: string
-                                    value:
-                                      description: Required.
-                                      nullable: true
-                                      properties:
-                                        fromSecret:
-                                          description: Name of the Secret that holds the value.
-                                          nullable: true
-                                          type: string
-                                        fromSecretEval:
-                                          description: A CEL expression that makes that name for each request, as in `bearer`.
-                                          nullable: true
-                                          type: string
-                                      type: object
-                                      x-kubernetes-preserve-unknown-fields: true
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
-                                oauth2ClientCredentials:
-                                  description: "Gets an access token from an OAuth2 server, keeps it while it is valid, and sends it as `Authorization: Bearer`."
-                                  nullable: true
-                                  properties:
-                                    clientID:
-                                      description: The client's id at the server. ASCII, at most 256 characters. Required.
-                                      nullable: true
-                                      type: string
-                                    clientSecret:
-                                      description: Required.
-                                      nullable: true
-                                      properties:
-                                        fromSecret:
-                                          description: Name of the Secret that holds the client's secret.
-                                          nullable: true
-                                          type: string
-                                      type: object
-                                      x-kubernetes-preserve-unknown-fields: true
-                                    scopes:
-                                      description: Scopes to ask for. At most 64 of 256 bytes.
-                                      items:
-                                        type: string
-                                      nullable: true
-                                      type: array
-                                    tokenURL:
-                                      description: The server's token endpoint, `https://` or `http://`. Required.
-                                      nullable: true
-                                      type: string
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
-                                sigv4:
-                                  description: Signs requests for AWS with Signature Version 4. Bodies are buffered for it.
-                                  nullable: true
-                                  properties:
-                                    accessKeyID:
-                                      description: The access key's id. ASCII, at most 150 characters. Required.
-                                      nullable: true
-                                      type: string
-                                    region:
-                                      description: AWS region that the upstream is in, e.g. `eu-central-1`. Required.
-                                      nullable: true
-                                      type: string
-                                    secretAccessKey:
-                                      description: Required.
-                                      nullable: true
-                                      properties:
-                                        fromSecret:
-                                          description: Name of the Secret that holds it.
-                                          nullable: true
-                                          type: string
-                                      type: object
-                                      x-kubernetes-preserve-unknown-fields: true
-                                    service:
-                                      description: AWS name of the upstream's service, e.g. `s3`. Required.
-                                      nullable: true
-                                      type: string
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             callerID:
-                              description: "What the provider learns about who asks. Default: nothing."
                               enum:
                               - CALLER_ID_UNSET
                               - PSEUDONYM
                               nullable: true
                               type: string
                             cors:
-                              description: What pages of other origins may do. `spec.config` only.
                               nullable: true
                               properties:
                                 allowClusterServices:
-                                  description: "Trusts https origins under the cluster's own domain, with credentials. Default: false."
                                   nullable: true
                                   type: boolean
                                 allowCredentials:
-                                  description: "Lets pages of other origins send cookies. Default: false."
                                   nullable: true
                                   type: boolean
                                 allowHeaders:
-                                  description: "Value of `Access-Control-Allow-Headers`, names separated by commas, at most 2048 bytes. Default, and with `*`: the headers that were asked for."
                                   nullable: true
                                   type: string
                                 allowMethods:
-                                  description: "Value of `Access-Control-Allow-Methods`, names separated by commas, at most 2048 bytes. Default, and with `*`: the method that was asked for."
                                   nullable: true
                                   type: string
                                 allowOriginStringMatch:
-                                  description: >-
-                                    Origins that are allowed, as browsers send them, e.g.
-                                    `https://app.example.com`, or `null`; `*` allows all. At most 64 of 256 bytes, none twice.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 exposeHeaders:
-                                  description: "Value of `Access-Control-Expose-Headers`: which response headers pages can read. Names separated by commas, at most 2048 bytes."
                                   nullable: true
                                   type: string
                                 maxAge:
-                                  description: "Value of `Access-Control-Max-Age`: for how many seconds a browser remembers the answer. At most nine digits."
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             header:
-                              description: Headers to add and remove.
                               nullable: true
                               properties:
                                 addRequestHeaders:
-                                  description: Set on requests to the upstream. At most 256.
                                   items:
                                     properties:
                                       append:
-                                        description: "Adds a value beside those that are there. Default: false, they are replaced."
                                         nullable: true
                                         type: boolean
                                       eval:
-                                        description: >-
-                                          A CEL expression over `ctx` that makes the value, a string; if it makes none,
-                                          nothing is sent. At most 10000 bytes.
                                         nullable: true
                                         type: string
                                       key:
-                                        description: >-
-                                          The header's name, at most 256 bytes. Those that frame a message or belong to
-                                          the gateway are refused. Required.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: >-
-                                          A Rego module, package `octelium.eval`, whose rule `result` is the value, as
-                                          with `eval`. At most 20000 bytes.
                                         nullable: true
                                         type: string
                                       value:
-                                        description: "The header's value, as written: printable ASCII, at most 8192 bytes."
                                         nullable: true
                                         type: string
                                     type: object
@@ -5617,33 +5544,21 @@ spec:
                                   nullable: true
                                   type: array
                                 addResponseHeaders:
-                                  description: Set on responses to the caller. At most 256.
                                   items:
                                     properties:
                                       append:
-                                        description: "Adds a value beside those that are there. Default: false, they are replaced."
                                         nullable: true
                                         type: boolean
                                       eval:
-                                        description: >-
-                                          A CEL expression over `ctx` that makes the value, a string; if it makes none,
-                                          nothing is sent. At most 10000 bytes.
                                         nullable: true
                                         type: string
                                       key:
-                                        description: >-
-                                          The header's name, at most 256 bytes. Those that frame a message or belong to
-                                          the gateway are refused. Required.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: >-
-                                          A Rego module, package `octelium.eval`, whose rule `result` is the value, as
-                                          with `eval`. At most 20000 bytes.
                                         nullable: true
                                         type: string
                                       value:
-                                        description: "The header's value, as written: printable ASCII, at most 8192 bytes."
                                         nullable: true
                                         type: string
                                     type: object
@@ -5651,7 +5566,6 @@ spec:
                                   nullable: true
                                   type: array
                                 authorizationMode:
-                                  description: "What happens to the `Authorization` header that the caller sent. Default: DELETE, PASS for anonymous Services."
                                   enum:
                                   - AUTHORIZATION_MODE_UNSET
                                   - PASS
@@ -5659,7 +5573,6 @@ spec:
                                   nullable: true
                                   type: string
                                 forwardedMode:
-                                  description: "What the upstream learns from `Forwarded`, `X-Forwarded-*` and `X-Real-IP`. Default: DROP."
                                   enum:
                                   - UNSET
                                   - DROP
@@ -5669,59 +5582,44 @@ spec:
                                   nullable: true
                                   type: string
                                 host:
-                                  description: "The `Host` that the upstream gets. Default: host and port of its URL."
                                   nullable: true
                                   properties:
                                     eval:
-                                      description: "The result of a CEL expression over `ctx`: the same form; if it makes none, nothing is sent. At most 10000 bytes."
                                       nullable: true
                                       type: string
                                     opa:
-                                      description: >-
-                                        A Rego module, package `octelium.eval`, whose rule `result` is the host, as
-                                        with `eval`. At most 20000 bytes.
                                       nullable: true
                                       type: string
                                     preserve:
-                                      description: "true: the Service's public host name."
                                       nullable: true
                                       type: boolean
                                     value:
-                                      description: "This text: a host and maybe a port, at most 256 bytes."
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 identityToken:
-                                  description: >-
-                                    Sends the upstream a signed JWT that names the caller. Its keys are at
-                                    `/.well-known/jwks.json` of the domain.
                                   nullable: true
                                   properties:
                                     groups:
-                                      description: "The Groups that it names if the caller has them. At most 64. Default: none."
                                       items:
                                         type: string
                                       nullable: true
                                       type: array
                                     header:
-                                      description: "Default: `X-Octelium-Identity`."
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 keepUpstreamAddresses:
-                                  description: "Passes on `Location`, `Content-Location`, `Refresh` and the domains of cookies as the upstream sent them. Default: false, its own address in them becomes the caller's."
                                   nullable: true
                                   type: boolean
                                 removeRequestHeaders:
-                                  description: Names of headers that the upstream doesn't get. At most 256.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 removeResponseHeaders:
-                                  description: Names of headers that the caller doesn't get. At most 256.
                                   items:
                                     type: string
                                   nullable: true
@@ -5729,79 +5627,55 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             isUpstreamHTTP2:
-                              description: "Speaks HTTP/2 to upstreams with TLS. Default: false."
                               nullable: true
                               type: boolean
                             keepAlive:
-                              description: "How often a silent stream gets a comment line; `seconds: 0`: never. Default: 15 seconds."
                               nullable: true
                               x-kubernetes-preserve-unknown-fields: true
                             limits:
-                              description: Sizes and numbers of tokens. `spec.config` only.
                               nullable: true
                               properties:
                                 maxEstimatedInputTokens:
-                                  description: "Most tokens that a request is estimated to have; more get 413. Default: no limit."
                                   nullable: true
                                   x-kubernetes-int-or-string: true
                                 maxOutputTokens:
-                                  description: "Most tokens that a request may ask for; more get 400, and a request without a maximum gets this one. Default: no limit."
                                   nullable: true
                                   x-kubernetes-int-or-string: true
                                 maxRequestBytes:
-                                  description: "Most bytes of a request. At most 64 MiB. Default: 32 MiB."
                                   nullable: true
                                   type: integer
                                 maxStreamEventBytes:
-                                  description: >-
-                                    Larger events of a stream are passed on unread. At most 4 MiB, which is the
-                                    default.
                                   nullable: true
                                   type: integer
                                 maxToolSchemaBytes:
-                                  description: "Most bytes of one tool's definition; more get 400. Default: no limit."
                                   nullable: true
                                   type: integer
                                 maxTools:
-                                  description: "Most tools that a request may offer; more get 400. Default: no limit."
                                   nullable: true
                                   type: integer
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             listenHTTP2:
-                              description: "Changes nothing: callers reach every Service over HTTP/2 as well as HTTP/1.1."
                               nullable: true
                               type: boolean
                             model:
-                              description: >-
-                                The model that the upstream is asked for, instead of the caller's. Not with
-                                `models`.
                               nullable: true
                               properties:
                                 eval:
-                                  description: >-
-                                    A CEL expression over `ctx` that makes the name; an empty result keeps the
-                                    caller's. At most 10000 bytes.
                                   nullable: true
                                   type: string
                                 opa:
-                                  description: >-
-                                    A Rego module, package `octelium.eval`, whose rule `result` is the name, as
-                                    with `eval`. At most 20000 bytes.
                                   nullable: true
                                   type: string
                                 value:
-                                  description: Its name, 1 to 256 bytes.
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             models:
-                              description: "The models that callers can ask for; any other gets 404. At most 1000. Default: whatever `upstream` serves."
                               items:
                                 properties:
                                   choose:
-                                    description: "Which target is tried first. Default: ORDER."
                                     enum:
                                     - CHOOSE_UNSET
                                     - ORDER
@@ -5811,7 +5685,6 @@ spec:
                                     nullable: true
                                     type: string
                                   fallbackOn:
-                                    description: "After which failures the next target is tried. Default: CONNECT, TIMEOUT, RATE_LIMITED, OVERLOADED and SERVER_ERROR."
                                     items:
                                       enum:
                                       - CAUSE_UNSET
@@ -5826,39 +5699,27 @@ spec:
                                     nullable: true
                                     type: array
                                   firstTokenTimeout:
-                                    description: "Longest wait of one attempt for the first content of a stream. Default: no limit but `timeout`."
                                     nullable: true
                                     x-kubernetes-preserve-unknown-fields: true
                                   maxAttempts:
-                                    description: How many targets are tried. At most 8, which is the default.
                                     nullable: true
                                     type: integer
                                   name:
-                                    description: >-
-                                      What callers ask for, 1 to 256 bytes. A `*` at its end matches any rest, and
-                                      the longest match wins.
                                     nullable: true
                                     type: string
                                   stickyTo:
-                                    description: >-
-                                      A CEL expression over `ctx`. Requests with the same text start at the same
-                                      target, whose prompt cache stays warm. At most 10000 bytes.
                                     nullable: true
                                     type: string
                                   targets:
-                                    description: Who serves it. 1 to 32.
                                     items:
                                       properties:
                                         condition:
-                                          description: "For which requests it may be chosen. Default: for all."
                                           nullable: true
                                           properties:
                                             all:
-                                              description: True if every one of these is.
                                               nullable: true
                                               properties:
                                                 of:
-                                                  description: 1 to 100 conditions. They nest at most 16 levels deep.
                                                   items:
                                                     type: object
                                                     x-kubernetes-preserve-unknown-fields: true
@@ -5867,11 +5728,9 @@ spec:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
                                             any:
-                                              description: True if at least one of these is.
                                               nullable: true
                                               properties:
                                                 of:
-                                                  description: 1 to 100 conditions. They nest at most 16 levels deep.
                                                   items:
                                                     type: object
                                                     x-kubernetes-preserve-unknown-fields: true
@@ -5880,21 +5739,15 @@ spec:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
                                             match:
-                                              description: >-
-                                                A CEL expression over `ctx` (and `attrs` in Policies) that must be true. At
-                                                most 10000 bytes.
                                               nullable: true
                                               type: string
                                             matchAny:
-                                              description: "true: always. false: never."
                                               nullable: true
                                               type: boolean
                                             none:
-                                              description: True if not a single one of these is.
                                               nullable: true
                                               properties:
                                                 of:
-                                                  description: 1 to 100 conditions. They nest at most 16 levels deep.
                                                   items:
                                                     type: object
                                                     x-kubernetes-preserve-unknown-fields: true
@@ -5903,17 +5756,12 @@ spec:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
                                             not:
-                                              description: >-
-                                                A CEL expression over `ctx` (and `attrs` in Policies) that must not be true. At
-                                                most 10000 bytes.
                                               nullable: true
                                               type: string
                                             opa:
-                                              description: A Rego module.
                                               nullable: true
                                               properties:
                                                 inline:
-                                                  description: The module itself, at most 20000 bytes.
                                                   nullable: true
                                                   type: string
                                               type: object
@@ -5921,43 +5769,32 @@ spec:
                                           type: object
                                           x-kubernetes-preserve-unknown-fields: true
                                         config:
-                                          description: >-
-                                            Name of the configuration that has the provider's `upstream`, `tls`, `auth`,
-                                            `header` and `translation`. Required.
                                           nullable: true
                                           type: string
                                         model:
-                                          description: "The model's name there, at most 256 bytes. Default: as the caller asked."
                                           nullable: true
                                           type: string
                                         price:
-                                          description: "What it costs. Default: what `prices` or the built-in table says."
                                           nullable: true
                                           properties:
                                             cacheRead:
-                                              description: "For a million tokens that are read from the provider's cache. Default: as `input`."
                                               nullable: true
                                               type: string
                                             cacheWrite:
-                                              description: "For a million tokens that are written to it. Default: as `input`."
                                               nullable: true
                                               type: string
                                             input:
-                                              description: "For a million tokens of input. Default: 0."
                                               nullable: true
                                               type: string
                                             output:
-                                              description: "For a million tokens of output, reasoning included. Default: 0."
                                               nullable: true
                                               type: string
                                             request:
-                                              description: "For each request. Default: 0."
                                               nullable: true
                                               type: string
                                           type: object
                                           x-kubernetes-preserve-unknown-fields: true
                                         weight:
-                                          description: "Its share of the requests with `choose: WEIGHT`, at most 1000000. Default: 1."
                                           nullable: true
                                           type: integer
                                       type: object
@@ -5965,43 +5802,45 @@ spec:
                                     nullable: true
                                     type: array
                                   timeout:
-                                    description: "Longest time for all attempts and the whole response. At most 1 day. Default: 10 minutes."
                                     nullable: true
                                     x-kubernetes-preserve-unknown-fields: true
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
                               nullable: true
                               type: array
+                            passThrough:
+                              items:
+                                enum:
+                                - PASS_THROUGH_UNSET
+                                - AUDIO
+                                - IMAGES
+                                - RERANK
+                                - REALTIME
+                                - BATCHES
+                                type: string
+                              nullable: true
+                              type: array
                             path:
-                              description: Edits of the path, after the request was allowed.
                               nullable: true
                               properties:
                                 addPrefix:
-                                  description: Put before the path. Starts with `/`; at most 512 bytes.
                                   nullable: true
                                   type: string
                                 removePrefix:
-                                  description: >-
-                                    Taken off the path's beginning, if it is there. Starts with `/`; at most 512
-                                    bytes.
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             plugins:
-                              description: Steps that a request goes through, by type and budgets last. At most 256.
                               items:
                                 properties:
                                   condition:
-                                    description: "For which requests it runs. Required; write `matchAny: true` for all."
                                     nullable: true
                                     properties:
                                       all:
-                                        description: True if every one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -6010,11 +5849,9 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       any:
-                                        description: True if at least one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -6023,21 +5860,15 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       match:
-                                        description: >-
-                                          A CEL expression over `ctx` (and `attrs` in Policies) that must be true. At
-                                          most 10000 bytes.
                                         nullable: true
                                         type: string
                                       matchAny:
-                                        description: "true: always. false: never."
                                         nullable: true
                                         type: boolean
                                       none:
-                                        description: True if not a single one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -6046,17 +5877,12 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       not:
-                                        description: >-
-                                          A CEL expression over `ctx` (and `attrs` in Policies) that must not be true. At
-                                          most 10000 bytes.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: A Rego module.
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: The module itself, at most 20000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
@@ -6064,33 +5890,26 @@ spec:
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   direct:
-                                    description: Answers at once, without the upstream.
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       headers:
-                                        description: Headers of the answer. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -6098,51 +5917,40 @@ spec:
                                         nullable: true
                                         type: array
                                       statusCode:
-                                        description: "HTTP status, 200 to 599. Default: 200."
                                         nullable: true
                                         type: integer
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   extProc:
-                                    description: Asks an outside program over gRPC what to do with the request.
                                     nullable: true
                                     properties:
                                       address:
-                                        description: "`host:port` of the processor."
                                         nullable: true
                                         type: string
                                       allowModeOverride:
-                                        description: "Lets the processor change `processingMode` for one request, in its answer to headers. Default: false."
                                         nullable: true
                                         type: boolean
                                       container:
-                                        description: A managed container with one replica.
                                         nullable: true
                                         properties:
                                           image:
-                                            description: Reference of the image, 1 to 256 bytes.
                                             nullable: true
                                             type: string
                                           port:
-                                            description: Port that the processor listens on.
                                             nullable: true
                                             type: integer
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       maxMessageTimeout:
-                                        description: "Longest wait that the processor may ask for with `override_message_timeout`. At most 60 seconds. Default: it may not ask."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       messageTimeout:
-                                        description: "Longest wait for each of its answers. At most 6 seconds. Default: 800 milliseconds."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       processingMode:
-                                        description: What is sent to the processor.
                                         nullable: true
                                         properties:
                                           requestBodyMode:
-                                            description: "Default: NONE."
                                             enum:
                                             - BODY_SEND_MODE_UNSET
                                             - NONE
@@ -6152,7 +5960,6 @@ spec:
                                             nullable: true
                                             type: string
                                           requestHeaderMode:
-                                            description: "Default: SEND."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -6160,7 +5967,6 @@ spec:
                                             nullable: true
                                             type: string
                                           requestTrailerMode:
-                                            description: "Default: SKIP, and SEND with FULL_DUPLEX_STREAMED. Upstreams never get a request's trailers."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -6168,7 +5974,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseBodyMode:
-                                            description: "Default: NONE."
                                             enum:
                                             - BODY_SEND_MODE_UNSET
                                             - NONE
@@ -6178,7 +5983,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseHeaderMode:
-                                            description: "Default: SEND."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -6186,7 +5990,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseTrailerMode:
-                                            description: "Default: SKIP, and SEND with FULL_DUPLEX_STREAMED."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -6196,49 +5999,33 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       requestAttributes:
-                                        description: >-
-                                          Envoy's attributes that are sent with the first message of the request, e.g.
-                                          `request.path`. At most 32.
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       responseAttributes:
-                                        description: >-
-                                          Those that are sent with the first message of the response, e.g.
-                                          `response.code`. At most 32.
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       tls:
-                                        description: "If set, the processor is reached over TLS; `{}` trusts the system's authorities. Default: plaintext."
                                         nullable: true
                                         properties:
                                           appendToSystemPool:
-                                            description: "Trusts `trustedCAs` beside the system's authorities. Default: false."
                                             nullable: true
                                             type: boolean
                                           clientCertificate:
-                                            description: The certificate that the gateway shows to the upstream.
                                             nullable: true
                                             properties:
                                               fromSecret:
-                                                description: >-
-                                                  Name of the Secret with the certificate chain in `spec.data.value` and the
-                                                  private key in `data.value`.
                                                 nullable: true
                                                 type: string
                                             type: object
                                             x-kubernetes-preserve-unknown-fields: true
                                           insecureSkipVerify:
-                                            description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                                             nullable: true
                                             type: boolean
                                           trustedCAs:
-                                            description: >-
-                                              PEM certificates of the authorities to trust instead of the system's. At most
-                                              32.
                                             items:
                                               type: string
                                             nullable: true
@@ -6247,38 +6034,144 @@ spec:
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
+                                  guardrail:
+                                    nullable: true
+                                    properties:
+                                      denyMessage:
+                                        nullable: true
+                                        type: string
+                                      external:
+                                        nullable: true
+                                        properties:
+                                          chunk:
+                                            nullable: true
+                                            type: integer
+                                          config:
+                                            nullable: true
+                                            type: string
+                                          format:
+                                            enum:
+                                            - FORMAT_UNSET
+                                            - OPENAI_MODERATION
+                                            - WEBHOOK
+                                            nullable: true
+                                            type: string
+                                          onError:
+                                            enum:
+                                            - ON_ERROR_UNSET
+                                            - DENY
+                                            - ALLOW
+                                            nullable: true
+                                            type: string
+                                          parallel:
+                                            nullable: true
+                                            type: boolean
+                                          timeout:
+                                            nullable: true
+                                            x-kubernetes-preserve-unknown-fields: true
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      leg:
+                                        enum:
+                                        - LEG_UNSET
+                                        - REQUEST
+                                        - RESPONSE
+                                        - BOTH
+                                        nullable: true
+                                        type: string
+                                      patterns:
+                                        items:
+                                          properties:
+                                            action:
+                                              enum:
+                                              - ACTION_UNSET
+                                              - DENY
+                                              - REDACT
+                                              - STRIP
+                                              - REPLACE
+                                              nullable: true
+                                              type: string
+                                            regex:
+                                              nullable: true
+                                              type: string
+                                            replace:
+                                              nullable: true
+                                              properties:
+                                                eval:
+                                                  nullable: true
+                                                  type: string
+                                                opa:
+                                                  nullable: true
+                                                  type: string
+                                                value:
+                                                  nullable: true
+                                                  type: string
+                                              type: object
+                                              x-kubernetes-preserve-unknown-fields: true
+                                            secrets:
+                                              nullable: true
+                                              properties:
+                                                excludeRules:
+                                                  items:
+                                                    type: string
+                                                  nullable: true
+                                                  type: array
+                                              type: object
+                                              x-kubernetes-preserve-unknown-fields: true
+                                            type:
+                                              enum:
+                                              - TYPE_UNSET
+                                              - EMAIL
+                                              - CREDIT_CARD
+                                              - IBAN
+                                              - US_SSN
+                                              nullable: true
+                                              type: string
+                                          type: object
+                                          x-kubernetes-preserve-unknown-fields: true
+                                        nullable: true
+                                        type: array
+                                      scopes:
+                                        items:
+                                          enum:
+                                          - SCOPE_UNSET
+                                          - CONTENT
+                                          - INSTRUCTIONS
+                                          - TOOL_DEFINITIONS
+                                          - TOOL_RESULTS
+                                          - ALL
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   isDisabled:
-                                    description: "Skips the step. Default: false."
+                                    nullable: true
+                                    type: boolean
+                                  isShadow:
                                     nullable: true
                                     type: boolean
                                   jsonSchema:
-                                    description: Refuses bodies that don't fit a schema.
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Body of refusals. Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       headers:
-                                        description: Headers of refusals. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -6286,53 +6179,41 @@ spec:
                                         nullable: true
                                         type: array
                                       inline:
-                                        description: The JSON Schema, as JSON text of 1 to 30000 bytes.
                                         nullable: true
                                         type: string
                                       statusCode:
-                                        description: "HTTP status of refusals, 200 to 599. Default: 400."
                                         nullable: true
                                         type: integer
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   lua:
-                                    description: Runs a Lua script.
                                     nullable: true
                                     properties:
                                       allowedDestinations:
-                                        description: "Private destinations that the script's HTTP client may reach, at most 64: a name, `*.domain` or an address, each with an optional `:port`, or a network like `10.0.0.0/8`. Public addresses and `*.svc` need no entry. Loopback, link-local and metadata addresses and those of the node itself need an entry with that very address."
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       inline:
-                                        description: The script itself, 1 to 20000 bytes.
                                         nullable: true
                                         type: string
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   name:
-                                    description: A plain name, unique in the configuration. Required.
                                     nullable: true
                                     type: string
                                   path:
-                                    description: Edits the path.
                                     nullable: true
                                     properties:
                                       addPrefix:
-                                        description: Put before the path. Starts with `/`; at most 512 bytes.
                                         nullable: true
                                         type: string
                                       removePrefix:
-                                        description: >-
-                                          Taken off the path's beginning, if it is there. Starts with `/`; at most 512
-                                          bytes.
                                         nullable: true
                                         type: string
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   phase:
-                                    description: "Whether it runs before or after the caller is known. Default: POST_AUTH."
                                     enum:
                                     - PHASE_UNSET
                                     - PRE_AUTH
@@ -6340,37 +6221,29 @@ spec:
                                     nullable: true
                                     type: string
                                   rateLimit:
-                                    description: Refuses callers that ask too often.
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Body of refusals. Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       burst:
-                                        description: "In mode SMOOTH: how many more requests may come at once, at most 1000000. Default: 0."
                                         nullable: true
                                         type: integer
                                       headers:
-                                        description: Headers of refusals. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -6378,37 +6251,26 @@ spec:
                                         nullable: true
                                         type: array
                                       key:
-                                        description: "Whose requests are counted together. Default: those of one Session."
                                         nullable: true
                                         properties:
                                           eval:
-                                            description: >-
-                                              Those for which this CEL expression over `ctx` gives the same text. At most
-                                              10000 bytes.
                                             nullable: true
                                             type: string
                                           opa:
-                                            description: >-
-                                              A Rego module, package `octelium.eval`, whose rule `result` is the key, as with
-                                              `eval`. At most 20000 bytes.
                                             nullable: true
                                             type: string
                                           perSession:
-                                            description: "true: those of one Session."
                                             nullable: true
                                             type: boolean
                                           perUser:
-                                            description: "true: those of one User, on all its Sessions."
                                             nullable: true
                                             type: boolean
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       limit:
-                                        description: How many requests a window may have. More than 0; required.
                                         nullable: true
                                         x-kubernetes-int-or-string: true
                                       mode:
-                                        description: "Who keeps count. Default: STRICT."
                                         enum:
                                         - MODE_UNSET
                                         - STRICT
@@ -6417,7 +6279,6 @@ spec:
                                         nullable: true
                                         type: string
                                       onUnavailable:
-                                        description: "What happens while it can't be known whether the limit is reached. Default: DENY."
                                         enum:
                                         - ON_UNAVAILABLE_UNSET
                                         - DENY
@@ -6425,31 +6286,54 @@ spec:
                                         nullable: true
                                         type: string
                                       statusCode:
-                                        description: "HTTP status of refusals, 200 to 599. Default: 429."
                                         nullable: true
                                         type: integer
                                       window:
-                                        description: How far back requests are counted. At least 1 second; required.
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
+                                  semanticCache:
+                                    nullable: true
+                                    properties:
+                                      maxSize:
+                                        nullable: true
+                                        x-kubernetes-int-or-string: true
+                                      scope:
+                                        nullable: true
+                                        properties:
+                                          eval:
+                                            nullable: true
+                                            type: string
+                                          perSession:
+                                            nullable: true
+                                            type: boolean
+                                          perUser:
+                                            nullable: true
+                                            type: boolean
+                                          shared:
+                                            nullable: true
+                                            type: boolean
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      ttl:
+                                        nullable: true
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      useXCacheHeader:
+                                        nullable: true
+                                        type: boolean
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   tokenRateLimit:
-                                    description: A budget in tokens or in money.
                                     nullable: true
                                     properties:
                                       budget:
-                                        description: >-
-                                          How many US dollars a period may have, as a decimal number in quotes. In place
-                                          of `limit`.
                                         nullable: true
                                         type: string
                                       calendar:
-                                        description: Counts by day, week or month. In place of `window`.
                                         nullable: true
                                         properties:
                                           every:
-                                            description: How long it is. Required.
                                             enum:
                                             - EVERY_UNSET
                                             - DAY
@@ -6458,21 +6342,17 @@ spec:
                                             nullable: true
                                             type: string
                                           zone:
-                                            description: "The time zone of its midnight, like `Europe/Berlin`. Default: UTC."
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       defaultOutputTokens:
-                                        description: "The output that is reserved for a request that names no maximum. Default: 4096 with `budget`, BOUND, CAP or FIT; otherwise 0."
                                         nullable: true
                                         x-kubernetes-int-or-string: true
                                       denyMessage:
-                                        description: "What a refused caller is told. At most 1024 bytes. Default: the plugin's name, and what is left."
                                         nullable: true
                                         type: string
                                       estimate:
-                                        description: "How the tokens of a prompt are estimated. Default: TYPICAL."
                                         enum:
                                         - ESTIMATE_UNSET
                                         - TYPICAL
@@ -6480,15 +6360,12 @@ spec:
                                         nullable: true
                                         type: string
                                       headers:
-                                        description: Headers of refusals. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -6496,37 +6373,26 @@ spec:
                                         nullable: true
                                         type: array
                                       key:
-                                        description: "Whose requests are counted together. Default: those of one Session."
                                         nullable: true
                                         properties:
                                           eval:
-                                            description: >-
-                                              Those for which this CEL expression over `ctx` gives the same text. At most
-                                              10000 bytes.
                                             nullable: true
                                             type: string
                                           opa:
-                                            description: >-
-                                              A Rego module, package `octelium.eval`, whose rule `result` is the key, as with
-                                              `eval`. At most 20000 bytes.
                                             nullable: true
                                             type: string
                                           perSession:
-                                            description: "true: those of one Session."
                                             nullable: true
                                             type: boolean
                                           perUser:
-                                            description: "true: those of one User, on all its Sessions."
                                             nullable: true
                                             type: boolean
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       limit:
-                                        description: How many tokens a period may have. Required, unless there is `budget`.
                                         nullable: true
                                         x-kubernetes-int-or-string: true
                                       mode:
-                                        description: "Who keeps count: STRICT or LOCAL. Default: STRICT."
                                         enum:
                                         - MODE_UNSET
                                         - STRICT
@@ -6535,7 +6401,6 @@ spec:
                                         nullable: true
                                         type: string
                                       onUnavailable:
-                                        description: "What happens while it can't be known what is left. Default: DENY."
                                         enum:
                                         - ON_UNAVAILABLE_UNSET
                                         - DENY
@@ -6543,7 +6408,6 @@ spec:
                                         nullable: true
                                         type: string
                                       outputCap:
-                                        description: "Whether the reserved output is enforced. Default: NONE."
                                         enum:
                                         - OUTPUT_CAP_UNSET
                                         - NONE
@@ -6552,7 +6416,6 @@ spec:
                                         nullable: true
                                         type: string
                                       scope:
-                                        description: "Which tokens count. Not with `budget`. Default: TOTAL."
                                         enum:
                                         - SCOPE_UNSET
                                         - TOTAL
@@ -6561,23 +6424,14 @@ spec:
                                         nullable: true
                                         type: string
                                       sharedAs:
-                                        description: >-
-                                          A plain name. The plugins of all Services with this name, unit and period count
-                                          together.
                                         nullable: true
                                         type: string
                                       warnAt:
-                                        description: >-
-                                          Percentages, 1 to 100. Reaching one is logged and counted, once in each period.
-                                          At most 8.
                                         items:
                                           type: integer
                                         nullable: true
                                         type: array
                                       window:
-                                        description: >-
-                                          How far back use is counted. At least 1 second. Required, unless there is
-                                          `calendar`.
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
@@ -6587,19 +6441,14 @@ spec:
                               nullable: true
                               type: array
                             prices:
-                              description: Prices that replace the built-in ones. `spec.config` only.
                               nullable: true
                               properties:
                                 fromConfig:
-                                  description: >-
-                                    Name of a Config whose `data.value` is JSON in the format of LiteLLM's
-                                    `model_prices_and_context_window.json`.
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             protocol:
-                              description: "Whose API callers speak. `spec.config` only. Default: all four with `models`, otherwise OPENAI."
                               enum:
                               - PROTOCOL_UNSET
                               - OPENAI
@@ -6609,39 +6458,38 @@ spec:
                               nullable: true
                               type: string
                             timeouts:
-                              description: >-
-                                Time limits beside those of each model. Targets inherit those that they don't
-                                set.
                               nullable: true
                               properties:
                                 connect:
-                                  description: "For each attempt to connect, with DNS and TLS. Default: the node's `upstreamConnectTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 idle:
-                                  description: "For silence within a response, a stream or a WebSocket. Default: the node's setting for each of these."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 responseHead:
-                                  description: "For each attempt, from the end of the request to the head of the response. Default: the node's `upstreamHeadTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 total:
-                                  description: "For the whole request with its retries and its response, but not for an open WebSocket. Default: the node's `requestTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             translation:
-                              description: What the upstream speaks.
                               nullable: true
                               properties:
+                                chatOnly:
+                                  nullable: true
+                                  type: boolean
                                 defaultMaxOutputTokens:
-                                  description: "The `max_tokens` of requests without one, which Anthropic's API refuses. Only with ANTHROPIC. Default: none."
                                   nullable: true
                                   x-kubernetes-int-or-string: true
+                                platform:
+                                  enum:
+                                  - PLATFORM_UNSET
+                                  - VERTEX
+                                  nullable: true
+                                  type: string
                                 upstreamProtocol:
-                                  description: "Whose API the upstream speaks. Default: OPENAI for a model's target, otherwise `protocol`."
                                   enum:
                                   - PROTOCOL_UNSET
                                   - OPENAI
@@ -6652,54 +6500,51 @@ spec:
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            unsupported:
+                              enum:
+                              - UNSUPPORTED_UNSET
+                              - AUTO
+                              - REFUSE
+                              - DROP
+                              nullable: true
+                              type: string
                             visibility:
-                              description: What of requests and responses is kept in access logs.
                               nullable: true
                               properties:
                                 enableRequestBody:
-                                  description: "Keeps request bodies of at most 32 KiB. Default: false."
                                   nullable: true
                                   type: boolean
                                 enableRequestBodyMap:
-                                  description: "Keeps request bodies as JSON objects. Default: false."
                                   nullable: true
                                   type: boolean
                                 enableResponseBody:
-                                  description: "Keeps response bodies of at most 32 KiB. Default: false."
                                   nullable: true
                                   type: boolean
                                 enableResponseBodyMap:
-                                  description: "Keeps response bodies as JSON objects. Default: false."
                                   nullable: true
                                   type: boolean
                                 excludeRequestHeaders:
-                                  description: Names of request headers never to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 excludeResponseHeaders:
-                                  description: Names of response headers never to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 includeAllRequestHeaders:
-                                  description: "Keeps all request headers but the excluded ones. Default: false."
                                   nullable: true
                                   type: boolean
                                 includeAllResponseHeaders:
-                                  description: "Keeps all response headers but the excluded ones. Default: false."
                                   nullable: true
                                   type: boolean
                                 includeRequestHeaders:
-                                  description: Names of request headers to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 includeResponseHeaders:
-                                  description: Names of response headers to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
@@ -6709,176 +6554,43 @@ spec:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         mcp:
-                          description: Settings of mode MCP.
+                          description: See `spec.config.mcp`.
                           nullable: true
                           properties:
                             auth:
-                              description: The credential that the gateway adds for the upstream.
+                              description: The same as `http.auth`.
                               nullable: true
-                              properties:
-                                basic:
-                                  description: "Sends `Authorization: Basic` with a name and a Secret."
-                                  nullable: true
-                                  properties:
-                                    password:
-                                      description: Required.
-                                      nullable: true
-                                      properties:
-                                        fromSecret:
-                                          description: Name of the Secret that holds the password.
-                                          nullable: true
-                                          type: string
-                                      type: object
-                                      x-kubernetes-preserve-unknown-fields: true
-                                    username:
-                                      description: Printable ASCII without `:`, at most 150 characters. Required.
-                                      nullable: true
-                                      type: string
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
-                                bearer:
-                                  description: "Sends `Authorization: Bearer` with a Secret."
-                                  nullable: true
-                                  properties:
-                                    fromSecret:
-                                      description: Name of the Secret that holds the token.
-                                      nullable: true
-                                      type: string
-                                    fromSecretEval:
-                                      description: >-
-                                        A CEL expression that makes that name for each request, e.g. `"github-" +
-                                        ctx.user.metadata.name`. It can name any Secret, so build it only from what callers
-                                        can't choose.
-                                      nullable: true
-                                      type: string
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
-                                custom:
-                                  description: Sends a Secret in a header of another name, e.g. `X-Api-Key`.
-                                  nullable: true
-                                  properties:
-                                    header:
-                                      description: >-
-                                        Name of the header, at most 256 characters. Headers that the gateway needs
-                                        itself, such as `Host`, are refused. Required.
-                                      nullable: true
-                                      type: string
-                                    value:
-                                      description: Required.
-                                      nullable: true
-                                      properties:
-                                        fromSecret:
-                                          description: Name of the Secret that holds the value.
-                                          nullable: true
-                                          type: string
-                                        fromSecretEval:
-                                          description: A CEL expression that makes that name for each request, as in `bearer`.
-                                          nullable: true
-                                          type: string
-                                      type: object
-                                      x-kubernetes-preserve-unknown-fields: true
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
-                                oauth2ClientCredentials:
-                                  description: "Gets an access token from an OAuth2 server, keeps it while it is valid, and sends it as `Authorization: Bearer`."
-                                  nullable: true
-                                  properties:
-                                    clientID:
-                                      description: The client's id at the server. ASCII, at most 256 characters. Required.
-                                      nullable: true
-                                      type: string
-                                    clientSecret:
-                                      description: Required.
-                                      nullable: true
-                                      properties:
-                                        fromSecret:
-                                          description: Name of the Secret that holds the client's secret.
-                                          nullable: true
-                                          type: string
-                                      type: object
-                                      x-kubernetes-preserve-unknown-fields: true
-                                    scopes:
-                                      description: Scopes to ask for. At most 64 of 256 bytes.
-                                      items:
-                                        type: string
-                                      nullable: true
-                                      type: array
-                                    tokenURL:
-                                      description: The server's token endpoint, `https://` or `http://`. Required.
-                                      nullable: true
-                                      type: string
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
-                                sigv4:
-                                  description: Signs requests for AWS with Signature Version 4. Bodies are buffered for it.
-                                  nullable: true
-                                  properties:
-                                    accessKeyID:
-                                      description: The access key's id. ASCII, at most 150 characters. Required.
-                                      nullable: true
-                                      type: string
-                                    region:
-                                      description: AWS region that the upstream is in, e.g. `eu-central-1`. Required.
-                                      nullable: true
-                                      type: string
-                                    secretAccessKey:
-                                      description: Required.
-                                      nullable: true
-                                      properties:
-                                        fromSecret:
-                                          description: Name of the Secret that holds it.
-                                          nullable: true
-                                          type: string
-                                      type: object
-                                      x-kubernetes-preserve-unknown-fields: true
-                                    service:
-                                      description: AWS name of the upstream's service, e.g. `s3`. Required.
-                                      nullable: true
-                                      type: string
-                                  type: object
-                                  x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             cors:
-                              description: What pages of other origins may do. `spec.config` only.
                               nullable: true
                               properties:
                                 allowClusterServices:
-                                  description: "Trusts https origins under the cluster's own domain, with credentials. Default: false."
                                   nullable: true
                                   type: boolean
                                 allowCredentials:
-                                  description: "Lets pages of other origins send cookies. Default: false."
                                   nullable: true
                                   type: boolean
                                 allowHeaders:
-                                  description: "Value of `Access-Control-Allow-Headers`, names separated by commas, at most 2048 bytes. Default, and with `*`: the headers that were asked for."
                                   nullable: true
                                   type: string
                                 allowMethods:
-                                  description: "Value of `Access-Control-Allow-Methods`, names separated by commas, at most 2048 bytes. Default, and with `*`: the method that was asked for."
                                   nullable: true
                                   type: string
                                 allowOriginStringMatch:
-                                  description: >-
-                                    Origins that are allowed, as browsers send them, e.g.
-                                    `https://app.example.com`, or `null`; `*` allows all. At most 64 of 256 bytes, none twice.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 exposeHeaders:
-                                  description: "Value of `Access-Control-Expose-Headers`: which response headers pages can read. Names separated by commas, at most 2048 bytes."
                                   nullable: true
                                   type: string
                                 maxAge:
-                                  description: "Value of `Access-Control-Max-Age`: for how many seconds a browser remembers the answer. At most nine digits."
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             deniedAs:
-                              description: "How a caller is told that a tool call is denied. `spec.config` only. Default: STATUS."
                               enum:
                               - DENIED_AS_UNSET
                               - STATUS
@@ -6886,45 +6598,30 @@ spec:
                               nullable: true
                               type: string
                             disableOriginCheck:
-                              description: "Accepts requests whatever their `Origin`, which opens local clients to web pages. `spec.config` only. Default: false."
                               nullable: true
                               type: boolean
                             endpoint:
-                              description: "The only path that is served: absolute, canonical, at most 256 bytes, not under `/.well-known/`. `spec.config` only. Default: any path in mode MCP, `/mcp` in `http.mcp`."
                               nullable: true
                               type: string
                             header:
-                              description: Headers to add and remove.
                               nullable: true
                               properties:
                                 addRequestHeaders:
-                                  description: Set on requests to the upstream. At most 256.
                                   items:
                                     properties:
                                       append:
-                                        description: "Adds a value beside those that are there. Default: false, they are replaced."
                                         nullable: true
                                         type: boolean
                                       eval:
-                                        description: >-
-                                          A CEL expression over `ctx` that makes the value, a string; if it makes none,
-                                          nothing is sent. At most 10000 bytes.
                                         nullable: true
                                         type: string
                                       key:
-                                        description: >-
-                                          The header's name, at most 256 bytes. Those that frame a message or belong to
-                                          the gateway are refused. Required.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: >-
-                                          A Rego module, package `octelium.eval`, whose rule `result` is the value, as
-                                          with `eval`. At most 20000 bytes.
                                         nullable: true
                                         type: string
                                       value:
-                                        description: "The header's value, as written: printable ASCII, at most 8192 bytes."
                                         nullable: true
                                         type: string
                                     type: object
@@ -6932,33 +6629,21 @@ spec:
                                   nullable: true
                                   type: array
                                 addResponseHeaders:
-                                  description: Set on responses to the caller. At most 256.
                                   items:
                                     properties:
                                       append:
-                                        description: "Adds a value beside those that are there. Default: false, they are replaced."
                                         nullable: true
                                         type: boolean
                                       eval:
-                                        description: >-
-                                          A CEL expression over `ctx` that makes the value, a string; if it makes none,
-                                          nothing is sent. At most 10000 bytes.
                                         nullable: true
                                         type: string
                                       key:
-                                        description: >-
-                                          The header's name, at most 256 bytes. Those that frame a message or belong to
-                                          the gateway are refused. Required.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: >-
-                                          A Rego module, package `octelium.eval`, whose rule `result` is the value, as
-                                          with `eval`. At most 20000 bytes.
                                         nullable: true
                                         type: string
                                       value:
-                                        description: "The header's value, as written: printable ASCII, at most 8192 bytes."
                                         nullable: true
                                         type: string
                                     type: object
@@ -6966,7 +6651,6 @@ spec:
                                   nullable: true
                                   type: array
                                 authorizationMode:
-                                  description: "What happens to the `Authorization` header that the caller sent. Default: DELETE, PASS for anonymous Services."
                                   enum:
                                   - AUTHORIZATION_MODE_UNSET
                                   - PASS
@@ -6974,7 +6658,6 @@ spec:
                                   nullable: true
                                   type: string
                                 forwardedMode:
-                                  description: "What the upstream learns from `Forwarded`, `X-Forwarded-*` and `X-Real-IP`. Default: DROP."
                                   enum:
                                   - UNSET
                                   - DROP
@@ -6984,59 +6667,44 @@ spec:
                                   nullable: true
                                   type: string
                                 host:
-                                  description: "The `Host` that the upstream gets. Default: host and port of its URL."
                                   nullable: true
                                   properties:
                                     eval:
-                                      description: "The result of a CEL expression over `ctx`: the same form; if it makes none, nothing is sent. At most 10000 bytes."
                                       nullable: true
                                       type: string
                                     opa:
-                                      description: >-
-                                        A Rego module, package `octelium.eval`, whose rule `result` is the host, as
-                                        with `eval`. At most 20000 bytes.
                                       nullable: true
                                       type: string
                                     preserve:
-                                      description: "true: the Service's public host name."
                                       nullable: true
                                       type: boolean
                                     value:
-                                      description: "This text: a host and maybe a port, at most 256 bytes."
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 identityToken:
-                                  description: >-
-                                    Sends the upstream a signed JWT that names the caller. Its keys are at
-                                    `/.well-known/jwks.json` of the domain.
                                   nullable: true
                                   properties:
                                     groups:
-                                      description: "The Groups that it names if the caller has them. At most 64. Default: none."
                                       items:
                                         type: string
                                       nullable: true
                                       type: array
                                     header:
-                                      description: "Default: `X-Octelium-Identity`."
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 keepUpstreamAddresses:
-                                  description: "Passes on `Location`, `Content-Location`, `Refresh` and the domains of cookies as the upstream sent them. Default: false, its own address in them becomes the caller's."
                                   nullable: true
                                   type: boolean
                                 removeRequestHeaders:
-                                  description: Names of headers that the upstream doesn't get. At most 256.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 removeResponseHeaders:
-                                  description: Names of headers that the caller doesn't get. At most 256.
                                   items:
                                     type: string
                                   nullable: true
@@ -7044,53 +6712,40 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             isUpstreamHTTP2:
-                              description: "Speaks HTTP/2 to upstreams with TLS. Default: false."
                               nullable: true
                               type: boolean
                             limits:
-                              description: Sizes of requests and events. `spec.config` only.
                               nullable: true
                               properties:
                                 maxRequestBytes:
-                                  description: "Most bytes of a request. At most 16 MiB. Default: 1 MiB."
                                   nullable: true
                                   type: integer
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             listenHTTP2:
-                              description: "Accepts HTTP/2 without TLS on the Service's own port. Default: false."
                               nullable: true
                               type: boolean
                             path:
-                              description: Edits of the path, after the request was allowed.
                               nullable: true
                               properties:
                                 addPrefix:
-                                  description: Put before the path. Starts with `/`; at most 512 bytes.
                                   nullable: true
                                   type: string
                                 removePrefix:
-                                  description: >-
-                                    Taken off the path's beginning, if it is there. Starts with `/`; at most 512
-                                    bytes.
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             plugins:
-                              description: Steps that a request goes through. At most 256.
                               items:
                                 properties:
                                   condition:
-                                    description: "For which requests it runs. Required; write `matchAny: true` for all."
                                     nullable: true
                                     properties:
                                       all:
-                                        description: True if every one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -7099,11 +6754,9 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       any:
-                                        description: True if at least one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -7112,21 +6765,15 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       match:
-                                        description: >-
-                                          A CEL expression over `ctx` (and `attrs` in Policies) that must be true. At
-                                          most 10000 bytes.
                                         nullable: true
                                         type: string
                                       matchAny:
-                                        description: "true: always. false: never."
                                         nullable: true
                                         type: boolean
                                       none:
-                                        description: True if not a single one of these is.
                                         nullable: true
                                         properties:
                                           of:
-                                            description: 1 to 100 conditions. They nest at most 16 levels deep.
                                             items:
                                               type: object
                                               x-kubernetes-preserve-unknown-fields: true
@@ -7135,17 +6782,12 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       not:
-                                        description: >-
-                                          A CEL expression over `ctx` (and `attrs` in Policies) that must not be true. At
-                                          most 10000 bytes.
                                         nullable: true
                                         type: string
                                       opa:
-                                        description: A Rego module.
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: The module itself, at most 20000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
@@ -7153,33 +6795,26 @@ spec:
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   direct:
-                                    description: Answers at once, without the upstream.
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       headers:
-                                        description: Headers of the answer. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -7187,51 +6822,40 @@ spec:
                                         nullable: true
                                         type: array
                                       statusCode:
-                                        description: "HTTP status, 200 to 599. Default: 200."
                                         nullable: true
                                         type: integer
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   extProc:
-                                    description: Asks an outside program over gRPC what to do with the request.
                                     nullable: true
                                     properties:
                                       address:
-                                        description: "`host:port` of the processor."
                                         nullable: true
                                         type: string
                                       allowModeOverride:
-                                        description: "Lets the processor change `processingMode` for one request, in its answer to headers. Default: false."
                                         nullable: true
                                         type: boolean
                                       container:
-                                        description: A managed container with one replica.
                                         nullable: true
                                         properties:
                                           image:
-                                            description: Reference of the image, 1 to 256 bytes.
                                             nullable: true
                                             type: string
                                           port:
-                                            description: Port that the processor listens on.
                                             nullable: true
                                             type: integer
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       maxMessageTimeout:
-                                        description: "Longest wait that the processor may ask for with `override_message_timeout`. At most 60 seconds. Default: it may not ask."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       messageTimeout:
-                                        description: "Longest wait for each of its answers. At most 6 seconds. Default: 800 milliseconds."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       processingMode:
-                                        description: What is sent to the processor.
                                         nullable: true
                                         properties:
                                           requestBodyMode:
-                                            description: "Default: NONE."
                                             enum:
                                             - BODY_SEND_MODE_UNSET
                                             - NONE
@@ -7241,7 +6865,6 @@ spec:
                                             nullable: true
                                             type: string
                                           requestHeaderMode:
-                                            description: "Default: SEND."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -7249,7 +6872,6 @@ spec:
                                             nullable: true
                                             type: string
                                           requestTrailerMode:
-                                            description: "Default: SKIP, and SEND with FULL_DUPLEX_STREAMED. Upstreams never get a request's trailers."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -7257,7 +6879,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseBodyMode:
-                                            description: "Default: NONE."
                                             enum:
                                             - BODY_SEND_MODE_UNSET
                                             - NONE
@@ -7267,7 +6888,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseHeaderMode:
-                                            description: "Default: SEND."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -7275,7 +6895,6 @@ spec:
                                             nullable: true
                                             type: string
                                           responseTrailerMode:
-                                            description: "Default: SKIP, and SEND with FULL_DUPLEX_STREAMED."
                                             enum:
                                             - HEADER_SEND_MODE_UNSET
                                             - SEND
@@ -7285,49 +6904,33 @@ spec:
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       requestAttributes:
-                                        description: >-
-                                          Envoy's attributes that are sent with the first message of the request, e.g.
-                                          `request.path`. At most 32.
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       responseAttributes:
-                                        description: >-
-                                          Those that are sent with the first message of the response, e.g.
-                                          `response.code`. At most 32.
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       tls:
-                                        description: "If set, the processor is reached over TLS; `{}` trusts the system's authorities. Default: plaintext."
                                         nullable: true
                                         properties:
                                           appendToSystemPool:
-                                            description: "Trusts `trustedCAs` beside the system's authorities. Default: false."
                                             nullable: true
                                             type: boolean
                                           clientCertificate:
-                                            description: The certificate that the gateway shows to the upstream.
                                             nullable: true
                                             properties:
                                               fromSecret:
-                                                description: >-
-                                                  Name of the Secret with the certificate chain in `spec.data.value` and the
-                                                  private key in `data.value`.
                                                 nullable: true
                                                 type: string
                                             type: object
                                             x-kubernetes-preserve-unknown-fields: true
                                           insecureSkipVerify:
-                                            description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                                             nullable: true
                                             type: boolean
                                           trustedCAs:
-                                            description: >-
-                                              PEM certificates of the authorities to trust instead of the system's. At most
-                                              32.
                                             items:
                                               type: string
                                             nullable: true
@@ -7336,38 +6939,145 @@ spec:
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
+                                  guardrail:
+                                    nullable: true
+                                    properties:
+                                      denyMessage:
+                                        nullable: true
+                                        type: string
+                                      external:
+                                        nullable: true
+                                        properties:
+                                          chunk:
+                                            nullable: true
+                                            type: integer
+                                          config:
+                                            nullable: true
+                                            type: string
+                                          format:
+                                            enum:
+                                            - FORMAT_UNSET
+                                            - OPENAI_MODERATION
+                                            - WEBHOOK
+                                            nullable: true
+                                            type: string
+                                          onError:
+                                            enum:
+                                            - ON_ERROR_UNSET
+                                            - DENY
+                                            - ALLOW
+                                            nullable: true
+                                            type: string
+                                          parallel:
+                                            nullable: true
+                                            type: boolean
+                                          timeout:
+                                            nullable: true
+                                            x-kubernetes-preserve-unknown-fields: true
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      leg:
+                                        enum:
+                                        - LEG_UNSET
+                                        - REQUEST
+                                        - RESPONSE
+                                        - BOTH
+                                        nullable: true
+                                        type: string
+                                      patterns:
+                                        items:
+                                          properties:
+                                            action:
+                                              enum:
+                                              - ACTION_UNSET
+                                              - DENY
+                                              - REDACT
+                                              - STRIP
+                                              - REPLACE
+                                              nullable: true
+                                              type: string
+                                            regex:
+                                              nullable: true
+                                              type: string
+                                            replace:
+                                              nullable: true
+                                              properties:
+                                                eval:
+                                                  nullable: true
+                                                  type: string
+                                                opa:
+                                                  nullable: true
+                                                  type: string
+                                                value:
+                                                  nullable: true
+                                                  type: string
+                                              type: object
+                                              x-kubernetes-preserve-unknown-fields: true
+                                            secrets:
+                                              nullable: true
+                                              properties:
+                                                excludeRules:
+                                                  items:
+                                                    type: string
+                                                  nullable: true
+                                                  type: array
+                                              type: object
+                                              x-kubernetes-preserve-unknown-fields: true
+                                            type:
+                                              enum:
+                                              - TYPE_UNSET
+                                              - EMAIL
+                                              - CREDIT_CARD
+                                              - IBAN
+                                              - US_SSN
+                                              nullable: true
+                                              type: string
+                                          type: object
+                                          x-kubernetes-preserve-unknown-fields: true
+                                        nullable: true
+                                        type: array
+                                      scopes:
+                                        items:
+                                          enum:
+                                          - SCOPE_UNSET
+                                          - TOOL_ARGUMENTS
+                                          - TOOL_RESULTS
+                                          - RESOURCE_CONTENTS
+                                          - PROMPT_MESSAGES
+                                          - TOOL_DEFINITIONS
+                                          - ALL
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   isDisabled:
-                                    description: "Skips the step. Default: false."
+                                    nullable: true
+                                    type: boolean
+                                  isShadow:
                                     nullable: true
                                     type: boolean
                                   jsonSchema:
-                                    description: Refuses bodies that don't fit a schema.
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Body of refusals. Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       headers:
-                                        description: Headers of refusals. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -7375,53 +7085,41 @@ spec:
                                         nullable: true
                                         type: array
                                       inline:
-                                        description: The JSON Schema, as JSON text of 1 to 30000 bytes.
                                         nullable: true
                                         type: string
                                       statusCode:
-                                        description: "HTTP status of refusals, 200 to 599. Default: 400."
                                         nullable: true
                                         type: integer
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   lua:
-                                    description: Runs a Lua script.
                                     nullable: true
                                     properties:
                                       allowedDestinations:
-                                        description: "Private destinations that the script's HTTP client may reach, at most 64: a name, `*.domain` or an address, each with an optional `:port`, or a network like `10.0.0.0/8`. Public addresses and `*.svc` need no entry. Loopback, link-local and metadata addresses and those of the node itself need an entry with that very address."
                                         items:
                                           type: string
                                         nullable: true
                                         type: array
                                       inline:
-                                        description: The script itself, 1 to 20000 bytes.
                                         nullable: true
                                         type: string
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   name:
-                                    description: A plain name, unique in the configuration. Required.
                                     nullable: true
                                     type: string
                                   path:
-                                    description: Edits the path.
                                     nullable: true
                                     properties:
                                       addPrefix:
-                                        description: Put before the path. Starts with `/`; at most 512 bytes.
                                         nullable: true
                                         type: string
                                       removePrefix:
-                                        description: >-
-                                          Taken off the path's beginning, if it is there. Starts with `/`; at most 512
-                                          bytes.
                                         nullable: true
                                         type: string
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   phase:
-                                    description: "Whether it runs before or after the caller is known. Default: POST_AUTH."
                                     enum:
                                     - PHASE_UNSET
                                     - PRE_AUTH
@@ -7429,37 +7127,29 @@ spec:
                                     nullable: true
                                     type: string
                                   rateLimit:
-                                    description: Refuses callers that ask too often.
                                     nullable: true
                                     properties:
                                       body:
-                                        description: "Body of refusals. Default: empty."
                                         nullable: true
                                         properties:
                                           inline:
-                                            description: As text, at most 50000 bytes.
                                             nullable: true
                                             type: string
                                           inlineBytes:
-                                            description: As base64, at most 35000 bytes.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       burst:
-                                        description: "In mode SMOOTH: how many more requests may come at once, at most 1000000. Default: 0."
                                         nullable: true
                                         type: integer
                                       headers:
-                                        description: Headers of refusals. At most 100.
                                         items:
                                           properties:
                                             key:
-                                              description: The header's name.
                                               nullable: true
                                               type: string
                                             value:
-                                              description: The header's value.
                                               nullable: true
                                               type: string
                                           type: object
@@ -7467,37 +7157,26 @@ spec:
                                         nullable: true
                                         type: array
                                       key:
-                                        description: "Whose requests are counted together. Default: those of one Session."
                                         nullable: true
                                         properties:
                                           eval:
-                                            description: >-
-                                              Those for which this CEL expression over `ctx` gives the same text. At most
-                                              10000 bytes.
                                             nullable: true
                                             type: string
                                           opa:
-                                            description: >-
-                                              A Rego module, package `octelium.eval`, whose rule `result` is the key, as with
-                                              `eval`. At most 20000 bytes.
                                             nullable: true
                                             type: string
                                           perSession:
-                                            description: "true: those of one Session."
                                             nullable: true
                                             type: boolean
                                           perUser:
-                                            description: "true: those of one User, on all its Sessions."
                                             nullable: true
                                             type: boolean
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       limit:
-                                        description: How many requests a window may have. More than 0; required.
                                         nullable: true
                                         x-kubernetes-int-or-string: true
                                       mode:
-                                        description: "Who keeps count. Default: STRICT."
                                         enum:
                                         - MODE_UNSET
                                         - STRICT
@@ -7506,7 +7185,6 @@ spec:
                                         nullable: true
                                         type: string
                                       onUnavailable:
-                                        description: "What happens while it can't be known whether the limit is reached. Default: DENY."
                                         enum:
                                         - ON_UNAVAILABLE_UNSET
                                         - DENY
@@ -7514,11 +7192,9 @@ spec:
                                         nullable: true
                                         type: string
                                       statusCode:
-                                        description: "HTTP status of refusals, 200 to 599. Default: 429."
                                         nullable: true
                                         type: integer
                                       window:
-                                        description: How far back requests are counted. At least 1 second; required.
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
@@ -7533,19 +7209,15 @@ spec:
                               nullable: true
                               type: array
                             protocol:
-                              description: Which versions and methods of the protocol are let through. `spec.config` only.
                               nullable: true
                               properties:
                                 rejectUnknownMethods:
-                                  description: "Refuses methods that the gateway doesn't know. Default: false."
                                   nullable: true
                                   type: boolean
                                 requireVersion:
-                                  description: "Refuses requests without `MCP-Protocol-Version`, but for `initialize`. Default: false."
                                   nullable: true
                                   type: boolean
                                 versions:
-                                  description: "Protocol versions that are accepted, e.g. `2025-06-18`. At most 16, each once. Default: all."
                                   items:
                                     type: string
                                   nullable: true
@@ -7553,21 +7225,15 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             servers:
-                              description: "The servers that appear as one. At most 64. Default: the configuration's own upstream, without a prefix."
                               items:
                                 properties:
                                   config:
-                                    description: >-
-                                      The named configuration that has its `upstream`, `tls`, `auth`, `header` and
-                                      `path`. Required.
                                     nullable: true
                                     type: string
                                   prefix:
-                                    description: "What the names of its tools and prompts begin with: at most 32 letters, digits, `_` and `-`; `\"\"` for nothing. Default: the configuration's name and `_`."
                                     nullable: true
                                     type: string
                                   tools:
-                                    description: "The tools that are served, without the prefix: exact names, or beginnings with a `*` after them. At most 1000. Default: all."
                                     items:
                                       type: string
                                     nullable: true
@@ -7577,67 +7243,53 @@ spec:
                               nullable: true
                               type: array
                             timeouts:
-                              description: Time limits. Servers inherit those that they don't set.
                               nullable: true
                               properties:
                                 connect:
-                                  description: "For each attempt to connect, with DNS and TLS. Default: the node's `upstreamConnectTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 idle:
-                                  description: "For silence within a response, a stream or a WebSocket. Default: the node's setting for each of these."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 responseHead:
-                                  description: "For each attempt, from the end of the request to the head of the response. Default: the node's `upstreamHeadTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                                 total:
-                                  description: "For the whole request with its retries and its response, but not for an open WebSocket. Default: the node's `requestTimeout`."
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             visibility:
-                              description: What of requests and responses is kept in access logs.
                               nullable: true
                               properties:
                                 disableRequestBody:
-                                  description: "Leaves request bodies out. Default: false."
                                   nullable: true
                                   type: boolean
                                 disableResponseBody:
-                                  description: "Leaves response bodies out. Default: false."
                                   nullable: true
                                   type: boolean
                                 excludeRequestHeaders:
-                                  description: Names of request headers never to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 excludeResponseHeaders:
-                                  description: Names of response headers never to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 includeAllRequestHeaders:
-                                  description: "Keeps all request headers but the excluded ones. Default: false."
                                   nullable: true
                                   type: boolean
                                 includeAllResponseHeaders:
-                                  description: "Keeps all response headers but the excluded ones. Default: false."
                                   nullable: true
                                   type: boolean
                                 includeRequestHeaders:
-                                  description: Names of request headers to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 includeResponseHeaders:
-                                  description: Names of response headers to keep. At most 128.
                                   items:
                                     type: string
                                   nullable: true
@@ -7667,33 +7319,24 @@ spec:
                           nullable: true
                           type: array
                         tls:
-                          description: How the upstream's certificate is checked. Only for upstreams with TLS.
+                          description: See `spec.config.tls`.
                           nullable: true
                           properties:
                             appendToSystemPool:
-                              description: "Trusts `trustedCAs` beside the system's authorities. Default: false."
                               nullable: true
                               type: boolean
                             clientCertificate:
-                              description: The certificate that the gateway shows to the upstream.
                               nullable: true
                               properties:
                                 fromSecret:
-                                  description: >-
-                                    Name of the Secret with the certificate chain in `spec.data.value` and the
-                                    private key in `data.value`.
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             insecureSkipVerify:
-                              description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                               nullable: true
                               type: boolean
                             trustedCAs:
-                              description: >-
-                                PEM certificates of the authorities to trust instead of the system's. At most
-                                32.
                               items:
                                 type: string
                               nullable: true
@@ -7701,49 +7344,40 @@ spec:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         upstream:
-                          description: Where requests go.
+                          description: See `spec.config.upstream`.
                           nullable: true
                           properties:
                             container:
-                              description: A container that the cluster runs for the Service.
                               nullable: true
                               properties:
                                 args:
-                                  description: Replaces the image's arguments. At most 64 of 1024 bytes.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 command:
-                                  description: Replaces the image's entry point. At most 64 words of 1024 bytes.
                                   items:
                                     type: string
                                   nullable: true
                                   type: array
                                 credentials:
-                                  description: How to log in at the image's registry.
                                   nullable: true
                                   properties:
                                     usernamePassword:
-                                      description: With a name and a password.
                                       nullable: true
                                       properties:
                                         password:
-                                          description: Required.
                                           nullable: true
                                           properties:
                                             fromSecret:
-                                              description: Name of the Secret that holds the password.
                                               nullable: true
                                               type: string
                                           type: object
                                           x-kubernetes-preserve-unknown-fields: true
                                         server:
-                                          description: "Host name of the registry. Default: guessed from the image."
                                           nullable: true
                                           type: string
                                         username:
-                                          description: 1 to 256 bytes.
                                           nullable: true
                                           type: string
                                       type: object
@@ -7751,33 +7385,26 @@ spec:
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 env:
-                                  description: Environment variables. At most 32.
                                   items:
                                     properties:
                                       fromSecret:
-                                        description: Name of the Secret that holds the value.
                                         nullable: true
                                         type: string
                                       kubernetesSecretRef:
-                                        description: An entry of a Kubernetes Secret in the gateway's namespace.
                                         nullable: true
                                         properties:
                                           key:
-                                            description: The entry's key. ASCII, at most 150 characters.
                                             nullable: true
                                             type: string
                                           name:
-                                            description: The Secret's name. ASCII, at most 150 characters.
                                             nullable: true
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       name:
-                                        description: 1 to 256 bytes without `=` and control characters.
                                         nullable: true
                                         type: string
                                       value:
-                                        description: The value as written, at most 2048 bytes.
                                         nullable: true
                                         type: string
                                     type: object
@@ -7785,15 +7412,12 @@ spec:
                                   nullable: true
                                   type: array
                                 image:
-                                  description: Reference of the image, at most 256 bytes. Required.
                                   nullable: true
                                   type: string
                                 imagePullSecrets:
-                                  description: "Existing Kubernetes Secrets for pulling the image. At most 8. Default: the chart's."
                                   items:
                                     properties:
                                       name:
-                                        description: The Secret's name.
                                         nullable: true
                                         type: string
                                     type: object
@@ -7801,61 +7425,48 @@ spec:
                                   nullable: true
                                   type: array
                                 livenessProbe:
-                                  description: "Restarts the container when it fails. Default: none."
                                   nullable: true
                                   properties:
                                     failureThreshold:
-                                      description: Failures in a row that make a container unhealthy.
                                       nullable: true
                                       type: integer
                                     grpc:
-                                      description: Healthy if the gRPC health service says so.
                                       nullable: true
                                       properties:
                                         port:
-                                          description: Port of the container, 1 to 65535.
                                           nullable: true
                                           type: integer
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     httpGet:
-                                      description: Healthy if a GET is answered with a status below 400.
                                       nullable: true
                                       properties:
                                         path:
-                                          description: Path and query, at most 512 bytes.
                                           nullable: true
                                           type: string
                                         port:
-                                          description: Port of the container, 1 to 65535.
                                           nullable: true
                                           type: integer
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     initialDelaySeconds:
-                                      description: Seconds after the start until it is first asked.
                                       nullable: true
                                       type: integer
                                     periodSeconds:
-                                      description: Seconds between questions.
                                       nullable: true
                                       type: integer
                                     successThreshold:
-                                      description: Successes in a row that make a failed container healthy.
                                       nullable: true
                                       type: integer
                                     tcpSocket:
-                                      description: Healthy if a connection can be opened.
                                       nullable: true
                                       properties:
                                         port:
-                                          description: Port of the container, 1 to 65535.
                                           nullable: true
                                           type: integer
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     timeoutSeconds:
-                                      description: Seconds until a missing answer counts as a failure.
                                       nullable: true
                                       type: integer
                                   type: object
@@ -7864,87 +7475,68 @@ spec:
                                   additionalProperties:
                                     nullable: true
                                     type: string
-                                  description: "Labels that a Kubernetes node must have to run the pods. At most 32. Default: the chart's."
                                   nullable: true
                                   type: object
                                 port:
-                                  description: Port that the container listens on, 1 to 65535. Required.
                                   nullable: true
                                   type: integer
                                 readinessProbe:
-                                  description: "Sends no requests to the container while it fails. Default: a TCP connection to `port`."
                                   nullable: true
                                   properties:
                                     failureThreshold:
-                                      description: Failures in a row that make a container unhealthy.
                                       nullable: true
                                       type: integer
                                     grpc:
-                                      description: Healthy if the gRPC health service says so.
                                       nullable: true
                                       properties:
                                         port:
-                                          description: Port of the container, 1 to 65535.
                                           nullable: true
                                           type: integer
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     httpGet:
-                                      description: Healthy if a GET is answered with a status below 400.
                                       nullable: true
                                       properties:
                                         path:
-                                          description: Path and query, at most 512 bytes.
                                           nullable: true
                                           type: string
                                         port:
-                                          description: Port of the container, 1 to 65535.
                                           nullable: true
                                           type: integer
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     initialDelaySeconds:
-                                      description: Seconds after the start until it is first asked.
                                       nullable: true
                                       type: integer
                                     periodSeconds:
-                                      description: Seconds between questions.
                                       nullable: true
                                       type: integer
                                     successThreshold:
-                                      description: Successes in a row that make a failed container healthy.
                                       nullable: true
                                       type: integer
                                     tcpSocket:
-                                      description: Healthy if a connection can be opened.
                                       nullable: true
                                       properties:
                                         port:
-                                          description: Port of the container, 1 to 65535.
                                           nullable: true
                                           type: integer
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     timeoutSeconds:
-                                      description: Seconds until a missing answer counts as a failure.
                                       nullable: true
                                       type: integer
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 replicas:
-                                  description: "How many containers run. At most 100. Default: 1, or what an autoscaler sets."
                                   nullable: true
                                   type: integer
                                 resourceLimit:
-                                  description: What each container can use at most.
                                   nullable: true
                                   properties:
                                     cpu:
-                                      description: "Default: 1000 millicores."
                                       nullable: true
                                       properties:
                                         millicores:
-                                          description: Thousandths of a processor core.
                                           nullable: true
                                           type: integer
                                       type: object
@@ -7953,17 +7545,12 @@ spec:
                                       additionalProperties:
                                         nullable: true
                                         type: string
-                                      description: >-
-                                        Other resources by their Kubernetes names, e.g. GPUs. At most 100; keys and
-                                        values have at most 150 ASCII characters.
                                       nullable: true
                                       type: object
                                     memory:
-                                      description: "Default: 512 megabytes. A container that takes more is ended."
                                       nullable: true
                                       properties:
                                         megabytes:
-                                          description: In MiB.
                                           nullable: true
                                           type: integer
                                       type: object
@@ -7971,37 +7558,28 @@ spec:
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 resourceRequest:
-                                  description: >-
-                                    What Kubernetes reserves for each container, at most `resourceLimit`. The
-                                    defaults can be changed in the chart, and are fitted to the namespace's LimitRanges.
                                   nullable: true
                                   properties:
                                     cpu:
-                                      description: "Default: 10 millicores."
                                       nullable: true
                                       properties:
                                         millicores:
-                                          description: Thousandths of a processor core.
                                           nullable: true
                                           type: integer
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     ephemeralStorage:
-                                      description: "Space for temporary files and logs. Default: 50 megabytes."
                                       nullable: true
                                       properties:
                                         megabytes:
-                                          description: In MiB.
                                           nullable: true
                                           type: integer
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     memory:
-                                      description: "Default: 5 megabytes."
                                       nullable: true
                                       properties:
                                         megabytes:
-                                          description: In MiB.
                                           nullable: true
                                           type: integer
                                       type: object
@@ -8009,21 +7587,17 @@ spec:
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 securityContext:
-                                  description: What the container is allowed to do. It is never privileged.
                                   nullable: true
                                   properties:
                                     capabilities:
-                                      description: "Linux capabilities. Default: none."
                                       nullable: true
                                       properties:
                                         add:
-                                          description: Given to the container.
                                           items:
                                             type: string
                                           nullable: true
                                           type: array
                                         drop:
-                                          description: Never given to the container, like all that `add` doesn't list.
                                           items:
                                             type: string
                                           nullable: true
@@ -8031,45 +7605,35 @@ spec:
                                       type: object
                                       x-kubernetes-preserve-unknown-fields: true
                                     readOnlyRootFilesystem:
-                                      description: "The container can write to its volumes only. Default: false."
                                       nullable: true
                                       type: boolean
                                     runAsImageUser:
-                                      description: "It runs as the user that the image names, even if that is root. Default: false."
                                       nullable: true
                                       type: boolean
                                     runAsUser:
-                                      description: "Numeric id of the user that it runs as, 1 to 1000000. Default: 65532."
                                       nullable: true
                                       type: integer
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 serviceAccountName:
-                                  description: "The pods' Kubernetes ServiceAccount, which the chart's `containers.serviceAccounts` must list. Default: the chart's, or else none."
                                   nullable: true
                                   type: string
                                 tolerations:
-                                  description: "Taints of Kubernetes nodes that the pods accept. At most 32. Default: the chart's."
                                   items:
                                     properties:
                                       effect:
-                                        description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them."
                                         nullable: true
                                         type: string
                                       key:
-                                        description: The taint's key. Empty, with the operator `Exists`, it matches all keys.
                                         nullable: true
                                         type: string
                                       operator:
-                                        description: "`Equal` or `Exists`. Default: `Equal`."
                                         nullable: true
                                         type: string
                                       tolerationSeconds:
-                                        description: "With `NoExecute`, how long a pod stays after the taint appears. Default: for ever."
                                         nullable: true
                                         type: integer
                                       value:
-                                        description: The taint's value, for the operator `Equal`.
                                         nullable: true
                                         type: string
                                     type: object
@@ -8077,23 +7641,18 @@ spec:
                                   nullable: true
                                   type: array
                                 volumeMounts:
-                                  description: Where storage is mounted. At most 32.
                                   items:
                                     properties:
                                       mountPath:
-                                        description: Absolute path in the container.
                                         nullable: true
                                         type: string
                                       name:
-                                        description: Name of one of the `volumes`.
                                         nullable: true
                                         type: string
                                       readOnly:
-                                        description: "The container can't write to it. Default: false."
                                         nullable: true
                                         type: boolean
                                       subPath:
-                                        description: Path in the volume to mount instead of its root. At most 256 ASCII characters.
                                         nullable: true
                                         type: string
                                     type: object
@@ -8101,29 +7660,23 @@ spec:
                                   nullable: true
                                   type: array
                                 volumes:
-                                  description: Storage that can be mounted. At most 32.
                                   items:
                                     properties:
                                       emptyDir:
-                                        description: Empty storage that lasts as long as the container.
                                         nullable: true
                                         properties:
                                           sizeLimitMegabytes:
-                                            description: Most MiB that it can hold.
                                             nullable: true
                                             type: integer
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                       name:
-                                        description: A plain name, which mounts refer to.
                                         nullable: true
                                         type: string
                                       persistentVolumeClaim:
-                                        description: A claim that exists in Kubernetes.
                                         nullable: true
                                         properties:
                                           name:
-                                            description: The claim's name.
                                             nullable: true
                                             type: string
                                         type: object
@@ -8135,53 +7688,38 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             kubernetesService:
-                              description: The pods of a Kubernetes Service.
                               nullable: true
                               properties:
                                 name:
-                                  description: Its name. Required.
                                   nullable: true
                                   type: string
                                 namespace:
-                                  description: Its namespace, which the chart's `upstreams.namespaces` must list. Required.
                                   nullable: true
                                   type: string
                                 port:
-                                  description: The number or the name of one of its ports. Required.
                                   nullable: true
                                   x-kubernetes-int-or-string: true
                                 scheme:
-                                  description: "`http`, `https`, `h2c`, `grpc` or `grpcs`, as in a URL. Default: `http`."
                                   nullable: true
                                   type: string
                                 stickyTo:
-                                  description: As `loadbalance.stickyTo`, for pods.
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             loadbalance:
-                              description: >-
-                                Several upstreams that serve the same. Of two random ones the less busy is
-                                asked; one that can't be reached is left out for a while.
                               nullable: true
                               properties:
                                 endpoints:
-                                  description: >-
-                                    1 to 100 upstreams with the same scheme, and with the same port unless
-                                    `spec.port` is set.
                                   items:
                                     properties:
                                       url:
-                                        description: As `upstream.url`.
                                         nullable: true
                                         type: string
                                       user:
-                                        description: As `upstream.user`.
                                         nullable: true
                                         type: string
                                       weight:
-                                        description: "Its share of the requests, relative to the others. With 0 it gets none. At most 1000000. Default: 1."
                                         nullable: true
                                         type: integer
                                     type: object
@@ -8189,36 +7727,25 @@ spec:
                                   nullable: true
                                   type: array
                                 grpcHealthCheck:
-                                  description: "Sends calls only to the endpoints that say that they are serving, if any does. Only in mode GRPC. Default: no checks."
                                   nullable: true
                                   properties:
                                     interval:
-                                      description: "The pause between two checks, from 1 second to 1 minute. Default: 5 seconds."
                                       nullable: true
                                       x-kubernetes-preserve-unknown-fields: true
                                     service:
-                                      description: "The service that is asked about, at most 256 bytes. Default: the server as a whole."
                                       nullable: true
                                       type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                                 stickyTo:
-                                  description: >-
-                                    A CEL expression over `ctx`. Requests with the same text go to the same
-                                    endpoint, on every node. At most 10000 bytes.
                                   nullable: true
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             url:
-                              description: >-
-                                Scheme, host and port, e.g. `https://api.example.com`, at most 2048 bytes. The
-                                port may be left out where the scheme implies it. No user, password, path or
-                                query.
                               nullable: true
                               type: string
                             user:
-                              description: "Name of a User that exists and whose connected client reaches the upstream, e.g. behind NAT. Works with `url` only. Default: the gateway connects itself."
                               nullable: true
                               type: string
                           type: object
