@@ -86,6 +86,7 @@ PLUGINS = {
                             "processingMode": {"responseHeaderMode": "SKIP"}}},
     "cache": {"cache": {}},
     "rl": limit_per_second(10_000_000),
+    "rldeny": limit_per_second(10),
     "rllocal": limit_per_second(10_000_000, mode="LOCAL"),
     "smooth": limit_per_second(1_000_000, mode="SMOOTH", burst=100_000),
     "smoothdeny": limit_per_second(10, mode="SMOOTH", burst=10),

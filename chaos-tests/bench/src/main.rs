@@ -24,7 +24,7 @@ mod telemetry;
 mod tunnel;
 mod upstream;
 
-use std::{os::unix::process::CommandExt, path::PathBuf, process::Command, time::Duration};
+use std::{net::SocketAddr, os::unix::process::CommandExt, path::PathBuf, process::Command, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, builder::RangedU64ValueParser};
@@ -82,6 +82,9 @@ struct Options {
     #[arg(long, group = "mode", value_name = "N", num_args = 0..=1, default_missing_value = "10000")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     console: Option<usize>,
+    /// Instead of the table: be the peer of the row `floor`, which copies bytes between callers and an upstream
+    #[arg(long, group = "mode", num_args = 2, value_names = ["ADDRESS", "UPSTREAM"])]
+    floor: Vec<SocketAddr>,
     /// Connections of the load generator, for --telemetry, --tunnel, --login and --names
     #[arg(long, default_value_t = 32)]
     connections: usize,
@@ -95,6 +98,9 @@ struct Options {
 
 fn main() -> Result<()> {
     let options = Options::parse();
+    if let [address, upstream] = options.floor[..] {
+        return table::floor::run(address, upstream);
+    }
     if !options.pinned {
         return pin(options.llm.is_some() || options.mcp || options.login);
     }

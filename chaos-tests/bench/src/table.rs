@@ -2,6 +2,7 @@
 
 mod checks;
 mod contender;
+pub mod floor;
 mod h2load;
 pub mod keys;
 mod measure;

@@ -1,11 +1,14 @@
 //! Shows that a gateway really does the work of a row, before it gets a figure.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use tokio::time::timeout;
 
 use super::{
     contender::Contender,
-    rows::{MANY, Row, bearer, get},
+    peers::Peer,
+    rows::{Kind, MANY, Row, bearer, get},
 };
+use crate::{client::PATIENCE, load::Pattern};
 
 const OK: &str = "http/1.1 200";
 
@@ -54,11 +57,11 @@ pub async fn check(row: &Row, contender: &Contender) -> Result<()> {
             expect(&requests[0], &[OK, serial]).await?;
         }
         "rl" | "rllocal" | "smooth" => {
-            // nginx shows no sign of a limit that admits. `smoothdeny` checks the same directives.
+            // nginx shows no sign of a limit that admits. The rows that reject check the same directives.
             let sign = if contender.is_node { "ratelimit-policy" } else { OK };
             expect(&requests[0], &[OK, sign]).await?;
         }
-        "smoothdeny" => {
+        "rldeny" | "smoothdeny" => {
             expect(&requests[0], &[OK]).await?;
             for _ in 0..100 {
                 if target.fetch(&requests[0]).await?.starts_with("http/1.1 429") {
@@ -66,6 +69,19 @@ pub async fn check(row: &Row, contender: &Contender) -> Result<()> {
                 }
             }
             bail!("the limit rejects nothing");
+        }
+        _ if row.peer == Peer::Floor && !contender.is_node => {
+            _ = expect(&reflected, &[OK, "x-upstream: bench", &reflected.to_ascii_lowercase()]).await?;
+        }
+        _ if row.kind == Kind::Http1(Pattern::Reconnect) => {
+            expect(&reflected, &[OK, "x-upstream: bench", "x-forwarded-for"]).await?;
+            let mut connection = target.connect().await?;
+            let closed = async {
+                connection.send(&requests[0]).await?;
+                connection.end().await;
+                anyhow::Ok(())
+            };
+            timeout(PATIENCE, closed).await.context("the connection stays open")??;
         }
         _ => _ = expect(&get("/headers", ""), &[OK, "x-upstream: bench", "x-forwarded-for"]).await?,
     }

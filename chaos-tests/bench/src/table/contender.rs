@@ -69,6 +69,7 @@ impl Program {
                 let file = directory.join("octelium-node");
                 file.canonicalize().with_context(|| file.display().to_string())
             }
+            Self::Peer(Peer::Floor) => Ok(env::current_exe()?),
             Self::Peer(peer) => installed(&peer.name().to_lowercase()),
         }
     }

@@ -12,6 +12,8 @@ pub enum Peer {
     Nginx,
     HaProxy,
     Envoy,
+    /// This program itself: see [`super::floor`].
+    Floor,
 }
 
 impl Peer {
@@ -20,12 +22,18 @@ impl Peer {
             Self::Nginx => "nginx",
             Self::HaProxy => "HAProxy",
             Self::Envoy => "Envoy",
+            Self::Floor => "the floor",
         }
     }
 
     /// Writes the configuration, and returns the command that runs `program` with it, as a single process.
     pub fn command(self, program: &Path, site: &Site<'_>) -> Result<Command> {
+        let mut command = pinned(&program.display().to_string());
         let (name, text, arguments): (_, _, &[_]) = match self {
+            Self::Floor => {
+                command.args(["--floor", &site.plain.to_string(), &site.upstream.to_string()]);
+                return Ok(command);
+            }
             Self::Nginx => ("nginx.conf", nginx(program, site.scenario), &["-e", "stderr", "-c"]),
             Self::HaProxy => ("haproxy.cfg", haproxy(site)?, &["-db", "-f"]),
             Self::Envoy => (
@@ -44,7 +52,6 @@ impl Peer {
         ];
         let file = site.directory.join(name);
         fs::write(&file, fill(&text, &places))?;
-        let mut command = pinned(&program.display().to_string());
         command.args(arguments).arg(file);
         Ok(command)
     }
@@ -81,7 +88,9 @@ fn nginx(program: &Path, scenario: &str) -> String {
         "rl" | "rllocal" | "smooth" => {
             ("limit_req_zone $http_x_api_key zone=z:16m rate=1000000r/s;", "limit_req zone=z burst=100000 nodelay;")
         }
-        "smoothdeny" => ("limit_req_zone $http_x_api_key zone=z:16m rate=10r/s;", "limit_req zone=z burst=10 nodelay;"),
+        "rldeny" | "smoothdeny" => {
+            ("limit_req_zone $http_x_api_key zone=z:16m rate=10r/s;", "limit_req zone=z burst=10 nodelay;")
+        }
         _ => ("", ""),
     };
     let load = |name| format!("load_module {}/{name}.so;", program.with_file_name("../lib/nginx/modules").display());

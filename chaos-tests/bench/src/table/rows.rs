@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::peers::Peer::{self, Envoy, HaProxy, Nginx};
+use super::peers::Peer::{self, Envoy, Floor, HaProxy, Nginx};
 use crate::{
     client::SERVER_NAME,
     load::Pattern::{self, KeepAlive, Paced, Reconnect, Rejected, WebSocket},
@@ -51,14 +51,18 @@ const fn plain(name: &'static str, peer: Peer, title: &'static str) -> Row {
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     plain("h1", Nginx, "HTTP/1.1"),
+    plain("floor", Floor, "HTTP/1.1, beside a forwarder that only copies"),
+    Row { connections: 32, kind: Kind::Http1(Reconnect), ..plain("close", HaProxy, "A new connection for each request") },
     Row { is_tls: true, ..plain("tls", Nginx, "HTTP/1.1 over TLS") },
     Row { is_tls: true, connections: 16, kind: Kind::Http1(Reconnect),
         ..plain("tlsnew", HaProxy, "A full TLS handshake for each request") },
     Row { is_tls: true, connections: 4, kind: Kind::Http2 { streams: 10 },
-        ..plain("h2", HaProxy, "HTTP/2 over TLS to HTTP/1.1, 40 streams") },
+        ..plain("h2", HaProxy, "HTTP/2 over TLS to HTTP/1.1, 4 × 10 streams") },
+    Row { is_tls: true, connections: 4, kind: Kind::Http2 { streams: 100 },
+        ..plain("h2many", HaProxy, "HTTP/2 over TLS to HTTP/1.1, 4 × 100 streams") },
     Row { is_tls: true, connections: 4, kind: Kind::Http2 { streams: 64 },
-        ..row("h2up", HaProxy, "HTTP/2 over TLS to HTTP/2, 256 streams") },
-    Row { connections: 4, kind: Kind::Http2 { streams: 64 }, ..row("grpc", HaProxy, "gRPC, 256 streams") },
+        ..row("h2up", HaProxy, "HTTP/2 over TLS to HTTP/2, 4 × 64 streams") },
+    Row { connections: 4, kind: Kind::Http2 { streams: 64 }, ..row("grpc", HaProxy, "gRPC, 4 × 64 streams") },
     Row { connections: 8, body_bytes: 1 << 20, ..row("big", HaProxy, "Responses of 1 MiB") },
     row("post", HaProxy, "POST with 1 KiB"),
     Row { kind: Kind::Http1(WebSocket), ..row("ws", HaProxy, "A WebSocket message of 64 bytes and its echo") },
@@ -73,6 +77,7 @@ pub const ROWS: &[Row] = &[
     row("extproc", Envoy, "An external processor sets a header"),
     row("cache", Nginx, "A cache hit"),
     row("rl", Nginx, "A `STRICT` rate limit admits, 1,000 keys"),
+    Row { kind: Kind::Http1(Rejected), ..row("rldeny", Nginx, "A `STRICT` rate limit rejects") },
     row("rllocal", Nginx, "A `LOCAL` rate limit admits, 1,000 keys"),
     row("smooth", Nginx, "A `SMOOTH` rate limit admits, 1,000 keys"),
     Row { kind: Kind::Http1(Rejected), ..row("smoothdeny", Nginx, "A `SMOOTH` rate limit rejects") },
@@ -91,7 +96,7 @@ impl Row {
             "hosts" => many(|index| get("/api/items", "").replace(SERVER_NAME, &format!("h{index}.{SERVER_NAME}"))),
             "paths" => many(|index| get(&format!("/svc{index}/items"), "")),
             "rl" | "rllocal" | "smooth" => many(|index| get("/api/items", &format!("X-Api-Key: client-{index}\r\n"))),
-            "smoothdeny" => vec![get("/api/items", "X-Api-Key: client-0\r\n")],
+            "rldeny" | "smoothdeny" => vec![get("/api/items", "X-Api-Key: client-0\r\n")],
             "token" | "bearer" => {
                 let count = if self.name == "jwtmany" { tokens.len() } else { 1 };
                 tokens[..count].iter().map(|token| get("/api/items", &bearer(token))).collect()
