@@ -1,6 +1,8 @@
 //! A node that was killed under an earlier release starts with its data directory and serves. What else is held of old formats is in
 //! `consensus/tests/replay.rs` and `node/control/tests/control/replay.rs`.
 
+mod people_and_models;
+
 use std::{
     fs::{self, Permissions},
     os::unix::fs::PermissionsExt,
@@ -8,6 +10,7 @@ use std::{
 };
 
 use octelium_node::{config::Settings, node::Node};
+use tempfile::TempDir;
 
 use crate::support::http::{Connection, get};
 
@@ -28,16 +31,16 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Starts a node on a copy of a release's data, and checks the status of each request.
-async fn serves(release: &str, requests: &[(&str, &str, u16)]) {
+/// Starts a node on a copy of a release's data. It listens for HTTP, and then for HTTPS.
+async fn start(release: &str, domain: &str) -> (Node, TempDir) {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     copy(&Path::new(RELEASES).join(release).join("data"), &data);
     let settings = Settings {
-        domain: Some("octelium.localhost".to_owned()),
+        domain: Some(domain.to_owned()),
         data_dir: Some(data),
-        listen: Some(vec!["http://127.0.0.1:0".to_owned()]),
+        listen: Some(vec!["http://127.0.0.1:0".to_owned(), "https://127.0.0.1:0".to_owned()]),
         cluster_listen: Some("127.0.0.1:0".to_owned()),
         access_log: Some("off".to_owned()),
         workers: Some(1),
@@ -45,6 +48,12 @@ async fn serves(release: &str, requests: &[(&str, &str, u16)]) {
     };
     let node = Node::start(&settings.check().unwrap()).await.unwrap();
     assert!(!node.is_new_cluster);
+    (node, directory)
+}
+
+/// Checks the status of each request.
+async fn serves(release: &str, requests: &[(&str, &str, u16)]) {
+    let (node, _directory) = start(release, "octelium.localhost").await;
     let address = node.addresses[0].address;
     for (service, path, expected) in requests {
         let answer =

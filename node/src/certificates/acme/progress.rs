@@ -105,6 +105,16 @@ mod tests {
     }
 
     #[test]
+    fn what_0_3_0_stored_of_an_order_is_read_whole() {
+        let order =
+            serde_json::json!({ "url": "u", "key": "k", "answer": "a", "records": [{ "fqdn": "f.", "value": "v" }] });
+        let stored = serde_json::json!({
+            "directory": "d", "version": "1", "failures": 2, "error": "no", "retry_at": 3, "held_until": 4, "method": "TlsAlpn", "order": order,
+        });
+        assert_eq!(serde_json::to_value(Progress::deserialize(&stored).unwrap()).unwrap(), stored);
+    }
+
+    #[test]
     fn pauses_grow_and_those_after_a_refusal_are_long() {
         for (failures, cause, expected) in [
             (1, Cause::Unavailable, 1..=2),
