@@ -317,6 +317,13 @@ impl<'s> Reader<'s> {
             self.fail(entry.at, format!("has no value{empty}"));
             return None;
         }
+        // Only the text tells this zero from the default.
+        if field.full_name().ends_with(".Upstream.Container.replicas")
+            && matches!(scalar::scalar(node), Some(Scalar::Integer(0) | Scalar::Text("0")))
+        {
+            self.fail(node.at, "expected 1 to 100; to stop the containers, remove `container` or delete the Service");
+            return None;
+        }
         if field.is_list() {
             let Content::List(items) = &node.content else {
                 self.fail(node.at, format!("expected a list, found {}", found(node, self.secret())));

@@ -19,6 +19,9 @@ pub(super) fn hint(kind: Option<Kind>, message: &MessageDescriptor, path: &str, 
     if message.full_name().ends_with(".Service.Spec.Config") && alias::is_http_member(key) {
         return format!("; it belongs to the part for the Service's mode, e.g. `http.{key}`");
     }
+    if kind == Some(Kind::Service) && path == "spec" && key == "selector" {
+        return "; Kustomize's `commonLabels` adds it, so use `labels` without `includeSelectors`".to_owned();
+    }
     let fields: Vec<_> = message.fields().collect();
     let names = || fields.iter().map(|field| field.name());
     let typo = did_you_mean(key, names());
