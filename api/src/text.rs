@@ -20,6 +20,19 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, DecodeError> {
     if odd.is_empty() { Ok(text) } else { Err(DecodeError::after(text.as_bytes(), "UTF-16")) }
 }
 
+/// As [`decode`], for YAML and JSON. They begin with ASCII, so a zero byte reveals UTF-16 without a mark (YAML 1.2 §5.2).
+///
+/// # Errors
+/// If the bytes aren't text.
+pub fn decode_yaml(bytes: Vec<u8>) -> Result<String, DecodeError> {
+    match bytes[..] {
+        [0, 1..0x80, ..] => decode([&[0xfe, 0xff][..], &bytes[..]].concat()),
+        [1..0x80, 0, ..] => decode([&[0xff, 0xfe][..], &bytes[..]].concat()),
+        [0, 0, ..] | [0xff, 0xfe, 0, 0, ..] => Err(DecodeError { line: 1, encoding: "UTF-8 or UTF-16" }),
+        _ => decode(bytes),
+    }
+}
+
 fn utf_8(mut bytes: Vec<u8>) -> Result<String, DecodeError> {
     if bytes.starts_with(BOM) {
         bytes.drain(..BOM.len());
@@ -30,6 +43,15 @@ fn utf_8(mut bytes: Vec<u8>) -> Result<String, DecodeError> {
 
 /// UTF-8's byte-order mark.
 pub const BOM: &[u8] = "\u{feff}".as_bytes();
+
+/// A Secret's text without what editors and shells add: a byte-order mark, and line breaks and blank lines at the end.
+pub fn secret(bytes: &[u8]) -> &[u8] {
+    let bytes = bytes.strip_prefix(BOM).unwrap_or(bytes);
+    // Spaces before the first line break may belong to a password.
+    let text = bytes.trim_ascii_end().len();
+    let spaces = bytes[text..].iter().take_while(|byte| !matches!(byte, b'\r' | b'\n')).count();
+    &bytes[..text + spaces]
+}
 
 /// Normalises bytes that may be text, such as a Secret's: text becomes UTF-8 without a byte-order mark, anything else stays as it
 /// is.
@@ -157,6 +179,13 @@ mod tests {
             assert_eq!(decode(bytes).as_deref(), Ok(text));
         }
         assert_eq!(decode(Vec::new()).as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn yaml_in_utf_16_needs_no_mark() {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            assert_eq!(decode_yaml(utf_16("kind: Größe\n", order).split_off(2)).as_deref(), Ok("kind: Größe\n"));
+        }
     }
 
     #[test]

@@ -146,7 +146,7 @@ impl Settings {
     /// With file, line and key.
     pub fn read(path: &Path) -> Result<Self> {
         let bytes = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
-        let text = text::decode(bytes).with_context(|| format!("reading {}", path.display()))?;
+        let text = text::decode_yaml(bytes).with_context(|| format!("reading {}", path.display()))?;
         serde_saphyr::from_str(&text).map_err(|error| match text::invisible_in_yaml(&text).next() {
             Some(unseen) => anyhow!("{}:{unseen} stands where nobody sees it: delete it", path.display()),
             None => anyhow!(mistakes::explain(&path.display().to_string(), &text, &error)),

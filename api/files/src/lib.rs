@@ -18,7 +18,7 @@ use octelium_api::{
 
 pub use report::Report;
 pub use sources::DotFiles;
-pub use wording::{count, plain};
+pub use wording::{count, plain, plain_json};
 
 /// The most changes in one request to the server.
 pub const DOCUMENTS_MAX: usize = 100_000;

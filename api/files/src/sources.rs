@@ -157,7 +157,7 @@ fn text(from: impl Read, bytes_max: usize) -> anyhow::Result<String> {
     if bytes.len() > bytes_max {
         bail!("the manifest is larger than {bytes_max} bytes");
     }
-    Ok(octelium_api::text::decode(bytes)?)
+    Ok(octelium_api::text::decode_yaml(bytes)?)
 }
 
 #[cfg(all(test, unix))]

@@ -9,13 +9,22 @@ pub fn count(number: usize, what: &str) -> String {
 
 /// `text` with its control characters escaped. Anybody who may name a resource could use them to control a terminal.
 pub fn plain(text: &str) -> Cow<'_, str> {
+    escaped(text, |c| c.escape_unicode().to_string())
+}
+
+/// As [`plain`], for a JSON document, whose meaning stays the same: such characters can only stand in its strings.
+pub fn plain_json(text: &str) -> Cow<'_, str> {
+    escaped(text, |c| format!("\\u{:04x}", u32::from(c)))
+}
+
+fn escaped(text: &str, escape: fn(char) -> String) -> Cow<'_, str> {
     let steers = |c: char| (c.is_control() && c != '\n' && c != '\t') || is_bidi_override(c);
     if !text.contains(steers) {
         return Cow::Borrowed(text);
     }
     Cow::Owned(text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
         if steers(c) {
-            out.extend(c.escape_unicode())
+            out.push_str(&escape(c))
         } else {
             out.push(c)
         }

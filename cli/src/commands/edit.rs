@@ -273,8 +273,9 @@ impl Draft {
     }
 
     fn read(&self) -> anyhow::Result<String> {
-        let text =
-            fs::read(&self.path).map_err(anyhow::Error::from).and_then(|bytes| Ok(octelium_api::text::decode(bytes)?));
+        let text = fs::read(&self.path)
+            .map_err(anyhow::Error::from)
+            .and_then(|bytes| Ok(octelium_api::text::decode_yaml(bytes)?));
         text.with_context(|| self.path.display().to_string())
     }
 

@@ -37,7 +37,7 @@ fn read_text(path: &Path) -> anyhow::Result<String> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         file => read_bounded(file?)?,
     };
-    let text = text::decode(bytes).map_err(|error| UsageError(error.to_string()))?;
+    let text = text::decode_yaml(bytes).map_err(|error| UsageError(error.to_string()))?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
