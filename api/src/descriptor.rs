@@ -12,9 +12,10 @@ use prost_types::method_options::IdempotencyLevel;
 /// The same as a `google.protobuf.FileDescriptorSet`.
 pub static BYTES: &[u8] = include_bytes!("../generated/descriptors.bin");
 
+static POOL: OnceLock<DescriptorPool> = OnceLock::new();
+
 /// Every file of `api/proto`.
 pub fn pool() -> &'static DescriptorPool {
-    static POOL: OnceLock<DescriptorPool> = OnceLock::new();
     POOL.get_or_init(|| DescriptorPool::decode(BYTES).expect("the generated descriptors are valid"))
 }
 
@@ -58,7 +59,9 @@ fn path_of(method: &MethodDescriptor) -> String {
 
 /// The descriptor of a generated message, from a part of [`BYTES`] that has all it is made of.
 pub(crate) fn among<M: Name>(files: &[u8]) -> MessageDescriptor {
-    let pool = DescriptorPool::decode(files).expect("the generated descriptors are valid");
+    // A pool takes some thirty times the size of its files, so a program that has the whole one makes no other.
+    let of_part = || DescriptorPool::decode(files).expect("the generated descriptors are valid");
+    let pool = POOL.get().cloned().unwrap_or_else(of_part);
     pool.get_message_by_name(&M::full_name()).expect("the descriptors were generated for this message")
 }
 

@@ -67,7 +67,6 @@ struct Tools {
 /// other call on its thread.
 pub fn prepare() {
     descriptor::is_read(""); // makes the pool too
-    octelium_api::Kind::Service.descriptor();
 }
 
 impl Tools {
