@@ -6992,7 +6992,7 @@ pub mod service {
                     /// Environment variables. At most 32.
                     #[prost(message, repeated, tag = "5")]
                     pub env: ::prost::alloc::vec::Vec<container::Env>,
-                    /// How many containers run. At most 100. Default: 1, or what an autoscaler sets.
+                    /// How many containers run, 1 to 100. Default: 1, or what an autoscaler sets.
                     #[prost(uint32, tag = "6")]
                     pub replicas: u32,
                     /// How to log in at the image's registry.
@@ -16012,6 +16012,9 @@ pub mod cluster_config {
                 pub timeout: ::core::option::Option<
                     super::super::super::super::super::meta::v1::Duration,
                 >,
+                /// What its counters and histograms cover. Datadog and Dynatrace need DELTA. Default: CUMULATIVE.
+                #[prost(enumeration = "receiver::Temporality", tag = "9")]
+                pub temporality: i32,
             }
             /// Nested message and enum types in `Receiver`.
             pub mod receiver {
@@ -16181,6 +16184,45 @@ pub mod cluster_config {
                         match value {
                             "NONE" => Some(Self::None),
                             "GZIP" => Some(Self::Gzip),
+                            _ => None,
+                        }
+                    }
+                }
+                /// What the values of counters and histograms cover.
+                #[derive(
+                    Clone,
+                    Copy,
+                    Debug,
+                    PartialEq,
+                    Eq,
+                    Hash,
+                    PartialOrd,
+                    Ord,
+                    ::prost::Enumeration
+                )]
+                #[repr(i32)]
+                pub enum Temporality {
+                    /// All since the node's start.
+                    Cumulative = 0,
+                    /// The time since the previous export.
+                    Delta = 1,
+                }
+                impl Temporality {
+                    /// String value of the enum field names used in the ProtoBuf definition.
+                    ///
+                    /// The values are not transformed in any way and thus are considered stable
+                    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+                    pub fn as_str_name(&self) -> &'static str {
+                        match self {
+                            Self::Cumulative => "CUMULATIVE",
+                            Self::Delta => "DELTA",
+                        }
+                    }
+                    /// Creates an enum from field names used in the ProtoBuf definition.
+                    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                        match value {
+                            "CUMULATIVE" => Some(Self::Cumulative),
+                            "DELTA" => Some(Self::Delta),
                             _ => None,
                         }
                     }

@@ -1929,6 +1929,9 @@ pub struct Node {
     /// How far its clock is ahead of the cluster's time; negative: behind. Absent if it doesn't tell its time.
     #[prost(sint64, optional, tag = "16")]
     pub clock_skew_milliseconds: ::core::option::Option<i64>,
+    /// Its disk is full, so it takes no changes.
+    #[prost(bool, tag = "17")]
+    pub is_disk_full: bool,
 }
 /// Nested message and enum types in `Node`.
 pub mod node {
@@ -2039,6 +2042,289 @@ impl ::prost::Name for RemoveNodeResponse {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.RemoveNodeResponse".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareRotationRequest {
+    /// At least one.
+    #[prost(enumeration = "rotation::Key", repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<i32>,
+    /// Also ends all that the old keys vouch for. It needs all keys.
+    #[prost(bool, tag = "2")]
+    pub is_compromised: bool,
+    /// How long callers that trust the old callers' CA keep working. Default: 90 days; with `isCompromised` 0, and no other value.
+    #[prost(uint32, optional, tag = "3")]
+    pub ca_overlap_seconds: ::core::option::Option<u32>,
+}
+impl ::prost::Name for PrepareRotationRequest {
+    const NAME: &'static str = "PrepareRotationRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.PrepareRotationRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.PrepareRotationRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreparedRotation {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// With CALLERS_CA: the new certificate, as PEM.
+    #[prost(string, tag = "2")]
+    pub ca_certificate: ::prost::alloc::string::String,
+    /// With `isCompromised`: an authentication token of the User root. It works once the old tokens have stopped working.
+    #[prost(string, tag = "3")]
+    pub root_token: ::prost::alloc::string::String,
+}
+impl ::prost::Name for PreparedRotation {
+    const NAME: &'static str = "PreparedRotation";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.PreparedRotation".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.PreparedRotation".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartRotationRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+impl ::prost::Name for StartRotationRequest {
+    const NAME: &'static str = "StartRotationRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.StartRotationRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.StartRotationRequest".into()
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRotationRequest {}
+impl ::prost::Name for GetRotationRequest {
+    const NAME: &'static str = "GetRotationRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.GetRotationRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.GetRotationRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rotation {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(enumeration = "rotation::Key", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<i32>,
+    #[prost(bool, tag = "3")]
+    pub is_compromised: bool,
+    #[prost(enumeration = "rotation::Step", tag = "4")]
+    pub step: i32,
+    #[prost(message, optional, tag = "5")]
+    pub started_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "6")]
+    pub ended_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, repeated, tag = "7")]
+    pub pending: ::prost::alloc::vec::Vec<rotation::Pending>,
+    /// In REVOKE and RESEAL: how many items are left.
+    #[prost(uint64, tag = "8")]
+    pub remaining: u64,
+    /// The addresses of the nodes when it started, by their ids.
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub nodes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The present callers' CA, as PEM.
+    #[prost(string, tag = "10")]
+    pub ca_certificate: ::prost::alloc::string::String,
+    /// When the next of its predecessors stops working. Absent if none works.
+    #[prost(message, optional, tag = "11")]
+    pub former_ca_ends_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// With `isCompromised`, once it is DONE: at most 10,000, and how many more there are.
+    #[prost(message, repeated, tag = "12")]
+    pub exposed: ::prost::alloc::vec::Vec<rotation::Exposed>,
+    #[prost(uint64, tag = "13")]
+    pub exposed_omitted: u64,
+}
+/// Nested message and enum types in `Rotation`.
+pub mod rotation {
+    /// A node that hasn't confirmed the step.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Pending {
+        #[prost(string, tag = "1")]
+        pub node: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub address: ::prost::alloc::string::String,
+        /// What keeps it, and what helps. Empty if it is at work.
+        #[prost(string, tag = "3")]
+        pub obstacle: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Pending {
+        const NAME: &'static str = "Pending";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.Rotation.Pending".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.Rotation.Pending".into()
+        }
+    }
+    /// Something that the old keys have opened, and that only an administrator can replace.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Exposed {
+        #[prost(string, tag = "1")]
+        pub kind: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(string, tag = "3")]
+        pub advice: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Exposed {
+        const NAME: &'static str = "Exposed";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.Rotation.Exposed".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.Rotation.Exposed".into()
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Key {
+        Unset = 0,
+        /// Encrypts Secrets and all other keys on disk.
+        Sealing = 1,
+        /// Sign tokens and identity tokens, and encrypt cookies.
+        Tokens = 2,
+        /// Signs the certificates that nodes show each other.
+        NodesCa = 3,
+        Gossip = 4,
+        /// Signs the certificates that listeners show.
+        CallersCa = 5,
+    }
+    impl Key {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "KEY_UNSET",
+                Self::Sealing => "SEALING",
+                Self::Tokens => "TOKENS",
+                Self::NodesCa => "NODES_CA",
+                Self::Gossip => "GOSSIP",
+                Self::CallersCa => "CALLERS_CA",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KEY_UNSET" => Some(Self::Unset),
+                "SEALING" => Some(Self::Sealing),
+                "TOKENS" => Some(Self::Tokens),
+                "NODES_CA" => Some(Self::NodesCa),
+                "GOSSIP" => Some(Self::Gossip),
+                "CALLERS_CA" => Some(Self::CallersCa),
+                _ => None,
+            }
+        }
+    }
+    /// In their order. A step ends when every node has confirmed it.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Step {
+        /// There has been no rotation.
+        Unset = 0,
+        /// Nodes store the new sealing key.
+        Distribute = 1,
+        /// They accept the new keys.
+        Introduce = 2,
+        /// They use them.
+        Switch = 3,
+        /// With `isCompromised`: Sessions end, and Credentials lose their tokens.
+        Revoke = 4,
+        /// With SEALING: what is stored is encrypted again.
+        Reseal = 5,
+        /// Nodes write a snapshot, after which they need no older log entry.
+        Compact = 6,
+        /// They drop the old keys.
+        Retire = 7,
+        Done = 8,
+        /// All nodes that had the new sealing key were removed before they could pass it on. No key was replaced.
+        Abandoned = 9,
+    }
+    impl Step {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "STEP_UNSET",
+                Self::Distribute => "DISTRIBUTE",
+                Self::Introduce => "INTRODUCE",
+                Self::Switch => "SWITCH",
+                Self::Revoke => "REVOKE",
+                Self::Reseal => "RESEAL",
+                Self::Compact => "COMPACT",
+                Self::Retire => "RETIRE",
+                Self::Done => "DONE",
+                Self::Abandoned => "ABANDONED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STEP_UNSET" => Some(Self::Unset),
+                "DISTRIBUTE" => Some(Self::Distribute),
+                "INTRODUCE" => Some(Self::Introduce),
+                "SWITCH" => Some(Self::Switch),
+                "REVOKE" => Some(Self::Revoke),
+                "RESEAL" => Some(Self::Reseal),
+                "COMPACT" => Some(Self::Compact),
+                "RETIRE" => Some(Self::Retire),
+                "DONE" => Some(Self::Done),
+                "ABANDONED" => Some(Self::Abandoned),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for Rotation {
+    const NAME: &'static str = "Rotation";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Rotation".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Rotation".into()
     }
 }
 /// Which counters. What is empty doesn't choose.
@@ -3515,6 +3801,31 @@ pub mod control_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Makes new keys for the cluster, and changes nothing yet: the caller first stores what it will need afterwards. Whoever may call it
+        /// and StartRotation can become root.
+        async fn prepare_rotation(
+            &self,
+            request: tonic::Request<super::PrepareRotationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreparedRotation>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Starts that rotation, which then goes on without the caller. NOT_FOUND unless the node that answers has prepared it last.
+        async fn start_rotation(
+            &self,
+            request: tonic::Request<super::StartRotationRequest>,
+        ) -> std::result::Result<tonic::Response<super::Rotation>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// The rotation that is under way, or else the last one.
+        async fn get_rotation(
+            &self,
+            request: tonic::Request<super::GetRotationRequest>,
+        ) -> std::result::Result<tonic::Response<super::Rotation>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// The counters of strict rate limits, the fullest first.
         async fn list_rate_limits(
             &self,
@@ -4515,6 +4826,142 @@ pub mod control_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveNodeSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/PrepareRotation" => {
+                    #[allow(non_camel_case_types)]
+                    struct PrepareRotationSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::PrepareRotationRequest>
+                    for PrepareRotationSvc<T> {
+                        type Response = super::PreparedRotation;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PrepareRotationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::prepare_rotation(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PrepareRotationSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/StartRotation" => {
+                    #[allow(non_camel_case_types)]
+                    struct StartRotationSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::StartRotationRequest>
+                    for StartRotationSvc<T> {
+                        type Response = super::Rotation;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StartRotationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::start_rotation(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StartRotationSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/GetRotation" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetRotationSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::GetRotationRequest>
+                    for GetRotationSvc<T> {
+                        type Response = super::Rotation;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRotationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::get_rotation(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetRotationSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -599,6 +599,100 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Makes new keys for the cluster, and changes nothing yet: the caller first stores what it will need afterwards. Whoever may call it
+        /// and StartRotation can become root.
+        pub async fn prepare_rotation(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::PrepareRotationRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::PreparedRotation>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/PrepareRotation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "PrepareRotation",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts that rotation, which then goes on without the caller. NOT_FOUND unless the node that answers has prepared it last.
+        pub async fn start_rotation(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::StartRotationRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::Rotation>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/StartRotation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "StartRotation",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// The rotation that is under way, or else the last one.
+        pub async fn get_rotation(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::GetRotationRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::Rotation>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/GetRotation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("octelium.control.v1.ControlService", "GetRotation"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// The counters of strict rate limits, the fullest first.
         pub async fn list_rate_limits(
             &mut self,
