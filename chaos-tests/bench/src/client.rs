@@ -1,6 +1,6 @@
 //! A minimal HTTP/1.1 client. It sends prepared bytes, so that it costs less than the gateway that it loads.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{fmt, net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use tokio::{
@@ -38,15 +38,10 @@ impl Target {
 
     /// Sends a request on a new connection. Returns the response with its head, as text in lower case.
     pub async fn fetch(&self, request: &str) -> Result<String> {
-        Ok(self.fetch_exactly(request).await?.to_ascii_lowercase())
-    }
-
-    /// The same in its own case.
-    pub async fn fetch_exactly(&self, request: &str) -> Result<String> {
         let response = async {
             let mut connection = self.connect().await?;
             connection.send(request).await?;
-            Ok(String::from_utf8_lossy(&connection.received).into_owned())
+            Ok(String::from_utf8_lossy(&connection.received).to_ascii_lowercase())
         };
         timeout(PATIENCE, response).await.context("no response")?
     }
@@ -100,6 +95,14 @@ impl Connection {
         }
     }
 
+    /// Returns the whole response as text.
+    pub async fn exchange(&mut self, request: &str) -> Result<Response> {
+        let (status, body) = self.stream(request, |_| ()).await?;
+        let body = String::from_utf8_lossy(body).into_owned();
+        let end = self.received.windows(4).position(|window| window == b"\r\n\r\n").context("no head")?;
+        Ok(Response { status, head: String::from_utf8_lossy(&self.received[..end]).into_owned(), body })
+    }
+
     /// Sends bytes over an upgraded connection, and expects them back.
     pub async fn echo(&mut self, bytes: &[u8]) -> Result<()> {
         self.write(bytes).await?;
@@ -113,7 +116,7 @@ impl Connection {
         while self.read().await.is_ok() {}
     }
 
-    async fn write(&mut self, bytes: &[u8]) -> Result<()> {
+    pub async fn write(&mut self, bytes: &[u8]) -> Result<()> {
         self.received.clear();
         self.stream.write_all(bytes).await?;
         Ok(self.stream.flush().await?)
@@ -130,6 +133,36 @@ impl Connection {
         ensure!(self.stream.read_buf(&mut self.received).await? > 0, "closed before the end of a response");
         Ok(())
     }
+}
+
+pub struct Response {
+    pub status: u16,
+    head: String,
+    pub body: String,
+}
+
+impl Response {
+    pub fn headers(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        let all = self.head.lines().filter_map(|line| line.split_once(": "));
+        all.filter(move |(is, _)| is.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    }
+
+    /// Fails unless it has this status, and this text in its body.
+    pub fn expect(self, status: u16, text: &str) -> Result<Self> {
+        ensure!(self.status == status && self.body.contains(text), "expected {status} with `{text}`, but got {self}");
+        Ok(self)
+    }
+}
+
+impl fmt::Display for Response {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\n\n{:.2000}", self.head, self.body)
+    }
+}
+
+/// `headers` are one or more lines, without a line break at the end.
+pub fn post(host: &str, path: &str, headers: &str, body: &str) -> String {
+    format!("POST {path} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
 pub fn content_length(headers: &[httparse::Header<'_>]) -> Option<usize> {

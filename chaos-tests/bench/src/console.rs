@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     Options,
-    client::Target,
+    client::{Target, post},
     gateways::{DOMAIN, Node},
     llm::{
         self,
@@ -21,7 +21,7 @@ use crate::{
         contender::configure,
     },
     load::{Expected, Load, Pattern},
-    login,
+    login::{self, browser::Browser},
     names::apply,
     statistics::spread,
     table::report::machine,
@@ -49,7 +49,7 @@ const MORE_PAGES: [&str; 5] = [
 pub async fn run(services: usize, options: &Options) -> Result<()> {
     let (directory, upstream, provider) = (tempfile::tempdir()?, upstream::start(0)?, login::provider::start()?);
     let (directory, sessions) = (directory.path(), services * SESSIONS_PER_SERVICE);
-    let node = login::start_node(directory, upstream, true, provider).await?;
+    let node = login::start_node(directory, upstream, true, provider, &[]).await?;
     let target = Target { address: node.address, tls: None };
     eprintln!("creating {services} Services and {sessions} Sessions");
     node.ctl(&["apply", &configure("llm.yaml", directory, "llm.yaml", llm::provider::start()?)?])?;
@@ -60,8 +60,9 @@ pub async fn run(services: usize, options: &Options) -> Result<()> {
     }
     send_traffic(&node, &target, services, options).await?;
 
-    let (page, cookies) = login::log_in(&target, (DOMAIN, "/console"), provider, "dev").await?;
-    ensure!(page.starts_with("HTTP/1.1 200"), "the log-in ended with {page:.2000}");
+    let mut browser = Browser::new(target.clone());
+    browser.log_in((DOMAIN, "/console"), provider, "dev").await?.expect(200, "")?;
+    let cookies = browser.cookies(DOMAIN);
     let mut connection = target.connect().await?;
     let mut paths: Vec<String> = ["/console"].into_iter().chain(MORE_PAGES).map(str::to_owned).collect();
     let mut kinds: BTreeSet<_> = paths.iter().map(|path| kind(path)).collect();
@@ -148,9 +149,6 @@ fn create(node: &Node, file: &Path, services: usize, upstream: SocketAddr) -> Re
 /// A client gets a Session for each scope. With the first, it asks a model, so that there are usage and budgets.
 async fn use_sessions(target: Target, form: String, sessions: usize) -> Result<()> {
     let mut connection = target.connect().await?;
-    let post = |host: &str, path: &str, headers: &str, body: &str| {
-        format!("POST {path} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
-    };
     for number in 0..sessions {
         let service = if number == 0 { "ai".to_owned() } else { format!("service-{number}") };
         let form = format!("{form}&scope=service:{service}.default");

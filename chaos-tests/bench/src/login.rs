@@ -1,20 +1,20 @@
 //! The table for people in `docs/src/performance.md`: a request with a cookie, beside one with a token and oauth2-proxy.
 
+pub mod browser;
 pub mod provider;
 
 use std::{
-    collections::{BTreeMap, HashMap},
     fs::{self, File},
     net::SocketAddr,
     path::Path,
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use tokio::time::sleep;
 
-use self::provider::Provider;
+use self::{browser::Browser, provider::Provider};
 use crate::{
     Options,
     client::Target,
@@ -29,8 +29,6 @@ use crate::{
 
 /// Where `run` installs it.
 const PEER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools/login-peer/oauth2-proxy");
-/// As many as Chromium follows.
-const REDIRECTS_MAX: usize = 19;
 const WARM_UP: Duration = Duration::from_millis(100);
 
 struct Contender<'a> {
@@ -46,7 +44,7 @@ struct Contender<'a> {
 pub async fn run(options: &Options) -> Result<()> {
     let (directory, upstream, provider) = (tempfile::tempdir()?, upstream::start(0)?, provider::start()?);
     let directory = directory.path();
-    let node = start_node(directory, upstream, false, provider).await?;
+    let node = start_node(directory, upstream, false, provider, &[]).await?;
     let config = configure("oauth2-proxy.cfg", directory, "oauth2-proxy.cfg", upstream)?;
     let (peer, theirs) = start_peer(directory, &config, provider).await.context("oauth2-proxy")?;
 
@@ -87,9 +85,16 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 /// A node at which people log in with `provider`.
-pub async fn start_node(directory: &Path, upstream: SocketAddr, has_log: bool, provider: &Provider) -> Result<Node> {
+pub async fn start_node(
+    directory: &Path,
+    upstream: SocketAddr,
+    has_log: bool,
+    provider: &Provider,
+    flags: &[&str],
+) -> Result<Node> {
     // People log in only over HTTPS. A proxy's word for it keeps the cost of TLS from hiding the differences.
-    let node = Node::start_with(directory, upstream, has_log, &["--trusted-hops", "127.0.0.1"]).await?;
+    let node =
+        Node::start_with(directory, upstream, has_log, &[&["--trusted-hops", "127.0.0.1"], flags].concat()).await?;
     let manifest = configure("login.yaml", directory, "login.yaml", upstream)?;
     let text = fs::read_to_string(&manifest)?.replace("%ISSUER%", &provider.issuer);
     fs::write(&manifest, text.replace("%CERTIFICATE%", &json!(provider.certificate).to_string()))?;
@@ -123,52 +128,16 @@ pub fn request(host: &str, path: &str, credential: &str) -> String {
     )
 }
 
-/// Opens a host and a path as a browser would, for a member of `group`. Returns the last response, and the host's `Cookie` line.
-pub async fn log_in(target: &Target, page: (&str, &str), provider: &Provider, group: &str) -> Result<(String, String)> {
-    let mut jars: HashMap<String, BTreeMap<String, String>> = HashMap::new();
-    let (mut host, mut path) = (page.0.to_owned(), page.1.to_owned());
-    let line = |jar: &BTreeMap<String, String>| {
-        let pairs = jar.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name}={value}"));
-        format!("Cookie: {}", pairs.collect::<Vec<_>>().join("; "))
-    };
-    for _ in 0..REDIRECTS_MAX {
-        let jar = jars.entry(host.clone()).or_default();
-        let response = target.fetch_exactly(&request(&host, &path, &line(jar))).await?;
-        let values = |name: &'static str| {
-            let lines = response.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.split_once(": "));
-            lines.filter(move |(is, _)| is.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-        };
-        let cookies = values("set-cookie").filter_map(|cookie| cookie.split(';').next()?.split_once('='));
-        jar.extend(cookies.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        let location = values("location").next().map(str::to_owned);
-        let url = match (location, path.strip_prefix("/login?")) {
-            (Some(url), _) if url.starts_with(&provider.issuer) => {
-                let callback = parameter(&url, "redirect_uri")?.replace("%3A", ":").replace("%2F", "/");
-                format!("{callback}?code={group}.{}&state={}", parameter(&url, "nonce")?, parameter(&url, "state")?)
-            }
-            (Some(url), _) => url,
-            // The link on the node's log-in page.
-            (None, Some(flow)) => format!("/login/start?provider=company&{flow}"),
-            (None, None) => return Ok((response, line(jars.entry(page.0.to_owned()).or_default()))),
-        };
-        (host, path) = match url.strip_prefix("https://").and_then(|rest| rest.split_once('/')) {
-            Some((host, path)) => (host.to_owned(), format!("/{path}")),
-            None => (host, url),
-        };
-    }
-    bail!("the log-in doesn't end")
-}
-
 impl Contender<'_> {
     /// Logs in unless it has a token. Then it must refuse a forged credential and a person of another group, and give the
     /// upstream the `identity` header.
     async fn prepare(&mut self, provider: &Provider, identity: Option<&str>) -> Result<()> {
         if self.credential.is_empty() {
-            let (page, _) = log_in(&self.target, (&self.host, "/"), provider, "guest").await?;
-            ensure!(page.starts_with("HTTP/1.1 403"), "a person of another group got {page:.2000}");
-            let (page, cookies) = log_in(&self.target, (&self.host, "/"), provider, "dev").await?;
-            ensure!(page.starts_with("HTTP/1.1 200"), "the log-in ended with {page:.2000}");
-            self.credential = cookies;
+            for (person, status) in [("guest", 403), ("dev", 200)] {
+                let mut browser = Browser::new(self.target.clone());
+                browser.log_in((&self.host, "/"), provider, person).await?.expect(status, "")?;
+                self.credential = browser.cookies(&self.host);
+            }
         }
         let fetch = async |credential: &str| self.target.fetch(&request(&self.host, "/headers", credential)).await;
         let seen = fetch(&self.credential).await?;

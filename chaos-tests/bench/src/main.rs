@@ -47,7 +47,7 @@ struct Options {
     /// Length of a window in milliseconds
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(50..))]
     window_ms: u64,
-    /// Instead of the table: mixed load for so many minutes, and what must hold of the node meanwhile
+    /// Instead of the table: every kind of traffic for so many minutes, and what must hold of the node meanwhile
     #[arg(long, group = "mode", value_name = "MINUTES")]
     soak: Option<f64>,
     /// Instead of the table: floods, while honest callers go on; with a text only those whose name begins with it

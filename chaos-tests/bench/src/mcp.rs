@@ -1,13 +1,14 @@
 //! The MCP gateway's table of `docs/src/performance.md`: mode MCP beside a plain HTTP Service and LiteLLM.
 
-mod server;
+pub mod client;
+pub mod server;
 
 use std::{fs, path::Path, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
+use self::client::Client;
 use crate::{
     Options,
     client::{PATIENCE, Target},
@@ -153,32 +154,15 @@ impl Contender<'_> {
     }
 
     fn call(&self, tool: &str, key: &str) -> String {
-        let arguments =
-            json!({ "owner": "example-org", "title": "The order is late", "body": "It hasn't arrived. ".repeat(38) });
-        self.request("few", "tools/call", json!({ "name": format!("few-{tool}"), "arguments": arguments }), key)
+        self.client("few", key).call(&format!("few-{tool}"))
     }
 
     fn list(&self) -> String {
-        self.request("many", "tools/list", json!({}), self.key)
+        self.client("many", self.key).list()
     }
 
-    fn request(&self, server: &str, method: &str, mut params: Value, key: &str) -> String {
-        let mut headers = "MCP-Protocol-Version: 2025-11-25\r\n".to_owned();
-        if self.is_modern {
-            headers = format!("MCP-Protocol-Version: 2026-07-28\r\nMcp-Method: {method}\r\n");
-            headers.extend(params["name"].as_str().map(|name| format!("Mcp-Name: {name}\r\n")));
-            params["_meta"] = json!({
-                "io.modelcontextprotocol/protocolVersion": "2026-07-28",
-                "io.modelcontextprotocol/clientCapabilities": {},
-            });
-        }
-        let body = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params }).to_string();
-        format!(
-            "POST /{server}/mcp HTTP/1.1\r\nHost: {}.{DOMAIN}\r\nUser-Agent: bench\r\nAuthorization: Bearer {key}\r\n\
-             Accept: application/json, text/event-stream\r\n{headers}\
-             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-            self.service.unwrap_or(server),
-            body.len()
-        )
+    fn client(&self, server: &str, key: &str) -> Client {
+        let (host, path) = (format!("{}.{DOMAIN}", self.service.unwrap_or(server)), format!("/{server}/mcp"));
+        Client { host, path, key: key.to_owned(), is_modern: self.is_modern, session: None }
     }
 }

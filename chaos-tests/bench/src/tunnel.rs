@@ -47,11 +47,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let (upstream, forwarded) = (upstream::start(0)?, free()?);
     let mut node = Node::start(&directory.path().join("node"), upstream, false).await?;
-    let text = include_str!("tunnel.yaml").replace("UPSTREAM", &upstream.to_string());
-    let file = directory.path().join("tunnel.yaml");
-    fs::write(&file, text.replace("FORWARDED", &forwarded.to_string()))?;
-    node.ctl(&["apply", &file.display().to_string()])?;
-    let [udp, tls] = [Client::new(&node, "udp")?, Client::new(&node, "tls")?];
+    let [udp, tls] = prepare(&node, directory.path(), upstream, forwarded)?;
     let way = |name, service, ends| Way { gateway: node.gateway(name, service, false), ends };
 
     // First, while the node has no freed memory that the clients could take.
@@ -76,6 +72,15 @@ pub async fn run(options: &Options) -> Result<()> {
     let slowest = times.iter().copied().fold(0.0, f64::max);
     println!("\nServed again after kill -9 and a restart of the node: {:.2} s, at most {slowest:.2} s", median(&times));
     Ok(())
+}
+
+/// Applies the Services, and returns the clients for WireGuard and for TLS. `forwarded` is the port of `ssh -R`.
+pub fn prepare(node: &Node, directory: &Path, upstream: SocketAddr, forwarded: SocketAddr) -> Result<[Client; 2]> {
+    let text = include_str!("tunnel.yaml").replace("UPSTREAM", &upstream.to_string());
+    let file = directory.join("tunnel.yaml");
+    fs::write(&file, text.replace("FORWARDED", &forwarded.to_string()))?;
+    node.ctl(&["apply", &file.display().to_string()])?;
+    Ok([Client::new(node, "udp")?, Client::new(node, "tls")?])
 }
 
 async fn compare(ways: &[Way], options: &Options) -> Result<()> {
@@ -169,9 +174,11 @@ async fn idle(node: &Node, client: &Client) -> Result<()> {
 }
 
 /// Starts clients of the User that is named after a transport.
-struct Client {
-    user: &'static str,
-    arguments: Vec<String>,
+#[derive(Clone)]
+pub struct Client {
+    pub user: &'static str,
+    cluster: Vec<String>,
+    token: String,
 }
 
 impl Client {
@@ -179,12 +186,25 @@ impl Client {
         let credential = node.ctl(&["create", "credential", "--user", user, "-o", "json"])?;
         let credential: serde_json::Value = serde_json::from_str(&credential)?;
         let token = credential["authenticationToken"]["authenticationToken"].as_str().context("no token")?;
-        let own = ["--homedir", "mem", "connect", "--serve-all", "--transport", user, "--auth-token", token];
-        Ok(Self { user, arguments: [node.administrator().cluster(), own.map(str::to_owned).into()].concat() })
+        Ok(Self { user, cluster: node.administrator().cluster(), token: token.to_owned() })
     }
 
     fn start(&self) -> Result<Process> {
-        Process::start_quietly(&program("octelium")?, &self.arguments.iter().map(String::as_str).collect::<Vec<_>>())
+        self.start_in("mem", &[])
+    }
+
+    /// One that keeps its Session in `home`, with `more` options of `connect`.
+    pub fn start_in(&self, home: &str, more: &[&str]) -> Result<Process> {
+        let cluster: Vec<_> = self.cluster.iter().map(String::as_str).collect();
+        let own = ["--homedir", home, "connect", "--serve-all", "--transport", self.user, "--auth-token", &self.token];
+        Process::start_quietly(&program("octelium")?, &[&cluster[..], &own, more].concat())
+    }
+
+    pub fn log_out(&self, home: &str) -> Result<()> {
+        let output =
+            Command::new(program("octelium")?).args(&self.cluster).args(["--homedir", home, "logout"]).output()?;
+        ensure!(output.status.success(), "octelium logout: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
     }
 }
 

@@ -8,14 +8,13 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use tokio::{
-    io::AsyncWriteExt,
     net::TcpStream,
     time::{sleep_until, timeout},
 };
 
 use crate::{
+    client::Target,
     gateways::{DOMAIN, Node},
-    soak,
 };
 
 const HTTP1_CALLERS: u32 = 16;
@@ -85,14 +84,9 @@ async fn http1(node: &Node, start: Instant, until: Instant, seen: &RefCell<Seen>
         let answered = timeout(PATIENCE, async {
             let mut open = match stream.take() {
                 Some(open) => open,
-                None => {
-                    let open = TcpStream::connect(node.address).await?;
-                    open.set_nodelay(true)?;
-                    open
-                }
+                None => Target { address: node.address, tls: None }.connect().await?,
             };
-            open.write_all(request.as_bytes()).await?;
-            let status = soak::answer(&mut open).await?;
+            let (status, _) = open.send(&request).await?;
             stream = Some(open);
             if status == 200 { Ok(()) } else { bail!("answered {status}") }
         });

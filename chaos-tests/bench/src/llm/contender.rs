@@ -219,7 +219,7 @@ async fn start_node(directory: &Path, provider: SocketAddr, connections: usize, 
     Ok(node)
 }
 
-fn create_key(node: &Node) -> Result<String> {
+pub fn create_key(node: &Node) -> Result<String> {
     Ok(node.ctl(&["create", "key", "caller-key", "--user", "caller", "--expire-in", "90d"])?.trim().to_owned())
 }
 

@@ -1,4 +1,5 @@
-//! A mock OpenID provider without pages. It takes any code of the form `GROUP.NONCE`, and vouches for a member of that group.
+//! A mock OpenID provider without pages. It takes any code of the form `PERSON.NONCE`, and vouches for that person.
+//! Their group is their name up to its first `-`.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -71,11 +72,11 @@ impl Provider {
         Ok(match path {
             "/keys" => jwks(&self.key),
             "/token" => {
-                let (group, nonce) = parameter(form, "code")?.split_once('.').context("a wrong code")?;
+                let (person, nonce) = parameter(form, "code")?.split_once('.').context("a wrong code")?;
                 let now = UNIX_EPOCH.elapsed()?.as_secs();
                 let claims = json!({
-                    "iss": issuer, "aud": "bench", "sub": group, "nonce": nonce, "iat": now, "exp": now + 86_400,
-                    "email": format!("{group}@example.com"), "email_verified": true, "groups": [group],
+                    "iss": issuer, "aud": "bench", "sub": person, "nonce": nonce, "iat": now, "exp": now + 86_400,
+                    "email": format!("{person}@example.com"), "email_verified": true, "groups": [person.split('-').next()],
                 });
                 let token = sign(&self.key, &claims)?;
                 json!({ "access_token": "unused", "token_type": "Bearer", "expires_in": 86_400, "id_token": token })

@@ -1,4 +1,5 @@
 //! A mock MCP server of both generations, without sessions. It has two tools at `/few/mcp`, and 501 at `/many/mcp`.
+//! At `/old/mcp` it has the two as a server of 2025-11-25, with sessions.
 
 use std::{
     net::SocketAddr,
@@ -24,6 +25,7 @@ pub const RESULT: &str = "Created issue 4711";
 
 /// How many calls of tools it has served.
 pub static CALLS: AtomicU64 = AtomicU64::new(0);
+static SESSIONS: AtomicU64 = AtomicU64::new(0);
 static FEW: LazyLock<String> = LazyLock::new(|| list(["create_issue".to_owned()]));
 static MANY: LazyLock<String> = LazyLock::new(|| list((0..500).map(|number| format!("tool_{number:03}"))));
 
@@ -58,11 +60,27 @@ async fn serve(mut stream: TcpStream) -> Result<()> {
         let httparse::Status::Complete(head) = request.parse(&received)? else { continue };
         let Some(body) = received.get(head..head + content_length(request.headers).unwrap_or(0)) else { continue };
         ensure!(request.headers.iter().any(|header| header.value == AUTHORIZATION), "a wrong key");
+        let path = request.path.unwrap_or_default();
+        let has_session = request.headers.iter().any(|header| header.name.eq_ignore_ascii_case("mcp-session-id"));
+        let (mut session, is_old) = (String::new(), path.starts_with("/old"));
         let (status, body) = match request.method {
-            Some("POST") => respond(request.path.unwrap_or_default(), &serde_json::from_slice(body)?),
+            Some("POST") => {
+                let message: Value = serde_json::from_slice(body)?;
+                let is_start = message["method"] == "initialize";
+                if is_old && is_start {
+                    session = format!("Mcp-Session-Id: session-{}\r\n", SESSIONS.fetch_add(1, Relaxed));
+                }
+                if is_old && !is_start && !has_session {
+                    ("400 Bad Request", String::new())
+                } else {
+                    respond(path, &message)
+                }
+            }
+            Some("DELETE") if has_session => ("200 OK", String::new()),
             _ => ("405 Method Not Allowed", String::new()),
         };
-        let head = format!("HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        let head =
+            format!("HTTP/1.1 {status}\r\n{session}Content-Type: application/json\r\nContent-Length: {}", body.len());
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await?;
         received.clear();
     }

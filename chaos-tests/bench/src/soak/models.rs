@@ -1,0 +1,66 @@
+//! Callers of models. Each request has an API key and is charged to a strict budget.
+
+use anyhow::{Result, bail, ensure};
+use tokio::sync::Notify;
+
+use super::caller::{Caller, Callers};
+use crate::{
+    client::post,
+    gateways::DOMAIN,
+    llm::chat::{self, Chat, Pace},
+};
+
+pub fn start(callers: &mut Callers) {
+    callers.add("models: whole", 100, async |caller| ask(caller, "fast", Pace::Whole).await);
+    callers.add("models: streamed", 200, async |caller| ask(caller, "fast", Pace::Streamed).await);
+    callers.add("models: translated", 200, async |caller| ask(caller, "translated", in_turn(caller)).await);
+    callers.add("models: aborted", 300, abort);
+    callers.add("models: refused by a budget", 500, overspend);
+    callers.add("models: a guard denies, then redacts", 300, guarded);
+}
+
+fn in_turn(caller: &Caller) -> Pace {
+    [Pace::Whole, Pace::Streamed][caller.round % 2]
+}
+
+fn request(caller: &Caller, service: &str, body: &str) -> String {
+    let headers = format!("Authorization: Bearer {}\r\nContent-Type: application/json", caller.soak.key);
+    post(&format!("{service}.{DOMAIN}"), chat::PATH, &headers, body)
+}
+
+async fn ask(caller: &mut Caller, model: &str, pace: Pace) -> Result<()> {
+    let response = caller.send(&request(caller, "ai", &Chat::small(pace).body(model))).await?;
+    chat::check(response.status, response.body.as_bytes())?;
+    ensure!(response.headers("ratelimit").any(|value| value.contains("key-day")), "no budget: {response}");
+    Ok(())
+}
+
+/// Leaves a stream that would go on, after its first piece.
+async fn abort(caller: &mut Caller) -> Result<()> {
+    let (service, model) = [("ai", "fast"), ("ai", "translated"), ("careful", "fast")][caller.round % 3];
+    let request = request(caller, service, &Chat::small(Pace::Slow).body(model));
+    let (mut connection, has_begun) = (caller.connect().await?, Notify::new());
+    let watch = |body: &[u8]| {
+        if chat::has_first_piece(body) {
+            has_begun.notify_one();
+        }
+    };
+    tokio::select! {
+        response = connection.stream(&request, watch) => bail!("the response has ended, with status {}", response?.0),
+        () = has_begun.notified() => Ok(()),
+    }
+}
+
+async fn overspend(caller: &mut Caller) -> Result<()> {
+    let body = Chat::small(Pace::Whole).body("fast").replace(r#""max_tokens":256"#, r#""max_tokens":20000000"#);
+    caller.expect(&request(caller, "careful", &body), 429, "user-minute").await.map(drop)
+}
+
+async fn guarded(caller: &mut Caller) -> Result<()> {
+    let body = Chat::small(in_turn(caller)).body("fast");
+    let with_card = body.replace("Summarize", "Refund 4111 1111 1111 1111, summarize");
+    caller.expect(&request(caller, "careful", &with_card), 400, "no-cards").await?;
+    let response = caller.expect(&request(caller, "careful", &body), 200, "[REDACTED]").await?;
+    ensure!(!response.body.contains("piece07") && response.body.contains("piece19"), "the guard left {response}");
+    Ok(())
+}
