@@ -3,62 +3,26 @@
 
 mod kind;
 mod name_filter;
+mod store;
 mod swar;
 #[cfg(test)]
 mod tests;
 
-use std::cell::RefCell;
-
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::buffer_pool;
 pub use kind::HeaderKind;
 use name_filter::NameFilter;
-
-/// Lists of lines that a thread keeps for its next messages, and the room of those that are worth it.
-const KEPT_MAX: usize = 512;
-const KEPT_LINES_MAX: usize = 128;
-/// Room of a new one.
-const NEW_LINES: usize = 16;
-
-thread_local! {
-    static KEPT: RefCell<Vec<Vec<Line>>> = const { RefCell::new(Vec::new()) };
-}
+use store::{EMPTY, Line, Store, span};
 
 /// The headers of one message, in their order. Names are lower case; values are any bytes that HTTP allows in them
 /// (RFC 9110 §5.5), so no control byte but the tab.
 #[derive(Default)]
 pub struct Headers {
-    /// What the lines point into: a head, and lines in the form in which they are sent.
-    bytes: Vec<u8>,
-    lines: Vec<Line>,
+    /// Boxed, as messages are moved often. `None` until there is a line.
+    store: Option<Box<Store>>,
     /// The names of all lines, also of those that were removed.
     seen: NameFilter,
     has_nonstandard_names: bool,
-}
-
-/// One line in the buffer: its name, then somewhere its value.
-#[derive(Debug, Clone, Copy)]
-struct Line {
-    name: u32,
-    name_length: u32,
-    value: u32,
-    value_length: u32,
-    kind: HeaderKind,
-    /// Whether the whole line lies there as it is sent: name, colon, one space, value, line end.
-    is_as_sent: bool,
-}
-
-impl Line {
-    #[inline]
-    fn name(self, bytes: &[u8]) -> &[u8] {
-        bytes.get(self.name as usize..(self.name + self.name_length) as usize).unwrap_or_default()
-    }
-
-    #[inline]
-    fn value(self, bytes: &[u8]) -> &[u8] {
-        bytes.get(self.value as usize..(self.value + self.value_length) as usize).unwrap_or_default()
-    }
 }
 
 impl Headers {
@@ -69,8 +33,9 @@ impl Headers {
 
     /// Those of `head`, which `parsed` was parsed from. The caller limits both.
     pub fn of_head(head: &[u8], parsed: &[httparse::Header<'_>]) -> Self {
-        let mut headers = Self::with_room();
-        let Self { bytes, lines, seen, has_nonstandard_names } = &mut headers;
+        let mut headers = Self::new();
+        let Self { store, seen, has_nonstandard_names } = &mut headers;
+        let Store { bytes, lines } = &mut **store.insert(Store::take());
         bytes.extend_from_slice(head);
         let offset = |part: &[u8]| (part.as_ptr() as usize).wrapping_sub(head.as_ptr() as usize);
         lines.extend(parsed.iter().map(|header| {
@@ -97,29 +62,35 @@ impl Headers {
         headers
     }
 
-    fn with_room() -> Self {
-        let lines = KEPT.with_borrow_mut(Vec::pop).unwrap_or_else(|| Vec::with_capacity(NEW_LINES));
-        Self { bytes: buffer_pool::take(), lines, seen: NameFilter::default(), has_nonstandard_names: false }
+    #[inline]
+    fn store(&self) -> &Store {
+        self.store.as_deref().unwrap_or(&EMPTY)
+    }
+
+    #[inline]
+    fn store_mut(&mut self) -> &mut Store {
+        self.store.get_or_insert_with(Store::take)
     }
 
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
-        self.lines.is_empty()
+        self.store().lines.is_empty()
     }
 
     /// Whether a name has other bytes than letters, digits and hyphens; true also if that line was removed. See [`normalized_name`].
+    #[inline]
     pub fn has_nonstandard_names(&self) -> bool {
         self.has_nonstandard_names
     }
 
     /// Bytes of all lines, those that were removed included.
     pub fn held_bytes(&self) -> usize {
-        self.bytes.len()
+        self.store().bytes.len()
     }
 
     /// Number of lines.
     pub fn len(&self) -> usize {
-        self.lines.len()
+        self.store().lines.len()
     }
 
     /// The value of the first line of this name, which is lower case.
@@ -130,7 +101,8 @@ impl Headers {
     }
 
     fn find(&self, name: &[u8]) -> Option<&[u8]> {
-        self.lines.iter().find(|line| line.name(&self.bytes) == name).map(|line| line.value(&self.bytes))
+        let Store { bytes, lines } = self.store();
+        lines.iter().find(|line| line.is_named(name, bytes)).map(|line| line.value(bytes))
     }
 
     /// Whether there is a line of this name.
@@ -142,9 +114,8 @@ impl Headers {
     /// The values of all lines of this name, which is lower case.
     #[inline]
     pub fn get_all<'a, 'n>(&'a self, name: &'n str) -> impl Iterator<Item = &'a [u8]> + Clone + use<'a, 'n> {
-        let Self { bytes, .. } = self;
-        let lines = if self.seen.may_have(name.as_bytes()) { &self.lines[..] } else { &[] };
-        lines.iter().filter(move |line| line.name(bytes) == name.as_bytes()).map(|line| line.value(bytes))
+        let Store { bytes, lines } = if self.seen.may_have(name.as_bytes()) { self.store() } else { &EMPTY };
+        lines.iter().filter(move |line| line.is_named(name.as_bytes(), bytes)).map(|line| line.value(bytes))
     }
 
     /// The only value of this name; `None` if there is no line of it, or more than one.
@@ -156,27 +127,27 @@ impl Headers {
 
     /// All lines: names, which are ASCII, and values.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
-        let Self { bytes, lines, .. } = self;
+        let Store { bytes, lines } = self.store();
         lines.iter().map(|line| (line.name(bytes), line.value(bytes)))
     }
 
     /// All lines with their kinds.
     #[inline]
     pub fn lines(&self) -> impl Iterator<Item = (HeaderKind, &[u8], &[u8])> {
-        let Self { bytes, lines, .. } = self;
+        let Store { bytes, lines } = self.store();
         lines.iter().map(|line| (line.kind, line.name(bytes), line.value(bytes)))
     }
 
     /// The lines that the engine itself acts on: kinds and values.
     #[inline]
     pub fn kinds(&self) -> impl Iterator<Item = (HeaderKind, &[u8])> {
-        let Self { bytes, lines, .. } = self;
+        let Store { bytes, lines } = self.store();
         lines.iter().filter(|line| line.kind != HeaderKind::Other).map(|line| (line.kind, line.value(bytes)))
     }
 
     /// Writes the lines whose kind `wanted` is true for.
     pub fn write(&self, out: &mut Vec<u8>, wanted: impl Fn(HeaderKind) -> bool) {
-        let Self { bytes, lines, .. } = self;
+        let Store { bytes, lines } = self.store();
         // Enough for all that a head brought, and for the edits.
         out.reserve(bytes.len() + 4 * lines.len());
         // Lines that follow one another are copied at once.
@@ -208,12 +179,13 @@ impl Headers {
     /// [is one](is_header_value).
     #[inline]
     pub fn append_valid(&mut self, name: &[u8], value: &[u8]) -> HeaderKind {
-        let start = self.begin_line();
-        self.bytes.reserve(name.len() + value.len() + 4);
-        self.bytes.extend_from_slice(name);
-        self.bytes.extend_from_slice(b": ");
-        self.bytes.extend_from_slice(value);
-        self.bytes.extend_from_slice(b"\r\n");
+        let bytes = &mut self.store_mut().bytes;
+        let start = bytes.len();
+        bytes.reserve(name.len() + value.len() + 4);
+        bytes.extend_from_slice(name);
+        bytes.extend_from_slice(b": ");
+        bytes.extend_from_slice(value);
+        bytes.extend_from_slice(b"\r\n");
         self.end(start, name, value.len())
     }
 
@@ -221,8 +193,8 @@ impl Headers {
     /// that it is one.
     pub fn append_line(&mut self, line: &str, name_length: usize) {
         let Some(name) = line.get(..name_length) else { return };
-        let start = self.begin_line();
-        self.bytes.extend_from_slice(line.as_bytes());
+        let start = self.held_bytes();
+        self.store_mut().bytes.extend_from_slice(line.as_bytes());
         let value_length = line.len().saturating_sub(name_length + 4);
         debug_assert!(line.get(name_length..name_length + 2) == Some(": ") && line.ends_with("\r\n"));
         self.end(start, name.as_bytes(), value_length);
@@ -241,8 +213,10 @@ impl Headers {
     /// they have no control byte but the tab.
     pub fn append_with(&mut self, name: &HeaderName, write: impl FnOnce(&mut Vec<u8>)) {
         let name = name.as_str();
-        let start = self.begin(name);
-        let bytes = &mut self.bytes;
+        let bytes = &mut self.store_mut().bytes;
+        let start = bytes.len();
+        bytes.extend_from_slice(name.as_bytes());
+        bytes.extend_from_slice(b": ");
         let value = start + name.len() + 2;
         write(bytes);
         let length = bytes.len().saturating_sub(value);
@@ -253,12 +227,11 @@ impl Headers {
 
     /// Adds all lines of `from`.
     pub fn extend(&mut self, from: &Self) {
-        if self.bytes.capacity() == 0 {
-            *self = Self::with_room();
-        }
-        let start = span(self.bytes.len());
-        self.bytes.extend_from_slice(&from.bytes);
-        self.lines.extend(from.lines.iter().map(|line| Line {
+        let Some(added) = from.store.as_deref() else { return };
+        let Store { bytes, lines } = self.store_mut();
+        let start = span(bytes.len());
+        bytes.extend_from_slice(&added.bytes);
+        lines.extend(added.lines.iter().map(|line| Line {
             name: line.name + start,
             value: line.value + start,
             ..*line
@@ -284,12 +257,13 @@ impl Headers {
     #[inline]
     pub fn remove(&mut self, name: impl AsRef<str>) -> bool {
         let name = name.as_ref().as_bytes();
-        let Self { bytes, lines, seen, .. } = self;
-        if !seen.may_have(name) {
-            return false;
-        }
+        self.seen.may_have(name) && self.remove_lines(name)
+    }
+
+    fn remove_lines(&mut self, name: &[u8]) -> bool {
+        let Store { bytes, lines } = self.store_mut();
         let before = lines.len();
-        lines.retain(|line| line.name(bytes) != name);
+        lines.retain(|line| !line.is_named(name, bytes));
         lines.len() < before
     }
 
@@ -305,14 +279,17 @@ impl Headers {
 
     /// Keeps the lines that `keep` is true for.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) {
-        let Self { bytes, lines, .. } = self;
-        lines.retain(|line| keep(line.name(bytes), line.value(bytes)));
+        if let Some(Store { bytes, lines }) = self.store.as_deref_mut() {
+            lines.retain(|line| keep(line.name(bytes), line.value(bytes)));
+        }
     }
 
     /// Gives back the room for edits, for headers that are kept long.
     pub fn shrink_to_fit(&mut self) {
-        self.bytes.shrink_to_fit();
-        self.lines.shrink_to_fit();
+        if let Some(Store { bytes, lines }) = self.store.as_deref_mut() {
+            bytes.shrink_to_fit();
+            lines.shrink_to_fit();
+        }
     }
 
     /// The same lines as a map of the `http` crate.
@@ -330,38 +307,13 @@ impl Headers {
         self.append_valid(name.as_bytes(), value);
     }
 
-    /// Where the next line begins.
-    #[inline]
-    fn begin_line(&mut self) -> usize {
-        if self.bytes.capacity() == 0 {
-            *self = Self::with_room();
-        }
-        self.bytes.len()
-    }
-
-    /// Writes the beginning of a line; where that is.
-    fn begin(&mut self, name: &str) -> usize {
-        let start = self.begin_line();
-        self.bytes.extend_from_slice(name.as_bytes());
-        self.bytes.extend_from_slice(b": ");
-        start
-    }
-
     /// Adds the line that was written from `start` on, and returns its kind.
     #[inline]
     fn end(&mut self, start: usize, name: &[u8], value_length: usize) -> HeaderKind {
-        let Self { lines, seen, has_nonstandard_names, .. } = self;
-        *has_nonstandard_names |= swar::has_nonstandard(name);
-        seen.add(name);
+        self.has_nonstandard_names |= swar::has_nonstandard(name);
+        self.seen.add(name);
         let kind = HeaderKind::of(name);
-        lines.push(Line {
-            name: span(start),
-            name_length: span(name.len()),
-            value: span(start + name.len() + 2),
-            value_length: span(value_length),
-            kind,
-            is_as_sent: true,
-        });
+        self.store_mut().lines.push(Line::as_sent(start, name.len(), value_length, kind));
         kind
     }
 }
@@ -377,38 +329,19 @@ pub fn is_header_value(value: &[u8]) -> bool {
     !swar::has_control(value) || value.iter().all(|byte| (*byte >= b' ' && *byte != 0x7f) || *byte == b'\t')
 }
 
-/// Heads are limited to far less than 4 GiB.
-#[allow(clippy::cast_possible_truncation, reason = "the limits on heads keep all spans small")]
-fn span(at: usize) -> u32 {
-    debug_assert!(u32::try_from(at).is_ok());
-    at as u32
-}
-
 impl Drop for Headers {
+    #[inline]
     fn drop(&mut self) {
-        buffer_pool::give(std::mem::take(&mut self.bytes));
-        let mut lines = std::mem::take(&mut self.lines);
-        if lines.capacity() == 0 || lines.capacity() > KEPT_LINES_MAX {
-            return;
+        if let Some(store) = self.store.take() {
+            store.give();
         }
-        lines.clear();
-        // A thread that ends has no place for it any more; then it is freed.
-        let _kept = KEPT.try_with(|kept| {
-            let mut kept = kept.borrow_mut();
-            if kept.len() < KEPT_MAX {
-                kept.push(lines);
-            }
-        });
     }
 }
 
 impl Clone for Headers {
     fn clone(&self) -> Self {
-        let mut copy = Self::with_room();
-        copy.bytes.extend_from_slice(&self.bytes);
-        copy.lines.extend_from_slice(&self.lines);
-        copy.seen = self.seen;
-        copy.has_nonstandard_names = self.has_nonstandard_names;
+        let mut copy = Self::new();
+        copy.extend(self);
         copy
     }
 }
