@@ -3,6 +3,7 @@
 
 mod kind;
 mod name_filter;
+mod plain;
 mod store;
 mod swar;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 pub use kind::HeaderKind;
 use name_filter::NameFilter;
 use store::{EMPTY, Line, Store, span};
+pub use swar::printable_length;
 
 /// The headers of one message, in their order. Names are lower case; values are any bytes that HTTP allows in them
 /// (RFC 9110 §5.5), so no control byte but the tab.

@@ -3,6 +3,8 @@
 //! The scan sees what the parser hides: line feeds without carriage return, and folded lines. It works line by line in the
 //! order of the bytes, so that its verdict doesn't depend on how they arrived. Control bytes and bare carriage returns are
 //! left to `httparse`, which refuses them everywhere.
+//!
+//! A head that arrives complete and in the usual form takes a shortcut, `parse_fast`. A property test holds it to the same result.
 
 pub(crate) mod framing;
 pub mod host;
@@ -16,6 +18,7 @@ pub(crate) mod trailers;
 use std::mem::MaybeUninit;
 
 use memchr::memchr_iter;
+use octelium_http::printable_length;
 
 /// The upper bound for every limit on header lines: parsing reserves this many slots on the stack.
 pub(crate) const HEADERS_CAP: usize = 256;
@@ -93,23 +96,10 @@ impl Scan {
     }
 }
 
-/// A quick check for complete heads, which most are. True only if the scan would accept a head that `httparse` has
-/// accepted: its header lines follow each other without a gap from `at` on, and each ends with CRLF. It may be false
-/// for heads that the scan accepts.
-fn is_strict(head: &[u8], mut at: usize, headers: &[httparse::Header<'_>]) -> bool {
-    let offset = |part: &[u8]| (part.as_ptr() as usize).wrapping_sub(head.as_ptr() as usize);
-    for header in headers {
-        // An empty value has no reliable position, so the full scan decides.
-        if offset(header.name.as_bytes()) != at || header.value.is_empty() {
-            return false;
-        }
-        let end = offset(header.value) + header.value.len();
-        if head.get(end..end + 2) != Some(b"\r\n") {
-            return false;
-        }
-        at = end + 2;
-    }
-    head.get(at..) == Some(b"\r\n")
+/// The first line without its CRLF, if it is complete and printable.
+fn plain_line(bytes: &[u8]) -> Option<&[u8]> {
+    let (line, rest) = bytes.split_at(printable_length(bytes));
+    rest.starts_with(b"\r\n").then_some(line)
 }
 
 /// Uninitialised slots for a head's headers.

@@ -18,6 +18,7 @@ pub enum HeaderKind {
 
 impl HeaderKind {
     /// Of a name in lower case.
+    #[inline]
     pub(super) fn of(name: &[u8]) -> Self {
         match name.len() {
             4 if name == b"host" => Self::Host,

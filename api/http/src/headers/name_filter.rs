@@ -5,6 +5,7 @@
 pub(super) struct NameFilter(u64);
 
 impl NameFilter {
+    #[inline]
     pub(super) fn add(&mut self, name: &[u8]) {
         self.0 |= class(name);
     }

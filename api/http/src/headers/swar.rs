@@ -15,6 +15,22 @@ pub(super) fn has_control(bytes: &[u8]) -> bool {
     }
 }
 
+/// How many bytes at the beginning are printable ASCII or spaces.
+#[inline]
+pub fn printable_length(bytes: &[u8]) -> usize {
+    let mut at = 0;
+    while let Some(word) = bytes[at..].first_chunk::<8>() {
+        let word = u64::from_le_bytes(*word);
+        // Borrows and carries begin at the first byte that is marked, so they don't move it.
+        let marks = (word.wrapping_sub(ONES * u64::from(b' ')) | word.wrapping_add(ONES)) & HIGHS;
+        if marks != 0 {
+            return at + marks.trailing_zeros() as usize / 8;
+        }
+        at += 8;
+    }
+    at + bytes[at..].iter().take_while(|byte| matches!(byte, b' '..=b'~')).count()
+}
+
 /// Makes a name of ASCII lower case; whether it has other bytes than letters, digits and hyphens.
 pub(super) fn lower(name: &mut [u8]) -> bool {
     // The last word overlaps the one before, which does no harm: what is lower case stays as it is.
@@ -89,7 +105,7 @@ fn at_least(word: u64, bound: u8) -> u64 {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{has_control, has_nonstandard, is_nonstandard, lower};
+    use super::{has_control, has_nonstandard, is_nonstandard, lower, printable_length};
 
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
@@ -109,6 +125,8 @@ mod tests {
             for bytes in [&bytes[..], plain.as_bytes()] {
                 prop_assert_eq!(has_control(bytes), bytes.iter().any(|byte| *byte < b' ' || *byte == 0x7f));
             }
+            let joined = [plain.as_bytes(), &bytes].concat();
+            prop_assert_eq!(printable_length(&joined), joined.iter().take_while(|byte| matches!(byte, b' '..=b'~')).count());
         }
     }
 }

@@ -5,7 +5,7 @@ use memchr::{memchr, memrchr};
 
 use super::framing::{self, BodyLength, FramingError};
 use super::known_headers::KnownHeaders;
-use super::{HEADERS_CAP, HeadError, header_slots, host, is_strict};
+use super::{HEADERS_CAP, HeadError, header_slots, host, plain_line};
 use crate::limits::Limits;
 use crate::server::MalformedRequest;
 use octelium_http::Headers;
@@ -47,25 +47,13 @@ fn bad_request(reason: &'static str) -> MalformedRequest {
 /// Parses a complete, ordinary head at the beginning of `bytes`, and returns it with its length. Everything else,
 /// malformed heads too, gives `None` and is left to the scan.
 pub(crate) fn parse_fast(bytes: &[u8], limits: &Limits) -> Option<(usize, Result<RequestHead, MalformedRequest>)> {
-    const VERSION: &[u8] = b" HTTP/1.1\r\n";
-    let mut slots = header_slots();
-    let mut parsed = httparse::Request::new(&mut []);
-    let status = parsed.parse_with_uninit_headers(bytes, &mut slots[..limits.headers_max.min(HEADERS_CAP)]);
-    let Ok(httparse::Status::Complete(length)) = status else { return None };
-    let (head, method, target) = (&bytes[..length], parsed.method?.as_bytes(), parsed.path?);
-    let target_end = method.len() + 1 + target.len();
-    let lines_at = target_end + VERSION.len();
-    let is_plain = head.get(method.len()) == Some(&b' ')
-        && head.get(method.len() + 1..target_end) == Some(target.as_bytes())
-        && head.get(target_end..lines_at) == Some(VERSION)
-        && lines_at - 2 <= limits.request_line_bytes_max
-        && length <= limits.head_bytes_max
-        && is_strict(head, lines_at, parsed.headers);
-    if !is_plain {
-        return None;
-    }
-    let line = RequestLine::new(method, target, Version::HTTP_11);
-    Some((length, line.and_then(|line| line.with_headers(Headers::of_head(head, parsed.headers)))))
+    let bytes = &bytes[..bytes.len().min(limits.head_bytes_max)];
+    let first = plain_line(bytes).filter(|line| line.len() <= limits.request_line_bytes_max)?;
+    let words = std::str::from_utf8(first.strip_suffix(b" HTTP/1.1")?).ok()?;
+    let (method, target) = words.split_at(words.bytes().position(|byte| byte == b' ')?);
+    let line = RequestLine::new(method.as_bytes(), &target[1..], Version::HTTP_11).ok()?;
+    let (length, headers) = Headers::of_plain_head(bytes, first.len() + 2, limits.headers_max.min(HEADERS_CAP))?;
+    Some((length, line.with_headers(headers)))
 }
 
 /// Parses a head that the scan has accepted, final empty line included.

@@ -2,11 +2,10 @@
 //! values may be repeated.
 
 use http::{StatusCode, Version};
-use memchr::memchr;
 
 use super::framing::{self, BodyLength, FramingError};
 use super::known_headers::KnownHeaders;
-use super::{HEADERS_CAP, header_slots, is_strict};
+use super::{HEADERS_CAP, header_slots, plain_line};
 use octelium_http::Headers;
 
 #[derive(Debug)]
@@ -26,19 +25,12 @@ pub(crate) fn parse_fast(
     head_bytes_max: usize,
     headers_max: usize,
 ) -> Option<(usize, Result<ResponseHead, &'static str>)> {
-    let mut slots = header_slots();
-    let mut parsed = httparse::Response::new(&mut []);
-    let config = httparse::ParserConfig::default();
-    let slots = &mut slots[..headers_max.min(HEADERS_CAP)];
-    let status = config.parse_response_with_uninit_headers(&mut parsed, bytes, slots);
-    let Ok(httparse::Status::Complete(length)) = status else { return None };
-    let head = &bytes[..length];
-    let line_end = memchr(b'\n', head)?;
-    let is_plain = head.starts_with(b"HTTP/1.1 ")
-        && head[..line_end].last() == Some(&b'\r')
-        && length <= head_bytes_max
-        && is_strict(head, line_end + 1, parsed.headers);
-    is_plain.then(|| (length, finish(head, &parsed, Version::HTTP_11)))
+    let bytes = &bytes[..bytes.len().min(head_bytes_max)];
+    let first = plain_line(bytes)?;
+    let (code, [b' ', ..]) = first.strip_prefix(b"HTTP/1.1 ")?.split_at_checked(3)? else { return None };
+    let code = StatusCode::from_bytes(code).ok()?.as_u16();
+    let (length, headers) = Headers::of_plain_head(bytes, first.len() + 2, headers_max.min(HEADERS_CAP))?;
+    Some((length, finish(Some(code), headers, Version::HTTP_11)))
 }
 
 /// Parses a head that the scan has accepted, final empty line included.
@@ -58,15 +50,14 @@ pub(crate) fn parse(head: &[u8], headers_max: usize) -> Result<ResponseHead, &'s
         Err(httparse::Error::TooManyHeaders) => return Err("too many response headers"),
         Err(_) => return Err("response head is malformed"),
     }
-    finish(head, &parsed, version)
+    finish(parsed.code, Headers::of_head(head, parsed.headers), version)
 }
 
-fn finish(head: &[u8], parsed: &httparse::Response<'_, '_>, version: Version) -> Result<ResponseHead, &'static str> {
-    let status = match parsed.code {
+fn finish(code: Option<u16>, headers: Headers, version: Version) -> Result<ResponseHead, &'static str> {
+    let status = match code {
         Some(code @ 100..=599) => StatusCode::from_u16(code).map_err(|_| "response status")?,
         _ => return Err("response status"),
     };
-    let headers = Headers::of_head(head, parsed.headers);
     let known = KnownHeaders::of_response(&headers);
     let body_length = framing::body_length(&known, version).map_err(|error| match error {
         FramingError::Ambiguous(reason) | FramingError::Coding(reason) => reason,

@@ -7,7 +7,9 @@ use proptest::prelude::*;
 use super::framing::decimal;
 use super::request::RequestHead;
 use super::{HeadError, Scan, Scanned, host, request, response, trailers};
+use crate::limits::Limits;
 use crate::server::MalformedRequest;
+use octelium_http::Headers;
 
 const LINE_MAX: usize = 64;
 const HEAD_MAX: usize = 256;
@@ -40,6 +42,52 @@ fn verdict(bytes: &[u8], step: usize) -> String {
         Ok(None) => "partial".to_owned(),
         Ok(Some(head)) => format!("{head:?}"),
         Err(malformed) => format!("{malformed:?}"),
+    }
+}
+
+/// All that can be asked of headers, in a form that can be compared.
+fn content(headers: &Headers) -> String {
+    let mut sent = Vec::new();
+    headers.write(&mut sent, |_| true);
+    let lines: Vec<_> = headers.lines().map(|line| (line, headers.get(String::from_utf8_lossy(line.1)))).collect();
+    format!("{lines:?} {sent:?} {}", headers.has_nonstandard_names())
+}
+
+/// Asserts that the scan and `httparse` agree with what the shortcuts make of `bytes`. Returns whether one of them took it.
+fn is_shortcut_taken(bytes: &[u8], line_max: usize, head_max: usize, headers_max: usize) -> bool {
+    let limits =
+        Limits { request_line_bytes_max: line_max, head_bytes_max: head_max, headers_max, ..Limits::default() };
+    let scanned = |line_max| Scan::default().step(bytes, line_max, head_max);
+    if let Some((length, fast)) = request::parse_fast(bytes, &limits) {
+        assert_eq!(scanned(line_max), Ok(Scanned::Complete(length)));
+        let shown = |head: RequestHead| format!("{head:?} {}", content(&head.headers));
+        assert_eq!(fast.map(shown), request::parse(&bytes[..length], headers_max).map(shown));
+        return true;
+    }
+    let Some((length, fast)) = response::parse_fast(bytes, head_max, headers_max) else { return false };
+    assert_eq!(scanned(usize::MAX - 1), Ok(Scanned::Complete(length)));
+    let shown = |head: response::ResponseHead| format!("{head:?} {}", content(&head.headers));
+    assert_eq!(fast.map(shown), response::parse(&bytes[..length], headers_max).map(shown));
+    true
+}
+
+const PLAIN: [&str; 2] = [
+    "POST /a?b HTTP/1.1\r\nHost: a\r\nX-B3-TraceId: some longer text\r\nContent-Length: 1\r\n\r\nz",
+    "HTTP/1.1 200 OK\r\nX: a\r\nConnection: Close\r\nTransfer-Encoding: chunked\r\n\r\n",
+];
+
+#[test]
+fn the_shortcut_agrees_on_every_byte_at_every_place_and_on_every_limit() {
+    for head in PLAIN.map(str::as_bytes) {
+        assert!(is_shortcut_taken(head, LINE_MAX, HEAD_MAX, 3) && !is_shortcut_taken(head, LINE_MAX, HEAD_MAX, 2));
+        for at in 0..head.len() {
+            is_shortcut_taken(&head[..at], LINE_MAX, HEAD_MAX, 16);
+            is_shortcut_taken(head, at, HEAD_MAX, 16);
+            is_shortcut_taken(head, LINE_MAX, at, 16);
+            for byte in 0..=u8::MAX {
+                is_shortcut_taken(&[&head[..at], &[byte], &head[at + 1..]].concat(), LINE_MAX, HEAD_MAX, 16);
+            }
+        }
     }
 }
 
@@ -125,7 +173,7 @@ proptest! {
 
     #[test]
     fn mutated_heads_are_judged_alike_in_pieces(
-        valid in prop::sample::select(&VALID[..]),
+        valid in prop::sample::select([&VALID[..], &PLAIN[..]].concat()),
         edits in prop::collection::vec(
             (any::<prop::sample::Index>(), 0u8..3, prop::sample::select(&b"\r\n\0\t :,;\x7f\x80aA1+-#@/*[]"[..])),
             0..4,
@@ -141,6 +189,7 @@ proptest! {
                 _ => { bytes.remove(at); }
             }
         }
+        is_shortcut_taken(&bytes, LINE_MAX, HEAD_MAX, 16);
         let whole = verdict(&bytes, usize::MAX / 2);
         prop_assert_eq!(&whole, &verdict(&bytes, step));
         if let Ok(Some(head)) = judge(&bytes, 1) {
