@@ -257,7 +257,7 @@ impl ResponseStep for RateLimitHeaders {
         let is_configured =
             |name| answer.fixed.is_some_and(|fixed| fixed.headers.iter().any(|(other, _)| *other == name));
         if !is_configured(POLICY) {
-            answer.response.headers.append(&POLICY, &self.policy);
+            answer.response.headers.append_own(&POLICY, &self.policy);
         }
         if !is_configured(LIMIT) {
             answer.response.headers.append_with(&LIMIT, |value| {

@@ -179,7 +179,6 @@ impl Headers {
 
     /// Adds a line and returns its kind. The caller vouches that the name is a token in lower case, and that the value
     /// [is one](is_header_value).
-    #[inline]
     pub fn append_valid(&mut self, name: &[u8], value: &[u8]) -> HeaderKind {
         let bytes = &mut self.store_mut().bytes;
         let start = bytes.len();
@@ -212,7 +211,8 @@ impl Headers {
     }
 
     /// Adds a line whose value `write` appends to what it is given. It is for values that the caller makes itself: it vouches that
-    /// they have no control byte but the tab.
+    /// they have no control byte but the tab. For a constant name it is cheaper than [`Self::append`].
+    #[inline(always)]
     pub fn append_with(&mut self, name: &HeaderName, write: impl FnOnce(&mut Vec<u8>)) {
         let name = name.as_str();
         let bytes = &mut self.store_mut().bytes;
@@ -225,6 +225,12 @@ impl Headers {
         debug_assert!(bytes.get(value..).is_some_and(is_header_value));
         bytes.extend_from_slice(b"\r\n");
         self.end(start, name.as_bytes(), length);
+    }
+
+    /// The same for a value at hand.
+    #[inline(always)]
+    pub fn append_own(&mut self, name: &HeaderName, value: impl AsRef<[u8]>) {
+        self.append_with(name, |line| line.extend_from_slice(value.as_ref()));
     }
 
     /// Adds all lines of `from`.
@@ -270,12 +276,18 @@ impl Headers {
     }
 
     /// Removes all lines of this name, and those that are the same to some servers: see [`normalized_name`].
+    #[inline]
     pub fn remove_all_spellings(&mut self, name: impl AsRef<str>) {
         let name = name.as_ref();
         if !self.has_nonstandard_names && !swar::has_nonstandard(name.as_bytes()) {
             self.remove(name);
-            return;
+        } else {
+            self.remove_normalized(name);
         }
+    }
+
+    #[cold]
+    fn remove_normalized(&mut self, name: &str) {
         self.retain(|other, _| !normalized_name(other).eq(normalized_name(name.as_bytes())));
     }
 
@@ -309,8 +321,9 @@ impl Headers {
         self.append_valid(name.as_bytes(), value);
     }
 
-    /// Adds the line that was written from `start` on, and returns its kind.
-    #[inline]
+    /// Adds the line that was written from `start` on, and returns its kind. Inlined, so that the compiler classifies
+    /// a constant name.
+    #[inline(always)]
     fn end(&mut self, start: usize, name: &[u8], value_length: usize) -> HeaderKind {
         self.has_nonstandard_names |= swar::has_nonstandard(name);
         self.seen.add(name);

@@ -88,7 +88,7 @@ impl Fields {
                 SCHEME
             }
             b"authority" => {
-                self.headers.append_valid(HOST.as_ref(), value);
+                self.headers.append_own(&HOST, value);
                 AUTHORITY
             }
             b"path" => {

@@ -227,7 +227,7 @@ pub fn set_host(
     headers: &mut Headers,
 ) {
     match rules.map(|rules| &rules.host) {
-        None | Some(Host::Upstream) => headers.append(&header::HOST, &upstream.authority),
+        None | Some(Host::Upstream) => headers.append_own(&header::HOST, &upstream.authority),
         Some(Host::Public) => {
             let host = preserved_host(exchange, route);
             headers.append_with(&header::HOST, |value| forwarded::authority(value, host, exchange.request.port));
@@ -291,7 +291,8 @@ pub fn response(exchange: &Exchange, headers: &mut Headers) {
         apply(&rules.response, &exchange.outcome.headers.response, headers);
         if exchange.outcome.rejection.is_some() {
             // The rules may allow to cache the upstream's responses, but a refusal by the gateway must not be cached.
-            headers.insert(&header::CACHE_CONTROL, &HeaderValue::from_static("no-store"));
+            headers.remove("cache-control");
+            headers.append_own(&header::CACHE_CONTROL, "no-store");
         }
     }
 }

@@ -10,7 +10,7 @@ mod snapshot;
 use std::{pin::pin, rc::Rc, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::header;
 use octelium_actors::{
     access,
     rate_limiter::{CounterId, CounterName, Owner, Rule, SpendError},
@@ -198,12 +198,12 @@ pub fn refusal(ConfiguredResponse { fixed, retry_after }: &ConfiguredResponse, r
         response.headers.append(name, value);
     }
     if let Some(retry_after) = retry_after
-        && !response.headers.contains_key(header::RETRY_AFTER)
+        && !response.headers.contains_key("retry-after")
     {
         let seconds = whole_seconds((*retry_after).max(Duration::from_millis(1)));
-        response.headers.append(&header::RETRY_AFTER, &HeaderValue::from(seconds));
+        response.headers.append_own(&header::RETRY_AFTER, itoa::Buffer::new().format(seconds));
     }
-    !fixed.body.is_empty() || response.headers.contains_key(header::CONTENT_TYPE) || !fixed.status.is_client_error()
+    !fixed.body.is_empty() || response.headers.contains_key("content-type") || !fixed.status.is_client_error()
 }
 
 /// Takes a token of a limit for a request.

@@ -20,11 +20,10 @@ pub const DECISION: HeaderName = HeaderName::from_static("x-octelium-decision");
 pub const ERROR: HeaderName = HeaderName::from_static("x-octelium-error");
 /// Set on what the gateway refused, so that it isn't taken for the upstream's answer.
 const UNAUTHORIZED: HeaderName = HeaderName::from_static("x-octelium-unauthorized");
-const SERVER: HeaderValue = HeaderValue::from_static("octelium");
 const CHALLENGE: HeaderValue = HeaderValue::from_static(r#"Bearer realm="octelium""#);
 const INVALID_TOKEN: HeaderValue = HeaderValue::from_static(r#"Bearer realm="octelium", error="invalid_token""#);
 const BASIC: HeaderValue = HeaderValue::from_static(r#"Basic realm="octelium""#);
-const HSTS: HeaderValue = HeaderValue::from_static("max-age=2592000");
+const HSTS: &str = "max-age=2592000";
 
 /// The format of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -80,7 +79,7 @@ fn explain(response: &mut Response, code: Code, id: &str, request: &Request) {
             ),
         ),
     };
-    response.headers.append(&header::CONTENT_TYPE, &HeaderValue::from_static(media_type));
+    response.headers.append_own(&header::CONTENT_TYPE, media_type);
     response.body = Body::full(text);
 }
 
@@ -109,9 +108,9 @@ fn challenge(request: &Request, code: Code) -> HeaderValue {
 fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     let mut response = Response::new(rejection.code.status());
     let headers = &mut response.headers;
-    headers.append(&ERROR, &HeaderValue::from_static(rejection.code.text()));
+    headers.append_own(&ERROR, rejection.code.text());
     let id = [exchange.request.id.0, exchange.request.id.1].map(hex::digits);
-    headers.try_append(&DECISION, id.as_flattened());
+    headers.append_own(&DECISION, id.as_flattened());
     if matches!(rejection.code.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
         && rejection.code != Code::OriginDenied
     {
@@ -120,7 +119,7 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     if rejection.code.status() == StatusCode::UNAUTHORIZED {
         headers.append(&header::WWW_AUTHENTICATE, &challenge(&exchange.request, rejection.code));
     }
-    headers.append(&header::CACHE_CONTROL, &HeaderValue::from_static("no-store"));
+    headers.append_own(&header::CACHE_CONTROL, "no-store");
     let link = user_token::link(rejection);
     if let Some(link) = link {
         headers.try_append(&user_token::CONNECT, link.as_bytes());
@@ -166,8 +165,9 @@ pub fn refuse(exchange: &mut Exchange, rejection: Rejection) -> Response {
 /// Sets the headers that every response has, the upstream's too.
 pub fn finish(response: &mut Response, is_tls: bool) {
     let headers = &mut response.headers;
-    headers.insert(&header::SERVER, &SERVER);
-    if is_tls && !headers.contains_key(header::STRICT_TRANSPORT_SECURITY) {
-        headers.append(&header::STRICT_TRANSPORT_SECURITY, &HSTS);
+    headers.remove("server");
+    headers.append_own(&header::SERVER, "octelium");
+    if is_tls && !headers.contains_key("strict-transport-security") {
+        headers.append_own(&header::STRICT_TRANSPORT_SECURITY, HSTS);
     }
 }

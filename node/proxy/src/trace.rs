@@ -94,7 +94,7 @@ impl Trace {
         let parent = self.parent(self.child_id(step));
         if headers.get_one(TRACEPARENT.as_str()).is_some_and(|sent| sent.starts_with(&parent[..36])) {
             headers.remove(TRACEPARENT);
-            headers.append_with(&TRACEPARENT, |value| value.extend_from_slice(&parent));
+            headers.append_own(&TRACEPARENT, parent);
         }
     }
 
@@ -106,12 +106,12 @@ impl Trace {
     /// Sets the headers that the upstream gets, in place of the caller's. Its parent is the span of `step`, or the
     /// server span if steps have no spans.
     pub fn set_request_headers(&self, id: Id, step: Option<usize>, headers: &mut Headers) {
-        for name in [REQUEST_ID, TRACEPARENT, TRACESTATE] {
-            headers.remove(name);
-        }
+        headers.remove(REQUEST_ID.as_str());
+        headers.remove(TRACEPARENT.as_str());
+        headers.remove(TRACESTATE.as_str());
         self.append_request_id(id, headers);
         let parent = self.parent_for(step);
-        headers.append_with(&TRACEPARENT, |value| value.extend_from_slice(&parent));
+        headers.append_own(&TRACEPARENT, parent);
         if let Some(state) = &self.state {
             headers.append(&TRACESTATE, state);
         }
@@ -119,7 +119,7 @@ impl Trace {
 
     /// Sets `X-Request-Id` for the caller, unless the upstream did.
     pub fn set_response_headers(&self, id: Id, headers: &mut Headers) {
-        if !headers.contains_key(REQUEST_ID) {
+        if !headers.contains_key(REQUEST_ID.as_str()) {
             self.append_request_id(id, headers);
         }
     }

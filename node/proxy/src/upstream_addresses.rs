@@ -16,7 +16,8 @@ use super::{exchange::Exchange, header_rules};
 /// Rewrites the headers that hold addresses, unless the configuration keeps them.
 pub fn rewrite(exchange: &Exchange, route: &Route, config: &EffectiveConfig, headers: &mut Headers) {
     const NAMES: [HeaderName; 4] = [header::LOCATION, header::SET_COOKIE, header::CONTENT_LOCATION, header::REFRESH];
-    if !NAMES.iter().any(|name| headers.contains_key(name)) {
+    let has = |name: &str| headers.contains_key(name);
+    if !(has("location") || has("set-cookie") || has("content-location") || has("refresh")) {
         return;
     }
     let rules = config.headers.as_ref();

@@ -61,7 +61,7 @@ pub(super) fn lower(name: &mut [u8]) -> bool {
 }
 
 /// Whether a name in lower case has other bytes than letters, digits and hyphens.
-#[inline]
+#[inline(always)]
 pub(super) fn has_nonstandard(name: &[u8]) -> bool {
     let (words, rest) = name.as_chunks::<8>();
     // The last word overlaps the one before, and so do the halves of a short name.
@@ -76,6 +76,7 @@ pub(super) fn has_nonstandard(name: &[u8]) -> bool {
 }
 
 /// Whether a byte of a name in lower case is neither letter nor digit nor hyphen.
+#[inline]
 pub(super) fn is_nonstandard(byte: u8) -> bool {
     !matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')
 }
@@ -88,6 +89,7 @@ fn lower_word(word: u64) -> (u64, u64) {
 }
 
 /// Something else than 0 if a byte [is nonstandard](is_nonstandard).
+#[inline]
 fn nonstandard(word: u64) -> u64 {
     let hyphens = word ^ (ONES * u64::from(b'-'));
     let is_hyphen = !(at_least(hyphens, 1) | hyphens);
@@ -97,6 +99,7 @@ fn nonstandard(word: u64) -> u64 {
 }
 
 /// The high bit of each byte whose lower seven bits are at least this.
+#[inline]
 fn at_least(word: u64, bound: u8) -> u64 {
     (word & !HIGHS) + ONES * u64::from(0x80 - bound)
 }

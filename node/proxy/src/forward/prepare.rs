@@ -63,11 +63,11 @@ impl Forwarder {
         }
         let rules = config.headers.as_ref();
         // Some upstreams refuse a request without `Content-Length: 0` (411).
-        let says_empty = exchange.request.body.is_end() && headers.contains_key(header::CONTENT_LENGTH);
+        let says_empty = exchange.request.body.is_end() && headers.contains_key("content-length");
         // With retries, the gateway reads the body itself before it asks any upstream.
         let retries =
             config.delivery.as_ref().is_some_and(|delivery| delivery.retry.is_some() || config.user_token().is_some());
-        let expects_continue = headers.contains_key(header::EXPECT)
+        let expects_continue = headers.contains_key("expect")
             && exchange.request.version != Version::HTTP_10
             && !upstream.is_grpc
             && !retries;
@@ -92,7 +92,7 @@ impl Forwarder {
             credential.set(&mut headers);
         }
         header_rules::set_host(rules, exchange, route, upstream, &mut headers);
-        if !headers.contains_key(header::USER_AGENT) {
+        if !headers.contains_key("user-agent") {
             headers.append(&header::USER_AGENT, &HeaderValue::from_static("octelium"));
         }
 
