@@ -118,7 +118,6 @@ pub trait Source {
 #[derive(Default)]
 pub struct Body {
     kind: Kind,
-    trailers: Option<Box<HeaderMap>>,
 }
 
 #[derive(Default)]
@@ -127,6 +126,8 @@ enum Kind {
     Empty,
     Full(Bytes),
     Source(Box<dyn Source>),
+    /// A source has ended with these trailers.
+    Trailers(Box<HeaderMap>),
 }
 
 impl Body {
@@ -138,7 +139,7 @@ impl Body {
     /// These bytes.
     pub fn full(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
-        Self { kind: if bytes.is_empty() { Kind::Empty } else { Kind::Full(bytes) }, trailers: None }
+        Self { kind: if bytes.is_empty() { Kind::Empty } else { Kind::Full(bytes) } }
     }
 
     /// The bytes that `source` makes.
@@ -148,14 +149,14 @@ impl Body {
 
     /// The same for one that lies in a box already.
     pub fn from_box(source: Box<dyn Source>) -> Self {
-        Self { kind: Kind::Source(source), trailers: None }
+        Self { kind: Kind::Source(source) }
     }
 
     /// Bytes left, if known exactly.
     #[inline]
     pub fn length(&self) -> Option<u64> {
         match &self.kind {
-            Kind::Empty => Some(0),
+            Kind::Empty | Kind::Trailers(_) => Some(0),
             Kind::Full(bytes) => Some(bytes.len() as u64),
             Kind::Source(source) => source.length(),
         }
@@ -176,7 +177,7 @@ impl Body {
     #[inline]
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         let source = match &mut self.kind {
-            Kind::Empty => return Poll::Ready(None),
+            Kind::Empty | Kind::Trailers(_) => return Poll::Ready(None),
             Kind::Full(bytes) => {
                 let bytes = std::mem::take(bytes);
                 self.kind = Kind::Empty;
@@ -187,15 +188,17 @@ impl Body {
         let next = ready!(source.poll_next(cx));
         if !matches!(next, Some(Ok(_))) {
             // The source is dropped at once, for what it holds (a connection) may be of use elsewhere.
-            self.trailers = source.take_trailers().map(Box::new);
-            self.kind = Kind::Empty;
+            self.kind = source.take_trailers().map_or(Kind::Empty, |trailers| Kind::Trailers(Box::new(trailers)));
         }
         Poll::Ready(next)
     }
 
     /// The trailers, once, after [`next`](Self::next) returned `None`.
     pub fn take_trailers(&mut self) -> Option<HeaderMap> {
-        self.trailers.take().map(|trailers| *trailers)
+        let Kind::Trailers(trailers) = &mut self.kind else { return None };
+        let trailers = std::mem::take(&mut **trailers);
+        self.kind = Kind::Empty;
+        Some(trailers)
     }
 
     /// See [`Source::take_error_trailers`].
@@ -269,7 +272,7 @@ impl Body {
     /// All its bytes, if they are at hand.
     pub fn as_whole(&self) -> Option<Bytes> {
         match &self.kind {
-            Kind::Empty => Some(Bytes::new()),
+            Kind::Empty | Kind::Trailers(_) => Some(Bytes::new()),
             Kind::Full(bytes) => Some(bytes.clone()),
             Kind::Source(_) => None,
         }
