@@ -17,7 +17,8 @@ const SLICES_MAX: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Outbox {
-    parts: VecDeque<Bytes>,
+    /// `None` for most messages, which is cheaper to drop than an empty queue.
+    parts: Option<VecDeque<Bytes>>,
     /// Bytes that follow `parts`. Those before `tail_at` are written already.
     tail: Vec<u8>,
     tail_at: usize,
@@ -72,14 +73,15 @@ impl Outbox {
         if data.len() <= COPY_BYTES_MAX {
             return self.push(&data);
         }
+        let parts = self.parts.get_or_insert_default();
         if self.tail_at < self.tail.len() {
             let mut tail = Bytes::from(std::mem::take(&mut self.tail));
             tail.advance(self.tail_at);
-            self.parts.push_back(tail);
+            parts.push_back(tail);
             self.tail_at = 0;
         }
         self.queued += data.len();
-        self.parts.push_back(data);
+        parts.push_back(data);
     }
 
     /// Appends `other`, none of which has been written.
@@ -88,7 +90,7 @@ impl Outbox {
             *self = other;
             return;
         }
-        other.parts.drain(..).for_each(|part| self.push_data(part));
+        other.parts.take().into_iter().flatten().for_each(|part| self.push_data(part));
         self.push(&other.tail);
     }
 
@@ -129,20 +131,20 @@ impl Outbox {
             }
             return Poll::Ready(Ok(true));
         }
-        let wrote = if self.parts.is_empty() {
-            io.poll_write(cx, &self.tail[self.tail_at..])
-        } else if io.is_write_vectored() {
-            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-            let mut used = 0;
-            for (slice, part) in
-                slices.iter_mut().zip(self.parts.iter().map(|part| &part[..]).chain([&self.tail[self.tail_at..]]))
-            {
-                *slice = IoSlice::new(part);
-                used += 1;
+        let wrote = match self.parts.as_ref().filter(|parts| !parts.is_empty()) {
+            None => io.poll_write(cx, &self.tail[self.tail_at..]),
+            Some(parts) if io.is_write_vectored() => {
+                let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+                let mut used = 0;
+                for (slice, part) in
+                    slices.iter_mut().zip(parts.iter().map(|part| &part[..]).chain([&self.tail[self.tail_at..]]))
+                {
+                    *slice = IoSlice::new(part);
+                    used += 1;
+                }
+                io.poll_write_vectored(cx, &slices[..used])
             }
-            io.poll_write_vectored(cx, &slices[..used])
-        } else {
-            io.poll_write(cx, &self.parts[0])
+            Some(parts) => io.poll_write(cx, &parts[0]),
         };
         match std::task::ready!(wrote)? {
             0 => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
@@ -158,13 +160,15 @@ impl Outbox {
         self.written += bytes as u64;
         self.unflushed = true;
         let mut left = bytes;
-        while let Some(part) = self.parts.front_mut() {
+        while let Some(parts) = &mut self.parts
+            && let Some(part) = parts.front_mut()
+        {
             if left < part.len() {
                 part.advance(left);
                 return;
             }
             left -= part.len();
-            self.parts.pop_front();
+            parts.pop_front();
         }
         self.tail_at += left;
         if self.tail_at == self.tail.len() {
@@ -179,6 +183,7 @@ impl Outbox {
 }
 
 impl Drop for Outbox {
+    #[inline]
     fn drop(&mut self) {
         buffer_pool::give(std::mem::take(&mut self.tail));
     }
