@@ -2,6 +2,7 @@
 
 use http::Method;
 
+use crate::head::request::check_target;
 use crate::message_writer::{Framing, MessageWriter, push_header};
 use crate::outbox::Outbox;
 use octelium_http::{Body, HeaderKind, Request};
@@ -12,7 +13,7 @@ pub(super) fn write(request: &Request, body: Body) -> Result<MessageWriter, &'st
     if method == Method::CONNECT {
         return Err("CONNECT is not supported");
     }
-    if !target.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#') {
+    if !target.is_empty() && check_target(target.as_bytes()).is_err() {
         return Err("request target");
     }
 
@@ -24,8 +25,8 @@ pub(super) fn write(request: &Request, body: Body) -> Result<MessageWriter, &'st
     }
     out.push(target.as_bytes());
     out.push(b" HTTP/1.1\r\n");
-    let mut hosts = headers.get_all("host");
-    if let Some(host) = hosts.next() {
+    let mut hosts = headers.kinds().filter(|(kind, _)| *kind == HeaderKind::Host);
+    if let Some((_, host)) = hosts.next() {
         push_header(&mut out, "host", host);
         if hosts.next().is_some() {
             return Err("several host headers");

@@ -22,6 +22,7 @@ pub(crate) enum FramingError {
     Coding(&'static str),
 }
 
+#[inline]
 pub(crate) fn body_length(known: &KnownHeaders<'_>, version: Version) -> Result<BodyLength, FramingError> {
     use FramingError::Ambiguous;
     match (known.transfer_encoding.value, known.content_length.value) {

@@ -2,6 +2,8 @@
 
 use std::net::Ipv6Addr;
 
+use super::framing::decimal;
+
 const HOST_BYTES_MAX: usize = 255;
 
 /// The bytes of names and of IPv4 addresses.
@@ -18,37 +20,22 @@ const NAME: [bool; 256] = {
 /// Splits `host[:port]`, or returns `None` if it isn't one. No userinfo, no escapes, no empty host or port.
 pub fn split(authority: &[u8]) -> Option<(&str, Option<u16>)> {
     let text = std::str::from_utf8(authority).ok()?;
-    let is_name = |byte: &u8| NAME[usize::from(*byte)];
-    // A single dot: without its final dot, nothing would be left of the name.
-    if authority.first() == Some(&b'.') && matches!(authority.get(1), None | Some(b':')) {
-        return None;
-    }
-    // A name without port, which most are.
-    if (1..=HOST_BYTES_MAX).contains(&text.len()) && authority.iter().all(is_name) {
-        return Some((text, None));
-    }
     let (host, port) = if let Some(rest) = text.strip_prefix('[') {
         let (address, port) = rest.split_once(']')?;
         address.parse::<Ipv6Addr>().ok()?;
         (&text[..address.len() + 2], port)
     } else {
-        let (host, port) = text.split_at(authority.iter().position(|byte| *byte == b':').unwrap_or(text.len()));
-        if host.is_empty() || !host.as_bytes().iter().all(is_name) {
-            return None;
-        }
-        (host, port)
+        text.split_at(authority.iter().position(|byte| !NAME[usize::from(*byte)]).unwrap_or(text.len()))
     };
-    if host.len() > HOST_BYTES_MAX {
+    // A single dot: without its final dot, nothing would be left of the name.
+    if !(1..=HOST_BYTES_MAX).contains(&host.len()) || host == "." {
         return None;
     }
     if port.is_empty() {
         return Some((host, None));
     }
-    let digits = port.strip_prefix(':')?;
-    if digits.len() > 5 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    Some((host, Some(digits.parse().ok()?)))
+    let digits = port.strip_prefix(':').filter(|digits| digits.len() <= 5)?;
+    Some((host, Some(decimal(digits.as_bytes())?.try_into().ok()?)))
 }
 
 /// The host as Services know it: lower case, without a final dot.

@@ -23,6 +23,7 @@ impl<'a> SingleHeader<'a> {
     }
 
     /// Counts equal values as one, whether they are on several lines or in one list.
+    #[inline]
     fn deduplicated(self) -> Self {
         let value = self.value.map(|value| {
             let mut parts = value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
@@ -47,6 +48,7 @@ pub(crate) struct KnownHeaders<'a> {
 }
 
 impl<'a> KnownHeaders<'a> {
+    #[inline(always)]
     pub(crate) fn of(headers: &'a Headers) -> Self {
         let mut known = Self::default();
         for (kind, value) in headers.kinds() {
@@ -65,6 +67,7 @@ impl<'a> KnownHeaders<'a> {
 
     /// For responses: equal values of `Content-Length` or `Transfer-Encoding` may be repeated, because frameworks that
     /// copy another response's headers send them twice.
+    #[inline]
     pub(crate) fn of_response(headers: &'a Headers) -> Self {
         let known = Self::of(headers);
         Self {
