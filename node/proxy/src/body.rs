@@ -188,7 +188,8 @@ async fn read(exchange: &mut Exchange, settings: router::Body, reads: Reads) -> 
     if reads.body_map && !bytes.is_empty() {
         let reservation = Reservation::of(&exchange.request);
         let (map, reservation) = offload(owner, &bytes, |bytes| parse_map(bytes, reservation)).await??;
-        (exchange.request.body_map, exchange.request.reservation) = (Some(map.map_err(invalid)?), Some(reservation));
+        (exchange.request.body_map, exchange.request.reservation) =
+            (Some(map.map_err(invalid)?), Some(Box::new(reservation)));
     } else if settings.json && !bytes.is_empty() {
         offload(owner, &bytes, json_body::check).await?.map_err(invalid)?;
     }

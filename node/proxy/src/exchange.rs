@@ -132,7 +132,7 @@ pub struct Request {
     /// The whole body, if a rule reads it.
     pub buffered: Option<bytes::Bytes>,
     /// The memory that is reserved for `body_map`.
-    pub reservation: Option<Reservation>,
+    pub reservation: Option<Box<Reservation>>,
     /// The body as a JSON object, if a rule reads it.
     pub body_map: Option<Value>,
     /// Set if a page of another origin asks.

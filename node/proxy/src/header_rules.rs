@@ -26,27 +26,38 @@ const VALUE_BYTES_MAX: usize = 8192;
 /// What the expressions made for one request, in the order of their rules.
 #[derive(Debug, Default, Clone)]
 pub struct EvaluatedHeaders {
-    request: Vec<HeaderValue>,
-    response: Vec<HeaderValue>,
-    host: Option<HeaderValue>,
+    /// Boxed: most requests have none.
+    values: Option<Box<Values>>,
     /// The name of the Secret with the upstream's credential, or for the cache that of the caller's connection.
     pub secret: Option<Arc<str>>,
-    /// The uid of the User whom the identity token names, for the cache.
-    user: Option<Arc<str>>,
     /// The key that keeps the caller on one endpoint.
     pub sticky: Option<u64>,
 }
 
+#[derive(Debug, Default, Clone)]
+struct Values {
+    request: Vec<HeaderValue>,
+    response: Vec<HeaderValue>,
+    host: Option<HeaderValue>,
+    /// The uid of the User whom the identity token names, for the cache.
+    user: Option<Arc<str>>,
+}
+
 impl EvaluatedHeaders {
+    fn values(&self) -> &Values {
+        static NONE: Values = Values { request: Vec::new(), response: Vec::new(), host: None, user: None };
+        self.values.as_deref().unwrap_or(&NONE)
+    }
+
     /// Those that the upstream gets, with their names, and the name of its credential.
     pub fn of_request(&self, rules: Option<&HeaderRules>) -> Headers {
         let added = rules.into_iter().flat_map(|rules| &rules.request.add);
         let names = added.filter(|rule| rule.eval.is_some()).map(|rule| rule.name());
-        let mut headers = Headers::new();
-        for (value, name) in self.request.iter().zip(names).chain(self.host.iter().zip(["host"])) {
+        let (mut headers, values) = (Headers::new(), self.values());
+        for (value, name) in values.request.iter().zip(names).chain(values.host.iter().zip(["host"])) {
             headers.append(name, value);
         }
-        if let Some((user, block)) = self.user.as_ref().zip(rules.and_then(|rules| rules.identity_token.as_ref())) {
+        if let Some((user, block)) = values.user.as_ref().zip(rules.and_then(|rules| rules.identity_token.as_ref())) {
             headers.try_append(&block.header, user.as_bytes());
         }
         if let Some(secret) = &self.secret {
@@ -77,10 +88,11 @@ pub fn evaluate(config: &EffectiveConfig, context: &Context<'_>) -> Result<Evalu
         evaluated.sticky = sticky_key(expression, context);
     }
     let Some(rules) = config.headers.as_ref().filter(|rules| rules.has_evals) else { return Ok(evaluated) };
+    let Values { request, response, host, user } = &mut **evaluated.values.insert(Box::default());
     if rules.identity_token.is_some() && (!config.plugins.is_empty() || config.servers.is_some()) {
-        evaluated.user = context.user.and_then(|user| uid(user.value()));
+        *user = context.user.and_then(|user| uid(user.value()));
     }
-    for (edits, values) in [(&rules.request, &mut evaluated.request), (&rules.response, &mut evaluated.response)] {
+    for (edits, values) in [(&rules.request, request), (&rules.response, response)] {
         for rule in &edits.add {
             if let Some(expression) = &rule.eval {
                 let value = text(expression, context, &mut budget).and_then(|text| {
@@ -101,7 +113,7 @@ pub fn evaluate(config: &EffectiveConfig, context: &Context<'_>) -> Result<Evalu
             octelium_api::validate::host(&text)?;
             HeaderValue::from_str(&text).map_err(|error| error.to_string())
         });
-        evaluated.host = Some(value.map_err(|cause| invalid("host", &cause))?);
+        *host = Some(value.map_err(|cause| invalid("host", &cause))?);
     }
     Ok(evaluated)
 }
@@ -215,7 +227,7 @@ pub fn request(rules: Option<&HeaderRules>, exchange: &Exchange, route: &Route, 
             forwarded::set(headers, &caller);
         }
     }
-    apply(&rules.request, &exchange.outcome.headers.request, headers);
+    apply(&rules.request, &exchange.outcome.headers.values().request, headers);
 }
 
 /// Sets the `Host` that the upstream gets; there is none yet.
@@ -266,7 +278,7 @@ fn preserved_host<'a>(exchange: &'a Exchange, route: &'a Route) -> &'a str {
 fn written_host<'a>(text: &'a Text, exchange: &'a Exchange) -> Option<&'a HeaderValue> {
     match text {
         Text::Fixed(value) => Some(value),
-        Text::Eval(_) => exchange.outcome.headers.host.as_ref(),
+        Text::Eval(_) => exchange.outcome.headers.values().host.as_ref(),
     }
 }
 
@@ -288,7 +300,7 @@ pub fn allows_early_hints(rules: Option<&HeaderRules>) -> bool {
 /// Edits a response of the upstream or of the gateway, if a configuration was chosen.
 pub fn response(exchange: &Exchange, headers: &mut Headers) {
     if let Some(rules) = exchange.outcome.config.as_ref().and_then(|config| config.headers.as_ref()) {
-        apply(&rules.response, &exchange.outcome.headers.response, headers);
+        apply(&rules.response, &exchange.outcome.headers.values().response, headers);
         if exchange.outcome.rejection.is_some() {
             // The rules may allow to cache the upstream's responses, but a refusal by the gateway must not be cached.
             headers.remove("cache-control");

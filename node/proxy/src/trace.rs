@@ -31,7 +31,7 @@ pub struct Trace {
     /// The id of the caller's span, if it sent one.
     pub parent_id: Option<u64>,
     flags: u8,
-    state: Option<HeaderValue>,
+    state: Option<Box<HeaderValue>>,
 }
 
 impl Trace {
@@ -47,7 +47,7 @@ impl Trace {
                 span_id,
                 parent_id: Some(parent.span_id),
                 flags: parent.flags,
-                state: state(headers),
+                state: state(headers).map(Box::new),
             },
             // Sampled unless a sampler says otherwise. Without the flag, tracers behind us would record nothing.
             None => Self {
