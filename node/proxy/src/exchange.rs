@@ -225,7 +225,7 @@ impl Target {
 
 impl From<String> for Target {
     fn from(text: String) -> Self {
-        let path_length = text.find('?').unwrap_or(text.len());
+        let path_length = memchr::memchr(b'?', text.as_bytes()).unwrap_or(text.len());
         Self { text, path_length }
     }
 }
@@ -332,7 +332,8 @@ impl Request {
             Cow::Owned(ref path) => Some(query.map_or_else(|| path.clone(), |query| format!("{path}?{query}"))),
         };
         let has_readings = !canonical.is_plain || query.is_some_and(|query| query.as_bytes().contains(&b';'));
-        self.decoded_path = (canonical.path != canonical.escaped).then(|| canonical.path.into_owned());
+        self.decoded_path =
+            (!canonical.is_plain && canonical.path != canonical.escaped).then(|| canonical.path.into_owned());
         self.has_readings = has_readings;
         if let Some(target) = target {
             self.target = target.into();

@@ -108,12 +108,15 @@ fn remove(headers: &mut Headers, leaves: impl Fn(&[u8], bool) -> bool) {
 
 /// Tests the spelling of a name with hyphens. `matches` is also told whether the name came that way.
 fn with_hyphens(name: &[u8], matches: impl FnOnce(&[u8], bool) -> bool) -> bool {
+    if name.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')) {
+        return matches(name, true);
+    }
     let mut spelled = [0; NAME_BYTES];
     let length = name.len().min(NAME_BYTES);
     for (to, from) in spelled.iter_mut().zip(normalized_name(name)) {
         *to = from;
     }
-    matches(&spelled[..length], normalized_name(name).eq(name.iter().copied()))
+    matches(&spelled[..length], false)
 }
 
 /// Removes what `Connection` names (RFC 9110 §7.6.1), before anything decides by it.
