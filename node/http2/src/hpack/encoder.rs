@@ -90,16 +90,21 @@ impl BlockWriter<'_> {
         let choices = [(hash >> 8) as usize % SLOTS, (hash >> 16) as usize % SLOTS];
         // A slot may name an entry that is gone or another field's, so the entry decides.
         let indexes = choices.map(|slot| STATIC.len() + 1 + usize::from(inserted.wrapping_sub(slots[slot])));
+        // Values that differ only in the middle, as those of `Forwarded` do, have one hash. They would evict all others.
+        let mut has_twin = false;
         for index in indexes {
-            if table.get(index).is_some_and(|entry| entry.note == hash && entry.field() == (name, value)) {
+            let Some(entry) = table.get(index).filter(|entry| entry.note == hash) else { continue };
+            if entry.field() == (name, value) {
                 return integer(self.out, INDEXED, index);
             }
+            has_twin = true;
         }
         // Callers share connections to upstreams. One of them could guess another's credential in the table, by the size
         // of the blocks (RFC 7541 §7.1).
         let form = if matches!(name, b"authorization" | b"proxy-authorization" | b"cookie" | b"set-cookie") {
             NEVER_INDEXED
-        } else if std::mem::replace(&mut seen[hash as usize % SEEN], hash) == hash
+        } else if !has_twin
+            && std::mem::replace(&mut seen[hash as usize % SEEN], hash) == hash
             && name.len() + value.len() + FIELD_OVERHEAD <= INDEXED_BYTES_MAX.min(table.capacity())
         {
             table.insert(Entry::new(name, value, hash));
@@ -141,7 +146,7 @@ fn static_index(name: &[u8]) -> usize {
     0
 }
 
-/// Mixes the lengths and the outer bytes. A collision costs a comparison, or puts a field into the table too early.
+/// Mixes the lengths and the outer bytes. A collision costs a comparison, and puts a field into the table too early or not at all.
 fn hash(name: &[u8], value: &[u8]) -> u32 {
     let short = |bytes: &[u8]| match (bytes.first_chunk(), bytes.last_chunk()) {
         (Some(first), Some(last)) => u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last)),

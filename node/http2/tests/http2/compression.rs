@@ -235,3 +235,17 @@ fn credentials_are_never_indexed() {
         }
     });
 }
+
+#[test]
+fn values_that_differ_only_in_the_middle_evict_nothing() {
+    run(async {
+        let mut upstream = Upstream::new().await;
+        for at in 0..50 {
+            let mut request = request("GET", Body::empty());
+            request.headers.append_valid(b"x", b"repeated");
+            request.headers.append_valid(b"forwarded", format!("for=_hidden-{at:0200};proto=http").as_bytes());
+            let _response = upstream.begin(request);
+            assert_eq!(contains(&upstream.peer.expect(HEADERS).await.payload, b"repeated"), at < 2, "block {at}");
+        }
+    });
+}
