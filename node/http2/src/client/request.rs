@@ -15,7 +15,7 @@ const ESCAPED: [(char, &str); 4] = [('"', "%22"), ('<', "%3C"), ('>', "%3E"), ('
 /// A request that can be sent.
 pub(super) struct RequestHead<'a> {
     pub(super) request: &'a Request,
-    scheme: &'static [u8],
+    is_https: bool,
     authority: &'a [u8],
     path: Cow<'a, str>,
 }
@@ -35,14 +35,13 @@ impl<'a> RequestHead<'a> {
         if path.bytes().fold(false, |found, byte| found | ESCAPED.iter().any(|(sign, _)| *sign as u8 == byte)) {
             path = ESCAPED.into_iter().fold(path, |path, (sign, escaped)| path.replace(sign, escaped).into());
         }
-        Ok(Self { request, scheme: if is_https { b"https" } else { b"http" }, authority, path })
+        Ok(Self { request, is_https, authority, path })
     }
 
     /// Writes the head of a request whose body has this length.
     pub(super) fn write(&self, block: &mut BlockWriter<'_>, length: Option<u64>) {
         let Request { method, headers, interims, .. } = self.request;
-        block.field(b":method", method.as_str().as_bytes());
-        block.field(b":scheme", self.scheme);
+        block.method_and_scheme(method, self.is_https);
         block.field(b":authority", self.authority);
         block.field(b":path", self.path.as_bytes());
         for (_, name, value) in headers.lines().filter(|(kind, name, _)| *kind == HeaderKind::Other && *name != b"te") {

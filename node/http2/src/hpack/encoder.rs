@@ -3,7 +3,7 @@
 //! A field enters the table when it is sent a second time. Ids and other values that never repeat would only evict those
 //! that do. Strings aren't Huffman-coded: that would cost CPU at both ends, mostly for such random values.
 
-use http::StatusCode;
+use http::{Method, StatusCode};
 
 use super::table::{BYTES_MAX, Entry, FIELD_OVERHEAD, STATIC, Table};
 
@@ -18,6 +18,9 @@ const LITERAL: (u8, u32) = (0x00, 4);
 const STRING: (u8, u32) = (0x00, 7);
 /// The index of the first `:status` in the static table.
 const STATUS: usize = 8;
+/// The indexes of `:method: GET` and `:scheme: http`. `POST` and `https` follow them.
+const GET: usize = 2;
+const HTTP: usize = 6;
 const SEEN: usize = 64;
 const SLOTS: usize = 128;
 
@@ -75,6 +78,15 @@ impl BlockWriter<'_> {
                 string(self.out, status.as_str().as_bytes());
             }
         }
+    }
+
+    pub(crate) fn method_and_scheme(&mut self, method: &Method, is_https: bool) {
+        match *method {
+            Method::GET => integer(self.out, INDEXED, GET),
+            Method::POST => integer(self.out, INDEXED, GET + 1),
+            _ => self.field(b":method", method.as_str().as_bytes()),
+        }
+        integer(self.out, INDEXED, HTTP + usize::from(is_https));
     }
 
     pub(crate) fn content_length(&mut self, length: u64) {
