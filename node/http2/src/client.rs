@@ -7,10 +7,10 @@ mod request;
 mod watchdog;
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use hashbrown::HashMap;
 use http::Method;
 use http::uri::{PathAndQuery, Scheme};
 use octelium_http::{Body, Headers, Request, Response};
