@@ -22,7 +22,7 @@ use aws_lc_rs::digest;
 use counter::LocalCounter;
 use counters::{Bounds, LocalCounters, WaitOutcome};
 use octelium_consensus::{boot_time_ns, state::grants::CounterDigest};
-use smallvec::SmallVec;
+use octelium_http::buffer_pool;
 
 pub use octelium_plugins::shadow::{SUFFIX as SHADOW_SUFFIX, counter_name};
 pub use shares::Owner;
@@ -40,7 +40,7 @@ pub struct CounterId(CounterDigest);
 impl CounterId {
     /// The counter of one key of one plugin of one Service. Another window is another counter.
     pub fn new(service_uid: &str, plugin: &str, key: &str, window: Duration) -> Self {
-        let mut text = SmallVec::<[u8; 256]>::new();
+        let mut text = buffer_pool::take();
         // Each part with its length, so that different parts never make the same text.
         for part in [service_uid.as_bytes(), plugin.as_bytes(), key.as_bytes(), &window.as_nanos().to_be_bytes()] {
             text.extend_from_slice(&(part.len() as u64).to_be_bytes());
@@ -48,6 +48,7 @@ impl CounterId {
         }
         let mut id = [0; 16];
         id.copy_from_slice(&digest::digest(&digest::SHA256, &text).as_ref()[..16]);
+        buffer_pool::give(text);
         Self(id)
     }
 

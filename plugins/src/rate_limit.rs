@@ -1,6 +1,8 @@
 //! Rate limits: whose requests are counted together, whether this one may go on, and what its caller is told.
 
-use std::{borrow::Cow, collections::HashMap, fmt::Write, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow, collections::HashMap, fmt::Write, future::poll_fn, net::IpAddr, sync::Arc, task::Poll, time::Duration,
+};
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use octelium_api::{
@@ -269,7 +271,8 @@ impl ResponseStep for RateLimitHeaders {
                 }
             });
         }
-        Box::pin(async { Ok(()) })
+        // It has no size, so nothing is allocated.
+        Box::pin(poll_fn(|_| Poll::Ready(Ok(()))))
     }
 }
 
