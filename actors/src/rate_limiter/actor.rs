@@ -11,7 +11,10 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, rpc::CallResult}
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::{counters::LocalCounters, leases::Leases};
+use super::{
+    counters::LocalCounters,
+    leases::{GATHER_NS, Leases},
+};
 use crate::StateFeed;
 
 /// The shortest time between two lease requests, in which demands are gathered.
@@ -88,6 +91,8 @@ pub struct OwnState {
     sent_at: u64,
     /// No lease request is sent before this time.
     not_before: u64,
+    /// Until then, a lease request is sent only for what can't wait. Each is an entry of the log, which costs far more than a demand in it.
+    gathers_until: Option<u64>,
     swept_at: u64,
     alarm: Option<(u64, Alarm)>,
     /// Answered once the log knows that no lease is held any more.
@@ -109,6 +114,7 @@ impl Actor for RateLimiterActor {
             woken: true,
             sent_at: 0,
             not_before: 0,
+            gathers_until: None,
             swept_at: boot_time_ns(),
             alarm: None,
             release_reply: None,
@@ -185,7 +191,9 @@ impl OwnState {
     /// Takes in the newest state; returns its index.
     fn absorb(&mut self) -> u64 {
         let newest = self.args.feed.borrow_and_update().clone();
-        self.leases.absorb(newest.grants(), boot_time_ns());
+        let now = boot_time_ns();
+        self.leases.absorb(newest.grants(), now);
+        self.woken |= self.gathers_until.is_some() && !self.leases.may_gather(now);
         newest.index()
     }
 
@@ -204,14 +212,21 @@ impl OwnState {
             return;
         }
         self.woken = false;
+        self.gather(None);
         let newest = self.args.feed.borrow().clone();
         if let Some(request) = self.leases.next_request(newest.grants(), now) {
             self.requests += 1;
             self.args.counters.metrics.requests.fetch_add(1, Relaxed);
             self.sent_at = now;
             self.not_before = now + nanos(TICK);
+            self.gather(self.leases.may_gather(now).then_some(now + GATHER_NS));
             send(myself.clone(), self.args.replica.clone(), request);
         }
+    }
+
+    fn gather(&mut self, until: Option<u64>) {
+        self.gathers_until = until;
+        self.args.counters.set_gathering(until.is_some());
     }
 
     /// Sets the alarm: [`Msg::Tick`] comes when there is something to do, and only then.
@@ -221,7 +236,7 @@ impl OwnState {
         } else if self.woken || self.leases.is_busy() {
             Some(self.not_before)
         } else {
-            self.leases.next_deadline().map(|at| at.max(self.not_before))
+            self.gathers_until.or_else(|| self.leases.next_deadline()).map(|at| at.max(self.not_before))
         };
         match (due, &self.alarm) {
             (Some(due), Some((at, _))) if *at == due => return,

@@ -6,7 +6,11 @@ use std::{
     num::NonZeroUsize,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+            fence,
+        },
     },
     time::Duration,
 };
@@ -65,6 +69,8 @@ pub struct LocalCounters {
     queued: Mutex<mpsc::Receiver<Arc<LocalCounter>>>,
     /// Notified when something is in the queue.
     pub(super) wake: Notify,
+    /// The holder of leases will soon look at the queue by itself, so counters that still have tokens don't wake it.
+    is_gathering: AtomicBool,
     /// The last lease request wasn't committed, or the actor that sends them has ended.
     pub(super) last_request_failed: AtomicBool,
     /// Requests that were refused because there are too many counters or waiting requests.
@@ -157,6 +163,7 @@ impl LocalCounters {
             queue,
             queued: Mutex::new(queued),
             wake: Notify::new(),
+            is_gathering: AtomicBool::new(false),
             last_request_failed: AtomicBool::new(false),
             rejected_at_capacity: AtomicU64::new(0),
             metrics: Metrics::default(),
@@ -257,8 +264,8 @@ impl LocalCounters {
             self.want(counter);
         }
         let taken = counter.take(clock, waited)?;
-        if taken.is_low {
-            self.want(counter);
+        if taken.is_low && self.enqueue(counter) && !self.is_gathering() {
+            self.wake.notify_one();
         }
         let remaining = taken.left.min(counter.limit().saturating_sub(1));
         let empty_for = if remaining == 0 { counter.empty_for(clock()) } else { None };
@@ -340,13 +347,33 @@ impl LocalCounters {
 
     /// Queues a counter that needs tokens, for the holder of leases.
     pub fn want(&self, counter: &Arc<LocalCounter>) {
+        // It may have been queued without a notification.
+        if self.enqueue(counter) || self.is_gathering() {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Returns whether the counter wasn't in the queue before.
+    fn enqueue(&self, counter: &Arc<LocalCounter>) -> bool {
         if counter.is_queued() || !counter.enqueue() {
-            return;
+            return false;
         }
         if self.queue.try_send(Arc::clone(counter)).is_err() {
             counter.dequeue();
         }
-        self.wake.notify_one();
+        true
+    }
+
+    fn is_gathering(&self) -> bool {
+        // With the other fence: either the request sees that gathering has ended, or the holder sees its counter.
+        fence(SeqCst);
+        self.is_gathering.load(Relaxed)
+    }
+
+    /// Begins or ends gathering. After ending it, the holder of leases must empty the queue.
+    pub(super) fn set_gathering(&self, is_so: bool) {
+        self.is_gathering.store(is_so, Relaxed);
+        fence(SeqCst);
     }
 
     /// Whether the queue has a counter.

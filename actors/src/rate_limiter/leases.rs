@@ -26,6 +26,8 @@ const RESERVE_OF_MANY_MAX: u64 = 64;
 /// Long leases of all nodes together may hold one part in this many of a limit, while half of it is free.
 const HELD_FOR_LONG: u64 = 128;
 const SECOND: u64 = 1_000_000_000;
+/// How long renewals and reports may be gathered while [no lease is urgent](Leases::may_gather).
+pub(super) const GATHER_NS: u64 = SECOND / 20;
 
 /// The leases that one start of a node holds.
 pub struct Leases {
@@ -58,6 +60,8 @@ pub struct Leases {
     /// The closing leases that the request in flight doesn't report.
     unsent: BTreeSet<u64>,
     wanted: BTreeMap<CounterId, Arc<LocalCounter>>,
+    /// When the last lease expires whose renewal and report can't wait.
+    urgent_until: u64,
     #[cfg(feature = "planted")]
     injected_bug: Option<InjectedBug>,
 }
@@ -104,6 +108,7 @@ impl Leases {
             closing: BTreeMap::new(),
             unsent: BTreeSet::new(),
             wanted: BTreeMap::new(),
+            urgent_until: 0,
             #[cfg(feature = "planted")]
             injected_bug: None,
         }
@@ -134,6 +139,11 @@ impl Leases {
     /// Whether there is something to send now.
     pub fn is_busy(&self) -> bool {
         !self.wanted.is_empty() || !self.unsent.is_empty()
+    }
+
+    /// Whether renewals and reports can wait for [`GATHER_NS`]: all leases last far longer, and their limits are far from reached.
+    pub(super) fn may_gather(&self, now: u64) -> bool {
+        !self.held.is_empty() && now >= self.urgent_until
     }
 
     /// The lease request to send now, if there is one. At most one is in flight: until [`Self::absorb`] or [`Self::failed`] ends it,
@@ -350,6 +360,11 @@ impl Leases {
         self.counters.wake_some(&counter, granted.granted);
         if granted.class == LeaseClass::Short {
             self.report_at.insert((now + report_every(counter.window), granted.id), Arc::clone(&counter));
+        }
+        // A lease is renewed when a quarter of it is left.
+        let lasts = granted.class == LeaseClass::Longest && (until - sent) / 4 >= 8 * GATHER_NS;
+        if !lasts || free < counter.limit() / 2 {
+            self.urgent_until = self.urgent_until.max(until);
         }
         self.held.insert((until, granted.id), counter);
     }
