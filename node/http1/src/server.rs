@@ -99,7 +99,7 @@ pub enum ServeError {
 
 /// Serves one connection until it ends. Requests are answered in order; the next head isn't parsed before the response
 /// is written.
-pub async fn serve<IO, H>(io: IO, limits: &Limits, handler: &H, drain: &Drain) -> Result<(), ServeError>
+pub fn serve<IO, H>(io: IO, limits: &Limits, handler: &H, drain: &Drain) -> impl Future<Output = Result<(), ServeError>>
 where
     IO: AsyncRead + AsyncWrite + Unpin + 'static,
     H: Handler,
@@ -117,10 +117,13 @@ where
         write_timeout: limits.write_timeout,
     };
     let mut connection = Connection { shared: Rc::new(shared), limits, drain: drain.watch(), served: 0 };
-    let result = connection.run(handler).await;
-    // A body that the handler kept somewhere must not read on.
-    connection.shared.exchange.set(u64::MAX);
-    result
+    // Not an `async fn`, which would keep room for its arguments as long as the connection lasts.
+    async move {
+        let result = connection.run(handler).await;
+        // A body that the handler kept somewhere must not read on.
+        connection.shared.exchange.set(u64::MAX);
+        result
+    }
 }
 
 /// What the connection and the body of its current request both use. A borrow of `wire` lasts for one poll of the
@@ -182,7 +185,7 @@ enum AfterResponse {
 
 impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
     async fn run<H: Handler>(&mut self, handler: &H) -> Result<(), ServeError> {
-        loop {
+        let after = loop {
             let mut reader = HeadReader::default();
             let next = poll_fn(|cx| {
                 let next = self.poll_head(&mut reader, cx);
@@ -191,30 +194,24 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
                 }
                 next
             });
-            let head = match next.await? {
-                HeadOutcome::Request(head) => head,
+            let answering = match next.await? {
+                // Boxed, so that a waiting connection holds no room for a request. Allocating first lets the future be
+                // built in place.
+                HeadOutcome::Request(head) => Box::into_pin(Box::write(Box::new_uninit(), self.answer(head, handler))),
                 HeadOutcome::Refused { malformed, head } => {
                     handler.refused(&malformed, &head);
-                    self.refuse(&malformed).await;
-                    return Ok(());
+                    respond::write_error_response(&mut self.shared.pending.borrow_mut(), malformed.status);
+                    break AfterResponse::Linger;
                 }
-                HeadOutcome::Closed => {
-                    self.close(false).await;
-                    return Ok(());
-                }
+                HeadOutcome::Closed => break AfterResponse::Close,
             };
-            match self.answer(head, handler).await? {
+            match answering.await? {
                 AfterResponse::KeepAlive => {}
-                AfterResponse::Close => {
-                    self.close(false).await;
-                    return Ok(());
-                }
-                AfterResponse::Linger => {
-                    self.close(true).await;
-                    return Ok(());
-                }
+                after => break after,
             }
-        }
+        };
+        self.close(after == AfterResponse::Linger).await;
+        Ok(())
     }
 
     fn poll_head(&mut self, reader: &mut HeadReader, cx: &mut Context<'_>) -> Poll<io::Result<HeadOutcome>> {
@@ -308,7 +305,6 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
         };
 
         let response = {
-            // Not boxed: this makes waiting connections larger, but saves each request an allocation and a move.
             let mut handling = pin!(handler.handle(request));
             poll_fn(|cx| match handling.as_mut().poll(cx) {
                 Poll::Ready(response) => Poll::Ready(Some(response)),
@@ -499,18 +495,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
         }
     }
 
-    async fn refuse(&mut self, malformed: &MalformedRequest) {
-        let mut out = self.shared.pending.take();
-        out.make_room();
-        respond::write_error_response(&mut out, malformed.status);
-        let wrote =
-            poll_fn(|cx| self.shared.wire.borrow_mut().poll_write(&mut out, cx, self.limits.write_timeout)).await;
-        if wrote.is_ok() {
-            self.close(true).await;
-        }
-    }
-
-    /// Closes the stream. Errors don't matter any more, as everything was sent.
+    /// Writes what is pending, and closes the stream. Errors don't matter any more.
     async fn close(&mut self, linger: bool) {
         let written = poll_fn(|cx| self.shared.poll_write_pending(cx)).await;
         self.shared.wire.borrow_mut().write_timer.clear();

@@ -156,7 +156,7 @@ fn a_waiting_connection_is_small() {
     let handler = act(async |_| text(Body::full("x")));
     let (limits, drain) = (Limits::default(), Drain::new());
     let serving = serve(far, &limits, &handler, &drain);
-    assert!(size_of_val(&serving) < 2 * 1024, "{} bytes", size_of_val(&serving));
+    assert!(size_of_val(&serving) <= 256, "{} bytes", size_of_val(&serving));
 }
 
 #[test]
