@@ -304,7 +304,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
             interims,
         };
 
-        let response = {
+        let mut response = {
             let mut handling = pin!(handler.handle(request));
             poll_fn(|cx| match handling.as_mut().poll(cx) {
                 Poll::Ready(response) => Poll::Ready(Some(response)),
@@ -326,7 +326,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
                 let stream = upgrade.downcast::<UpgradedStream>().map_err(|_| ServeError::Aborted)?;
                 self.switch(&headers, *stream).await
             }
-            Some(response) => {
+            Some(ref mut response) => {
                 handler.sending(true);
                 let after = self.respond(response, is_head, version, keep_alive).await;
                 handler.sending(false);
@@ -375,7 +375,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
 
     async fn respond(
         &mut self,
-        response: Response,
+        response: &mut Response,
         is_head: bool,
         version: Version,
         keep_alive: bool,
@@ -386,15 +386,15 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
             && !unexpected_body
             && !self.drain.is_announced()
             && self.limits.requests_per_connection_max.is_none_or(|max| self.served < max);
-        if keep && !self.shared.body_held.get() {
+        if keep && !self.shared.body_held.get() && !self.shared.wire.borrow().decoder.is_done() {
             keep = poll_fn(|cx| Poll::Ready(self.can_skip_body(cx))).await;
         }
 
         let mut out = Outbox::new();
-        let framing = respond::write_head(&mut out, &response, is_head, version, &mut keep);
+        let framing = respond::write_head(&mut out, response, is_head, version, &mut keep);
         let is_live = matches!(framing, Framing::Chunked | Framing::UntilClose) && response.headers.is_live();
-        let mut writer = MessageWriter::new(out, response.body, framing);
-        drop(response.headers);
+        let mut writer = MessageWriter::new(out, std::mem::take(&mut response.body), framing);
+        response.headers = Headers::default();
         if keep && poll_fn(|cx| Poll::Ready(self.shared.queue(&mut writer, cx))).await {
             drop(writer);
             if self.served.is_multiple_of(PIPELINED_MAX) && !self.shared.wire.borrow().buffer.is_empty() {
