@@ -14,6 +14,7 @@ use std::{
 };
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use octelium_actors::{Views, rate_limiter::local::LocalLimits};
 use octelium_api::{Reference, name};
 use octelium_consensus::SealingKey;
@@ -50,7 +51,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{accept::BACKLOG, proxy_protocol, throttled_warning::ThrottledWarning, tls::Tls};
+use super::{accept::BACKLOG, proxy_protocol, throttled_warning::ThrottledWarning, tls::{Accepted, Tls}};
 use crate::{
     config::Listen,
     endpoints::{api::Api, control::ControlEndpoints},
@@ -462,28 +463,46 @@ fn serve_or_refuse(
     };
     let (permit, admitted) = admitted.inspect_err(|why| server.refuse(address.ip(), *why)).ok()?;
     let permit = Rc::new(permit);
-    let serving = connection(ConnectionGuard::new(server), stream, address, listen.clone(), permit.clone());
-    permit.set_task(tokio::task::spawn_local(serving).abort_handle());
+    let opening = Box::pin(open(server.clone(), stream, address, listen.clone(), permit.clone()));
+    let guard = ConnectionGuard::new(server);
+    // All but HTTP/1.1 is boxed: a waiting connection shouldn't hold memory for what it has done or will never do.
+    let task = tokio::task::spawn_local(async move {
+        let Some((handler, io, protocol)) = opening.await else { return };
+        match protocol {
+            Protocol::Http1 => serve_http1(&guard.0, io, &handler, &guard.0.drain).await,
+            Protocol::Http2 => Box::pin(serve_http2(&guard.0, io, &handler, &guard.0.drain)).await,
+            Protocol::Api { local } => Box::pin(serve_api(&guard.0, io, handler, local)).await,
+        }
+        drop(guard);
+    });
+    permit.set_task(task.abort_handle());
     Some(admitted)
 }
 
-/// Serves a connection. What only some connections need is boxed: a waiting HTTP/1.1 connection shouldn't hold memory
-/// for it.
-async fn connection(
-    guard: ConnectionGuard,
+/// What is spoken on a connection.
+enum Protocol {
+    Http1,
+    Http2,
+    /// The control API, which the caller has reached at this address.
+    Api { local: IpAddr },
+}
+
+/// Reads what comes before the first request: a PROXY header, the TLS handshake, and what tells the protocol.
+async fn open(
+    server: Rc<Server>,
     stream: TcpStream,
     address: SocketAddr,
     listen: Rc<Listening>,
     permit: Rc<ConnectionPermit>,
-) {
-    let server = &guard.0;
+) -> Option<(Connection, Downstream, Protocol)> {
+    let server = &*server;
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "a connection ended at once");
-        return;
+        return None;
     }
     let handshake_timeout = server.parts.handshake_timeout;
     if (listen.is_tls || listen.is_proxied) && !has_first_byte(server, &stream).await {
-        return;
+        return None;
     }
     let (mut io, mut ip) = (Rewind::new(stream), address.ip());
     if listen.is_proxied {
@@ -493,15 +512,15 @@ async fn connection(
             Ok(source) => ip = source.map_or(ip, |source| source.ip()),
             Err(error) => {
                 tracing::debug!(%error, client = %address, "a PROXY header was refused");
-                return;
+                return None;
             }
         }
         if !server.has_place(ip, permit.enter(server.counted(ip), listen.is_tls)) {
-            return;
+            return None;
         }
     }
     let ip = ip.to_canonical();
-    let handler = Rc::new(Connection {
+    let handler = Connection {
         proxy: server.proxy.clone(),
         peer: Rc::new(Peer {
             ip: ip.to_string().into(),
@@ -514,10 +533,11 @@ async fn connection(
         }),
         permit,
         trusted_proxy: trusted_proxy(server, ip),
-    });
-    let client = &*handler.peer.ip;
+    };
     if !listen.is_tls {
-        return serve_plain(server, downstream::plain(io), &handler, &server.drain).await;
+        let mut io = downstream::plain(io);
+        let is_http2 = begins_http2(server, &mut io, &server.drain).await?;
+        return Some((handler, io, if is_http2 { Protocol::Http2 } else { Protocol::Http1 }));
     }
     let has_place = |is_api| {
         if is_api {
@@ -525,30 +545,19 @@ async fn connection(
         }
         is_api || server.has_place(ip, handler.permit.make_regular())
     };
-    let mut accepted = Box::pin(server.parts.tls.accept(io, listen.service_host.is_none(), has_place)).await;
-    if let Some(name) = accepted.as_mut().ok().and_then(|accepted| accepted.name.take()) {
+    let accepted = Box::pin(server.parts.tls.accept(io, listen.service_host.is_none(), has_place)).await;
+    let Accepted { stream, is_api, is_http2, name } =
+        accepted.inspect_err(|error| tracing::debug!(%error, client = %ip, "a TLS handshake failed")).ok()?;
+    if let Some(name) = name {
         handler.peer.tls_name.set(name).ok(); // set only here
     }
-    match accepted {
-        Ok(accepted) if accepted.is_api || accepted.is_http2 => {
-            let Ok(local) = accepted.stream.get_ref().0.get_ref().local_addr() else { return };
-            let Some(io) = Box::pin(read_first_bytes(server, downstream::tls(accepted.stream))).await else { return };
-            match accepted.is_api {
-                true => {
-                    // The message of an API call comes at once, so it gets no more time than other bodies.
-                    let limits = &server.parts.http2;
-                    let limits =
-                        octelium_http2::Limits { live_idle_timeout: limits.body_idle_timeout, ..limits.clone() };
-                    let api = Api::new(handler.clone(), server.control.clone(), server.drain.clone(), local.ip());
-                    log_http2_end(server, Box::pin(octelium_http2::serve(io, &limits, &api, &server.drain)), client)
-                        .await;
-                }
-                false => serve_http2(server, io, &handler, &server.drain).await,
-            }
-        }
-        Ok(accepted) => serve_http1(server, downstream::tls(accepted.stream), &handler, &server.drain).await,
-        Err(error) => tracing::debug!(%error, %client, "a TLS handshake failed"),
-    }
+    let protocol = match (is_api, is_http2) {
+        (true, _) => Protocol::Api { local: stream.get_ref().0.get_ref().local_addr().ok()?.ip() },
+        (false, true) => Protocol::Http2,
+        (false, false) => return Some((handler, downstream::tls(stream), Protocol::Http1)),
+    };
+    let io = Box::pin(read_first_bytes(server, downstream::tls(stream))).await?;
+    Some((handler, io, protocol))
 }
 
 fn trusted_proxy(server: &Server, address: IpAddr) -> Option<TrustedProxy> {
@@ -613,14 +622,31 @@ async fn begins_http2(server: &Server, io: &mut Downstream, drain: &Drain) -> Op
     Some(begins)
 }
 
-async fn serve_http1(server: &Server, io: Downstream, handler: &Connection, drain: &Drain) {
-    if let Err(error) = handler.serve_http1(io, &server.parts.limits, drain).await {
-        tracing::debug!(%error, client = %handler.peer.ip, "a connection ended early");
-    }
+/// Not an `async fn`, which would keep room for its arguments.
+fn serve_http1<'a>(
+    server: &'a Server,
+    io: Downstream,
+    handler: &'a Connection,
+    drain: &'a Drain,
+) -> impl Future<Output = ()> {
+    handler.serve_http1(io, &server.parts.limits, drain).map(|ended| {
+        if let Err(error) = ended {
+            tracing::debug!(%error, client = %handler.peer.ip, "a connection ended early");
+        }
+    })
 }
 
 async fn serve_http2(server: &Server, io: Downstream, handler: &Connection, drain: &Drain) {
     log_http2_end(server, handler.serve_http2(io, &server.parts.http2, drain), &handler.peer.ip).await;
+}
+
+async fn serve_api(server: &Server, io: Downstream, handler: Connection, local: IpAddr) {
+    // The message of an API call comes at once, so it gets no more time than other bodies.
+    let limits = &server.parts.http2;
+    let limits = octelium_http2::Limits { live_idle_timeout: limits.body_idle_timeout, ..limits.clone() };
+    let handler = Rc::new(handler);
+    let api = Api::new(handler.clone(), server.control.clone(), server.drain.clone(), local);
+    log_http2_end(server, Box::pin(octelium_http2::serve(io, &limits, &api, &server.drain)), &handler.peer.ip).await;
 }
 
 async fn log_http2_end(server: &Server, serving: Serving<'_, ServeError>, client: &str) {
