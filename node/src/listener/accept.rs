@@ -19,6 +19,7 @@ pub fn bind(address: SocketAddr) -> io::Result<Socket> {
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
     socket.set_nonblocking(true)?;
+    socket.set_tcp_nodelay(true)?; // accepted connections inherit it
     socket.bind(&address.into())?;
     Ok(socket)
 }
@@ -44,4 +45,17 @@ pub fn probe(address: SocketAddr) -> io::Result<()> {
     // A child process that is being spawned holds a copy of the socket, which would go on listening.
     socket.shutdown(Shutdown::Both).ok(); // other systems than Linux may refuse this
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_accepted_connection_sends_without_delay() {
+        let listener = listen(bind(([127, 0, 0, 1], 0).into()).unwrap()).unwrap();
+        listener.set_nonblocking(false).unwrap();
+        let _caller = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        assert!(listener.accept().unwrap().0.nodelay().unwrap());
+    }
 }

@@ -51,7 +51,12 @@ use tokio::{
     time::Instant,
 };
 
-use super::{accept::BACKLOG, proxy_protocol, throttled_warning::ThrottledWarning, tls::{Accepted, Tls}};
+use super::{
+    accept::BACKLOG,
+    proxy_protocol,
+    throttled_warning::ThrottledWarning,
+    tls::{Accepted, Tls},
+};
 use crate::{
     config::Listen,
     endpoints::{api::Api, control::ControlEndpoints},
@@ -484,7 +489,9 @@ enum Protocol {
     Http1,
     Http2,
     /// The control API, which the caller has reached at this address.
-    Api { local: IpAddr },
+    Api {
+        local: IpAddr,
+    },
 }
 
 /// Reads what comes before the first request: a PROXY header, the TLS handshake, and what tells the protocol.
@@ -496,10 +503,6 @@ async fn open(
     permit: Rc<ConnectionPermit>,
 ) -> Option<(Connection, Downstream, Protocol)> {
     let server = &*server;
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "a connection ended at once");
-        return None;
-    }
     let handshake_timeout = server.parts.handshake_timeout;
     if (listen.is_tls || listen.is_proxied) && !has_first_byte(server, &stream).await {
         return None;
