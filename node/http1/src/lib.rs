@@ -33,7 +33,7 @@ pub use drain::{Drain, IN_FLIGHT_GRACE};
 pub use lanes::Lane;
 pub use limits::{Limits, PoolLimits};
 pub use pool::Pool;
-pub use server::{Handler, MalformedRequest, ServeError, serve};
+pub use server::{Handler, MalformedRequest, ServeError, serve, serve_with_cork};
 
 /// What the HTTP/2 engine has in common with this one.
 pub mod shared {

@@ -104,6 +104,22 @@ where
     IO: AsyncRead + AsyncWrite + Unpin + 'static,
     H: Handler,
 {
+    serve_with_cork(io, |_| {}, limits, handler, drain)
+}
+
+/// As [`serve`]. `cork` is called when only one complete response is left to write before the stream is shut down, so
+/// that a socket can send both in one packet.
+pub fn serve_with_cork<IO, H>(
+    io: IO,
+    cork: fn(&IO),
+    limits: &Limits,
+    handler: &H,
+    drain: &Drain,
+) -> impl Future<Output = Result<(), ServeError>>
+where
+    IO: AsyncRead + AsyncWrite + Unpin + 'static,
+    H: Handler,
+{
     let shared = Shared {
         wire: RefCell::new(Wire::new(io)),
         exchange: Cell::new(0),
@@ -116,7 +132,7 @@ where
         interim_bytes: Cell::new(0),
         write_timeout: limits.write_timeout,
     };
-    let mut connection = Connection { shared: Rc::new(shared), limits, drain: drain.watch(), served: 0 };
+    let mut connection = Connection { shared: Rc::new(shared), cork, limits, drain: drain.watch(), served: 0 };
     // Not an `async fn`, which would keep room for its arguments as long as the connection lasts.
     async move {
         let result = connection.run(handler).await;
@@ -151,6 +167,7 @@ struct Shared<IO> {
 
 struct Connection<'a, IO> {
     shared: Rc<Shared<IO>>,
+    cork: fn(&IO),
     limits: &'a Limits,
     drain: DrainWatch,
     served: u64,
@@ -407,6 +424,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
         // which the client may not wait.
         if !self.shared.pending.borrow().is_done() {
             poll_fn(|cx| self.shared.poll_write_pending(cx)).await?;
+        }
+        if !keep && poll_fn(|cx| Poll::Ready(writer.gather(cx))).await {
+            (self.cork)(&self.shared.wire.borrow().io);
         }
         let Limits { write_timeout, live_idle_timeout, .. } = *self.limits;
         let write_timeout = if is_live { live_idle_timeout.max(write_timeout) } else { write_timeout };

@@ -5,9 +5,10 @@
 
 mod rewind;
 
-use std::pin::Pin;
+use std::{any::Any, pin::Pin};
 
 use octelium_http1::Drain;
+use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -18,9 +19,9 @@ pub use self::rewind::Rewind;
 use crate::Connection;
 
 /// A byte stream of any kind.
-pub trait Stream: AsyncRead + AsyncWrite + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Any {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Any> Stream for T {}
 
 /// A caller's connection.
 pub type Downstream = Rewind<Box<dyn Stream>>;
@@ -40,6 +41,15 @@ pub fn tls(stream: Box<TlsStream<Rewind<TcpStream>>>) -> Downstream {
     Rewind::new(stream)
 }
 
+/// Makes a socket hold back what doesn't fill a packet, until it is shut down. A stream in a tunnel has no socket.
+fn cork(io: &Downstream) {
+    let stream: &dyn Any = &**io.get_ref();
+    let below_tls = || Some(stream.downcast_ref::<TlsStream<Rewind<TcpStream>>>()?.get_ref().0.get_ref());
+    if let Some(socket) = stream.downcast_ref::<TcpStream>().or_else(below_tls) {
+        SockRef::from(socket).set_tcp_cork(true).ok(); // without it, there is one more packet
+    }
+}
+
 impl Connection {
     /// Serves HTTP/1.1.
     #[inline(never)]
@@ -49,7 +59,7 @@ impl Connection {
         limits: &'a octelium_http1::Limits,
         drain: &'a Drain,
     ) -> Serving<'a, octelium_http1::ServeError> {
-        Box::pin(octelium_http1::serve(io, limits, self, drain))
+        Box::pin(octelium_http1::serve_with_cork(io, cork, limits, self, drain))
     }
 
     /// Serves HTTP/2.

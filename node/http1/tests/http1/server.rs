@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use octelium_http::{Body, BodyError, Request, Response, Source};
-use octelium_http1::{Drain, Limits, ServeError, serve};
+use octelium_http1::{Drain, Limits, ServeError, serve, serve_with_cork};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
@@ -146,6 +146,28 @@ fn head_and_first_body_bytes_leave_in_one_write() {
             serve(far, &Limits::default(), &handler, &Drain::new()).await.unwrap();
             assert!(read_rest(&mut near).await.starts_with("HTTP/1.1 200 OK\r\n"));
             assert_eq!(writes.get(), 1);
+        }
+    });
+}
+
+/// Anything else would wait in the socket for what doesn't come.
+#[test]
+fn only_a_complete_last_response_is_corked() {
+    thread_local!(static CORKS: Cell<usize> = const { Cell::new(0) });
+    const LAST: &str = "GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
+    run_paused(async {
+        for (request, body, corks) in
+            [(LAST, full("abc"), 1), (GET, full("abc"), 0), (LAST, Body::from_source(Never), 0)]
+        {
+            let (mut near, far) = duplex(4096);
+            near.write_all(request.as_bytes()).await.unwrap();
+            near.shutdown().await.unwrap();
+            let body = Cell::new(Some(body));
+            let handler = act(async |_| text(body.take().unwrap()));
+            let cork = |_: &DuplexStream| CORKS.set(CORKS.get() + 1);
+            serve_with_cork(far, cork, &Limits::default(), &handler, &Drain::new()).await.ok();
+            assert!(read_rest(&mut near).await.starts_with("HTTP/1.1 200 OK\r\n"));
+            assert_eq!(CORKS.take(), corks, "{request:?}");
         }
     });
 }
