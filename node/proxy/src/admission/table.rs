@@ -23,7 +23,8 @@ pub enum Admitted {
 pub(super) struct Table {
     limits: AdmissionLimits,
     next_id: u64,
-    entries: HashMap<u64, Entry>,
+    /// No caller chooses an id, so a fast hash will do.
+    entries: hashbrown::HashMap<u64, Entry>,
     regular: Ring,
     by_address: HashMap<IpAddr, AddressEntry>,
     /// For each [`Stage`], the oldest first.
@@ -185,6 +186,9 @@ impl Table {
 
     fn set_place(&mut self, id: u64, place: Option<Place>) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
+        if entry.place.is_none() && place.is_none() {
+            return;
+        }
         let of_address = entry.address.and_then(|address| self.by_address.get_mut(&address));
         let earlier = std::mem::replace(&mut entry.place, place);
         for ring in of_address.map(|of_address| &mut of_address.regular).into_iter().chain([&mut self.regular]) {
