@@ -784,7 +784,7 @@ pub mod service {
                 #[prost(message, optional, tag = "3")]
                 pub path: ::core::option::Option<http::Path>,
                 /// What pages of other origins may do with the Service from a browser. `spec.config` only. Without it, browsers'
-                /// questions (preflights) are the upstream's to answer.
+                /// questions (preflights) from other origins get 401, unless the Service is anonymous.
                 #[prost(message, optional, tag = "4")]
                 pub cors: ::core::option::Option<http::Cors>,
                 /// Speaks HTTP/2, and nothing else, to an `https` upstream. In the clear, the scheme says so: `h2c://`. Default:
@@ -2277,7 +2277,7 @@ pub mod service {
                         /// HTTP status of refusals, 200 to 599. Default: 429.
                         #[prost(int32, tag = "2")]
                         pub status_code: i32,
-                        /// Body of refusals. Default: empty.
+                        /// Body of refusals. Default: the usual error body.
                         #[prost(message, optional, tag = "3")]
                         pub body: ::core::option::Option<rate_limit::Body>,
                         /// Whose requests are counted together. Default: those of one Session.
@@ -2580,7 +2580,7 @@ pub mod service {
                         /// HTTP status of refusals, 200 to 599. Default: 400.
                         #[prost(int32, tag = "2")]
                         pub status_code: i32,
-                        /// Body of refusals. Default: empty.
+                        /// Body of refusals. Default: the usual error body.
                         #[prost(message, optional, tag = "3")]
                         pub body: ::core::option::Option<json_schema::Body>,
                         /// Headers of refusals. At most 100.
@@ -13948,7 +13948,7 @@ impl ::prost::Name for ListIdentityProviderOptions {
         "/octelium.api.main.core.v1.ListIdentityProviderOptions".into()
     }
 }
-/// Somebody else who knows Users and vouches for them at the log-in. It makes no Users: those who log in must exist.
+/// Somebody else who knows Users and vouches for them at the log-in.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityProvider {
     /// Always `core/v1`. The server sets it.
