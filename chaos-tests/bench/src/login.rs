@@ -1,6 +1,7 @@
 //! The table for people in `docs/src/performance.md`: a request with a cookie, beside one with a token and oauth2-proxy.
 
 pub mod browser;
+pub mod oidc;
 pub mod provider;
 
 use std::{
@@ -112,12 +113,6 @@ async fn start_peer(directory: &Path, config: &str, provider: &Provider) -> Resu
     let process = Process::spawn(command.arg("--provider-ca-file").arg(certificate))?;
     reachable(address).await.with_context(|| fs::read_to_string(&log).unwrap_or_default())?;
     Ok((process, Target { address, tls: None }))
-}
-
-/// A value in a query or form, as it is written there.
-fn parameter<'t>(text: &'t str, name: &str) -> Result<&'t str> {
-    let value = text.split(['?', '&']).find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-    value.with_context(|| format!("no `{name}` in {text:.400}"))
 }
 
 /// What a browser sends when it opens a page.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use anyhow::{Result, bail};
 
-use super::{parameter, provider::Provider, request};
+use super::{oidc::parameter, provider::Provider, request};
 use crate::{
     client::{Response, Target, post},
     gateways::DOMAIN,

@@ -3,16 +3,15 @@
 use std::{fs, path::Path, sync::Arc};
 
 use anyhow::Result;
-use aws_lc_rs::{
-    rand::SystemRandom,
-    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
-};
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::aws_lc_rs as crypto};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio_rustls::TlsConnector;
 
-use crate::client::SERVER_NAME;
+use crate::{
+    client::SERVER_NAME,
+    login::oidc::{jwks, sign},
+};
 
 /// The number of callers whose JWTs come in turn.
 const CALLERS: usize = 2000;
@@ -53,20 +52,9 @@ pub fn jwts(directory: &Path) -> Result<Tokens> {
     Ok(Tokens { allowed, denied: jwt(&key, 0, "guest")?, forged: jwt(&generate()?, 0, "dev")? })
 }
 
-pub fn jwks(key: &EcdsaKeyPair) -> Value {
-    let (x, y) = key.public_key().as_ref()[1..].split_at(32);
-    let jwk = json!({ "kty": "EC", "crv": "P-256", "alg": "ES256", "x": BASE64.encode(x), "y": BASE64.encode(y) });
-    json!({ "keys": [jwk] })
-}
-
 fn jwt(key: &EcdsaKeyPair, caller: usize, role: &str) -> Result<String> {
     let subject = format!("caller-{caller}");
     let claims =
         json!({ "iss": "https://issuer.bench.local", "aud": "bench", "sub": subject, "exp": u32::MAX, "role": role });
     sign(key, &claims)
-}
-
-pub fn sign(key: &EcdsaKeyPair, claims: &Value) -> Result<String> {
-    let signed = format!("{}.{}", BASE64.encode(r#"{"alg":"ES256","typ":"JWT"}"#), BASE64.encode(claims.to_string()));
-    Ok(format!("{signed}.{}", BASE64.encode(key.sign(&SystemRandom::new(), signed.as_bytes())?)))
 }
