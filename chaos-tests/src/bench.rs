@@ -204,7 +204,7 @@ impl Cluster {
             let seen = futures_util::future::join_all((0..self.nodes.len()).map(async |node| {
                 let address = (self.nodes.network.address(node), HTTP).into();
                 let mut caller = Caller::new(address, &format!("open.{DOMAIN}"), None, PATIENT);
-                while caller.ask().await?.body != text {
+                while caller.ask().await?.message.body != text {
                     sleep(Duration::from_micros(500)).await;
                 }
                 Ok::<_, anyhow::Error>(began.elapsed())

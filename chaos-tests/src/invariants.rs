@@ -1,19 +1,27 @@
-//! What must hold in every run: each promise in a file of its own, each shown by a test to catch a bug. `answered`,
-//! `answered_window`, `register` and `revoked` judge real nodes by what their callers saw, the others see into simulated ones.
+//! What must hold in every run: each promise in a file of its own, each shown by a test to catch a bug. Those that
+//! `real/history.rs` names judge real nodes by what their callers saw, the others see into simulated ones.
 
 pub(crate) mod answered;
+pub(crate) mod answered_budget;
 pub(crate) mod answered_window;
 pub(crate) mod budget;
+pub(crate) mod certified;
 mod credited_once;
 pub(crate) mod equal_states;
+pub(crate) mod happened;
+pub(crate) mod held_back;
+pub(crate) mod kept;
 mod load_admitted;
 pub(crate) mod log_time;
+pub(crate) mod logged_in_once;
 pub(crate) mod one_effect;
 pub(crate) mod one_leadership;
 pub(crate) mod register;
 pub(crate) mod revoked;
+pub(crate) mod rotated;
 mod sequential_client;
 mod spent_of_granted;
+pub(crate) mod tool_calls;
 mod window;
 
 use octelium_consensus::{

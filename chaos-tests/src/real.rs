@@ -2,11 +2,15 @@
 
 pub(crate) mod client;
 mod faults;
+mod features;
 pub(crate) mod history;
 pub(crate) mod load;
 pub(crate) mod network;
 pub(crate) mod nodes;
+mod pebble;
 mod relay;
+mod servers;
+mod upgrade;
 
 use std::{
     fs,
@@ -19,8 +23,10 @@ use std::{
 use anyhow::{Context, Result, bail};
 use tokio::time::Instant;
 
-use self::{history::History, load::World, network::Network, nodes::Nodes, relay::Relay};
-use crate::sim::Random;
+use self::{
+    faults::Faults, features::Features, history::History, load::World, network::Network, nodes::Nodes, pebble::Pebble,
+    relay::Relay, servers::Servers,
+};
 
 /// So long all is quiet at the end, and then every node is asked.
 const QUIET: Duration = Duration::from_secs(2);
@@ -47,9 +53,13 @@ pub struct Options {
     /// The program of a node [default: octelium-node beside this program]
     #[arg(long, value_name = "FILE")]
     node_binary: Option<PathBuf>,
-    /// Another version of that program: at first all nodes run it, then each takes turns between the two with each start
+    /// Another version of that program: at first all nodes run it, then each takes turns between the two with each start. What
+    /// version 0.2.0 doesn't have is left out
     #[arg(long, value_name = "FILE")]
     other_binary: Option<PathBuf>,
+    /// Version 0.2.0 of that program: all nodes begin with it, and are upgraded one at a time in the first half of the run
+    #[arg(long, value_name = "FILE", conflicts_with = "other_binary")]
+    upgrade_from: Option<PathBuf>,
     /// All nodes on loopback, without namespaces: the network isn't cut
     #[arg(long)]
     loopback: bool,
@@ -105,7 +115,7 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
             program.display()
         );
     }
-    let programs = options.other_binary.iter().chain([&program]);
+    let programs = options.other_binary.iter().chain(&options.upgrade_from).chain([&program]);
     let programs = programs.map(|program| program.canonicalize().with_context(|| program.display().to_string()));
     let programs = programs.collect::<Result<Vec<_>>>()?;
     let seed = options.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0 % 1_000_000);
@@ -121,6 +131,9 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
     }
     nodes::unmount_left_behind();
     let mut nodes = Nodes::new(network, programs, directory.to_owned(), count);
+    nodes.upgraded = options.upgrade_from.as_ref().map(|_| 0);
+    // People log in only over HTTPS, for which this program vouches as a proxy would.
+    nodes.arguments = vec![format!("--trusted-hops={},127.0.0.1", nodes.network.host())];
     nodes.far = relays.iter().map(|relay| relay.address).collect();
     // Between regions changes are too few to use up the room that a log has ahead.
     if !options.regions
@@ -143,8 +156,13 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
         0 => Ok(ExitCode::SUCCESS),
         _ => {
             println!(
-                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}",
+                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}",
                 options.minutes,
+                options
+                    .upgrade_from
+                    .as_ref()
+                    .map(|old| format!(" --upgrade-from {}", old.display()))
+                    .unwrap_or_default(),
                 if options.regions { " --regions" } else { "" }
             );
             Ok(ExitCode::FAILURE)
@@ -158,13 +176,21 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     nodes.found().await?;
     let history = Arc::new(History::new(load::REGISTERS));
     let addresses = (0..count).map(|node| nodes.network.address(node)).collect();
-    let (ca, token) = (nodes.data(0).join("ca.pem"), fs::read_to_string(nodes.data(0).join("root.token"))?);
+    let (ca, token) = (directory.join("trusted.pem"), fs::read_to_string(nodes.data(0).join("root.token"))?);
+    fs::copy(nodes.data(0).join("ca.pem"), &ca)?;
     let world = World::new(history.clone(), addresses, ca, token);
     world.prepare().await.context("making the resources")?;
     if nodes.healed(EQUAL_WITHIN, 0.0).await.is_none() {
         bail!("the nodes don't become one cluster");
     }
-    let tools = faults::Tools::find(nodes);
+    let mut tools = faults::Tools::find(nodes);
+    let (host, has_new) = (nodes.network.host(), options.other_binary.is_none());
+    let mut pebble = None;
+    if has_new && Pebble::is_installed() {
+        pebble = Some(Pebble::start(host, &world.addresses, directory).await?);
+    } else if has_new {
+        tools.missing.push("ACME (it needs .ci/tools/acme)".to_owned());
+    }
     println!("{count} nodes, seed {seed}, {} minutes", options.minutes);
     for missing in &tools.missing {
         if std::env::var_os("OCTELIUM_TEST_TOOLS").is_some() {
@@ -172,43 +198,54 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
         }
         println!("left out: {missing}");
     }
-    let mut callers = world.begin(seed);
-    let until = Instant::now() + Duration::from_secs_f64(options.minutes * 60.0);
-    let made = faults::make(nodes, &history, &tools, &mut Random::new(seed), until).await;
-    // Also if the run can't go on: it says what was seen until then.
-    let counts = match made {
-        Ok(counts) => counts,
-        Err(error) => {
-            callers.shutdown().await;
-            fs::write(directory.join("history.txt"), history.text())?;
-            return Err(error);
+    let length = Duration::from_secs_f64(options.minutes * 60.0);
+    let (mut until, data) = (Instant::now() + length, (0..count).map(|node| nodes.data(node)).collect());
+    let servers = Servers::start(host, history.clone()).await?;
+    let features = Features::new(world.clone(), servers, pebble, data, length).await?;
+    let (mut callers, mut faults) = (world.begin(seed), Faults::new(&history, tools, seed));
+    features.begin_common(&mut callers, seed);
+    let made = Box::pin(async {
+        if options.upgrade_from.is_some() {
+            upgrade::run(&features, nodes, &mut faults, length / 2).await?;
+            until = Instant::now() + length / 2;
         }
-    };
+        if has_new {
+            features.begin_new(&mut callers, seed).await?;
+        }
+        faults.until(nodes, until).await
+    })
+    .await;
+    // Also if the run can't go on: it says what was seen until then.
+    if let Err(error) = made {
+        callers.shutdown().await;
+        fs::write(directory.join("history.txt"), history.text())?;
+        return Err(error);
+    }
 
     tokio::time::sleep(QUIET).await;
     callers.shutdown().await;
+    if has_new {
+        Box::pin(features.finish_new()).await;
+    }
     if nodes.healed(EQUAL_WITHIN, 0.0).await.is_none() {
         history.inner.lock().broken.push("heal: at the end the nodes don't agree on the state".to_owned());
     }
+    features.finish_common().await;
     for node in 0..count {
         for register in 0..load::REGISTERS {
             // A connection between nodes that a fault broke may be found broken only by the first who asks: like any caller, try again.
-            let deadline = Instant::now() + ANSWER_WITHIN;
-            while !world.read(node, register).await {
-                if Instant::now() >= deadline {
-                    let sentence = format!("heal: at the end node {node} doesn't answer within {ANSWER_WITHIN:?}");
-                    history.inner.lock().broken.push(sentence);
-                    break;
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
+            let reading = async || world.read(node, register).await.then_some(()).context("no answer");
+            if patiently(ANSWER_WITHIN, reading).await.is_err() {
+                let sentence = format!("heal: at the end node {node} doesn't answer within {ANSWER_WITHIN:?}");
+                history.inner.lock().broken.push(sentence);
             }
         }
     }
     let revoked_within = if options.regions { 2 * REVOKED_WITHIN } else { REVOKED_WITHIN };
-    let broken = history.judge(load::LIMIT, load::WINDOW, revoked_within, nodes::VIEW_AGE_MAX);
-    let faults: Vec<_> = counts.iter().map(|(fault, count)| format!("{count} × {fault}")).collect();
+    let broken = history.judge(revoked_within);
+    let faults: Vec<_> = faults.counts.iter().map(|(fault, count)| format!("{count} × {fault}")).collect();
     println!("\n{:<42}{}", "faults", faults.join(", "));
-    let mut summary = history.summary(load::LIMIT, load::WINDOW);
+    let mut summary = history.summary();
     summary.push(("leaders of node 0's log", leaders(nodes).await));
     for (what, found) in summary {
         println!("{what:<42}{found}");
@@ -219,6 +256,17 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     println!("{}", if broken.is_empty() { "nothing was broken" } else { "promises were broken" });
     fs::write(directory.join("history.txt"), history.text())?;
     Ok(broken.len())
+}
+
+/// Tries until it succeeds, or the time is over.
+async fn patiently<T>(within: Duration, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + within;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(Duration::from_millis(200)).await,
+            result => return result,
+        }
+    }
 }
 
 async fn leaders(nodes: &Nodes) -> String {

@@ -1,6 +1,7 @@
 //! Callers: plain HTTP/1.1 with kept connections, and the control API.
 
 use std::{
+    fmt, fs,
     net::{Ipv4Addr, SocketAddr},
     path::Path,
     sync::Arc,
@@ -26,10 +27,11 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::timeout,
 };
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataValue},
@@ -47,8 +49,57 @@ pub struct Answer {
     pub status: u16,
     /// `X-Octelium-Error`, if there is one.
     pub code: Option<String>,
+    pub message: Message,
+}
+
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {:.200}", self.status, self.code.as_deref().unwrap_or_default(), self.message.body)
+    }
+}
+
+/// A request or a response.
+pub struct Message {
+    head: String,
     pub body: String,
-    closes: bool,
+}
+
+impl Message {
+    /// Reads one. The other side must send nothing behind it.
+    ///
+    /// # Errors
+    /// If it doesn't come to its end.
+    pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Self> {
+        let mut bytes = Vec::new();
+        let mut this = Self { head: take_until(stream, &mut bytes, b"\r\n\r\n").await?, body: String::new() };
+        if this.header("transfer-encoding").is_none() {
+            let length = this.header("content-length").map_or(Ok(0), str::parse)?;
+            this.body = take(stream, &mut bytes, length).await?;
+            return Ok(this);
+        }
+        loop {
+            let length = usize::from_str_radix(take_until(stream, &mut bytes, b"\r\n").await?.trim(), 16)?;
+            this.body.push_str(&take(stream, &mut bytes, length).await?);
+            take(stream, &mut bytes, 2).await?;
+            if length == 0 {
+                return Ok(this);
+            }
+        }
+    }
+
+    /// A request's target, or a response's status.
+    pub fn second_word(&self) -> &str {
+        self.head.split(' ').nth(1).unwrap_or_default()
+    }
+
+    pub fn headers(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        let lines = self.head.lines().filter_map(|line| line.split_once(':'));
+        lines.filter(move |(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
+    }
+
+    pub fn header(&self, name: &'static str) -> Option<&str> {
+        self.headers(name).next()
+    }
 }
 
 /// A caller with one connection, opened anew when that was closed.
@@ -72,13 +123,8 @@ impl Caller {
     /// # Errors
     /// Why there is no answer.
     pub async fn ask(&mut self) -> Result<Answer> {
-        let asked = timeout(self.within, self.ask_in_time()).await;
-        let answer = asked.unwrap_or_else(|_| Err(anyhow!("no answer within {:?}", self.within)));
-        match &answer {
-            Ok(answer) if !answer.closes => {}
-            _ => self.stream = None,
-        }
-        answer
+        let within = self.within;
+        timeout(within, self.ask_in_time()).await.with_context(|| format!("no answer within {within:?}"))?
     }
 
     async fn ask_in_time(&mut self) -> Result<Answer> {
@@ -91,50 +137,76 @@ impl Caller {
             }
         };
         stream.write_all(self.request.as_bytes()).await.context("sending")?;
-        let answer = read(&mut stream).await?;
-        self.stream = Some(stream);
-        Ok(answer)
+        let message = Message::read(&mut stream).await?;
+        if !message.header("connection").is_some_and(|value| value.eq_ignore_ascii_case("close")) {
+            self.stream = Some(stream);
+        }
+        let status = message.second_word().parse().context("no status")?;
+        Ok(Answer { status, code: message.header("x-octelium-error").map(str::to_owned), message })
     }
+}
+
+/// A request's text. `line` has the method and the target, and each of `headers` ends its line.
+pub fn request(line: &str, host: &str, headers: &str, body: &str) -> String {
+    let length = body.len();
+    format!("{line} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
 }
 
 /// One request over a connection of its own.
 ///
 /// # Errors
 /// Why there is no answer.
+pub async fn send_once(address: SocketAddr, request: String, within: Duration) -> Result<Answer> {
+    Caller { address, request, within, stream: None }.ask().await
+}
+
+/// The same for a GET.
+///
+/// # Errors
+/// Why there is no answer.
 pub async fn get_once(address: SocketAddr, host: &str, path: &str, within: Duration) -> Result<Answer> {
-    let mut caller = Caller::new(address, host, None, within);
-    caller.request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-    caller.ask().await
+    send_once(address, request(&format!("GET {path}"), host, "", ""), within).await
 }
 
-async fn read(stream: &mut TcpStream) -> Result<Answer> {
-    let mut bytes = Vec::new();
-    let head_end = loop {
-        if let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") {
-            break end + 4;
-        }
-        more(stream, &mut bytes).await?;
-    };
-    let head = String::from_utf8_lossy(&bytes[..head_end]).into_owned();
-    let header = |name: &str| {
-        let lines = head.lines().filter_map(|line| line.split_once(':'));
-        let mut found = lines.filter(|(found, _)| found.eq_ignore_ascii_case(name));
-        found.next().map(|(_, value)| value.trim().to_owned())
-    };
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).context("no status")?;
-    let length: usize = header("content-length").map_or(Ok(0), |length| length.parse())?;
-    while bytes.len() < head_end + length {
-        more(stream, &mut bytes).await?;
+fn trusting(pem: &str) -> Result<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        roots.add(certificate?)?;
     }
-    let closes = header("connection").is_some_and(|value| value.eq_ignore_ascii_case("close"));
-    let body = String::from_utf8_lossy(&bytes[head_end..]).into_owned();
-    Ok(Answer { status, code: header("x-octelium-error"), body, closes })
+    Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
 }
 
-async fn more(stream: &mut TcpStream, bytes: &mut Vec<u8>) -> Result<()> {
+/// A connection to a server that the certificates in `trusted` vouch for as `name`.
+///
+/// # Errors
+/// If there is none.
+pub async fn connect_tls(address: SocketAddr, name: &str, trusted: &str) -> Result<TlsStream<TcpStream>> {
+    let (connector, name) = (TlsConnector::from(Arc::new(trusting(trusted)?)), ServerName::try_from(name.to_owned())?);
+    Ok(connector.connect(name, TcpStream::connect(address).await?).await?)
+}
+
+async fn take_until(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>, end: &[u8]) -> Result<String> {
+    loop {
+        let found = bytes.windows(end.len()).position(|window| window == end);
+        match found {
+            Some(at) => return take(stream, bytes, at + end.len()).await,
+            None => more(stream, bytes).await?,
+        }
+    }
+}
+
+async fn take(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>, length: usize) -> Result<String> {
+    while bytes.len() < length {
+        more(stream, bytes).await?;
+    }
+    Ok(String::from_utf8_lossy(bytes.drain(..length).as_slice()).into_owned())
+}
+
+async fn more(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>) -> Result<()> {
     if bytes.len() > ANSWER_BYTES_MAX {
         bail!("the answer has no end");
     }
+    bytes.reserve(4_096);
     match stream.read_buf(bytes).await.context("reading")? {
         0 => bail!("the connection was closed before the answer's end"),
         _ => Ok(()),
@@ -169,13 +241,9 @@ impl Api {
     /// # Errors
     /// If the certificate can't be read.
     pub fn anonymous(address: Ipv4Addr, ca: &Path, within: Duration) -> Result<Self> {
-        let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_file_iter(ca)? {
-            roots.add(certificate?)?;
-        }
-        let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let mut config = trusting(&fs::read_to_string(ca)?)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
-        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+        let connector = TlsConnector::from(Arc::new(config));
         let host = format!("octelium-api.{DOMAIN}");
         let name = ServerName::try_from(host.clone())?;
         let endpoint = Endpoint::from_shared(format!("https://{host}"))?.timeout(within).connect_timeout(within);

@@ -1,13 +1,14 @@
 //! What is done to the nodes, by a seed: one fault after the other, and where a majority survives two of them, also two at once.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use anyhow::{Context, Result, bail};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     history::History,
@@ -47,6 +48,8 @@ pub enum Fault {
     Power,
     /// `SIGTERM`, and a start.
     Restart,
+    /// The same, with the newer program from now on.
+    Upgrade,
     /// There is no room on its disk.
     DiskFull,
     /// `fsync` and `fdatasync` fail.
@@ -68,6 +71,7 @@ impl fmt::Display for Fault {
             Self::Lossy => "lossy link",
             Self::Power => "all nodes killed",
             Self::Restart => "orderly restart",
+            Self::Upgrade => "upgrade",
             Self::DiskFull => "disk full",
             Self::Fsync => "fsync fails",
             Self::Clock => "wall clock off",
@@ -78,6 +82,10 @@ impl fmt::Display for Fault {
 impl Fault {
     fn is_of_the_network(self) -> bool {
         matches!(self, Self::Cut(_) | Self::NoGossip | Self::Slow | Self::Lossy)
+    }
+
+    fn is_a_crash(self) -> bool {
+        matches!(self, Self::Kill | Self::Power | Self::Fsync | Self::Clock)
     }
 }
 
@@ -114,33 +122,57 @@ impl Tools {
     }
 }
 
-/// Makes faults until the time is over. Returns how many there were of each.
-///
-/// # Errors
-/// If a fault can't be made or undone: that says nothing about the nodes.
-pub async fn make(
-    nodes: &mut Nodes,
-    history: &History,
-    tools: &Tools,
-    random: &mut Random,
-    until: Instant,
-) -> Result<Vec<(String, u64)>> {
-    let mut counts: Vec<(String, u64)> = Vec::new();
-    // Each sort comes once before any comes twice.
-    let mut turns: Vec<Fault> = Vec::new();
-    while Instant::now() < until {
-        sleep(Duration::from_millis(1_500 + random.below(2_500))).await;
-        if turns.is_empty() {
-            turns = tools.faults.clone();
-        }
-        let fault = turns.swap_remove(random.below(turns.len() as u64) as usize);
-        let node = match (fault, nodes.leader().await) {
-            (Fault::DiskFull, _) => {
-                (0..nodes.len()).find(|node| nodes.has_disk(*node)).context("a node with a disk")?
+/// The faults of a run.
+pub struct Faults<'a> {
+    history: &'a History,
+    tools: Tools,
+    random: Random,
+    /// Each sort comes once before any comes twice.
+    turns: Vec<Fault>,
+    /// How many there were of each.
+    pub counts: BTreeMap<String, u64>,
+    /// After a fault that hasn't healed, no other is made.
+    is_stuck: bool,
+}
+
+impl<'a> Faults<'a> {
+    pub fn new(history: &'a History, tools: Tools, seed: u64) -> Self {
+        Self { history, tools, random: Random::new(seed), turns: Vec::new(), counts: BTreeMap::new(), is_stuck: false }
+    }
+
+    /// Makes faults until the time is over.
+    ///
+    /// # Errors
+    /// If a fault can't be made or undone: that says nothing about the nodes.
+    pub async fn until(&mut self, nodes: &mut Nodes, until: Instant) -> Result<()> {
+        while !self.is_stuck {
+            let next = Instant::now() + Duration::from_millis(1_500 + self.random.below(2_500));
+            if next >= until {
+                break;
             }
-            (_, Some(leader)) if random.chance(40) => leader,
-            _ => random.below(nodes.len() as u64) as usize,
-        };
+            sleep_until(next).await;
+            if self.turns.is_empty() {
+                self.turns = self.tools.faults.clone();
+            }
+            let fault = self.turns.swap_remove(self.random.below(self.turns.len() as u64) as usize);
+            let node = match (fault, nodes.leader().await) {
+                (Fault::DiskFull, _) => {
+                    (0..nodes.len()).find(|node| nodes.has_disk(*node)).context("a node with a disk")?
+                }
+                (_, Some(leader)) if self.random.chance(40) => leader,
+                _ => self.random.below(nodes.len() as u64) as usize,
+            };
+            self.make(nodes, fault, node).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes one fault, and waits until it has healed.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn make(&mut self, nodes: &mut Nodes, fault: Fault, node: usize) -> Result<()> {
+        let (history, tools, random) = (self.history, &self.tools, &mut self.random);
         let beside = beside(nodes, tools, random, fault, node);
         let began = history.now();
         // Open-ended, until it is known when it ended.
@@ -156,6 +188,7 @@ pub async fn make(
         if let Some(last) = inner.faults.last_mut() {
             last.1 = now;
         }
+        inner.crashes.extend(felt.iter().filter(|_| fault.is_a_crash()).map(|(node, _)| (*node, began, ended)));
         inner.excuses.extend(felt.into_iter().map(|(node, from)| (node, from, now)));
         let (at, lasted) = (Duration::from_nanos(began), Duration::from_nanos(ended - began));
         let beside = beside.map(|(fault, node)| format!(", {fault} node {node}")).unwrap_or_default();
@@ -166,18 +199,16 @@ pub async fn make(
             let sentence =
                 format!("heal: {HEAL_WITHIN:?} after `{fault}`{node}{beside} at {at:.1?} not all nodes were well");
             inner.broken.push(sentence);
-            return Ok(counts);
+            self.is_stuck = true;
+            return Ok(());
         };
         println!("healed after {healed:.1?}");
         inner.healings.push(u64::try_from(healed.as_nanos()).unwrap_or(u64::MAX));
         drop(inner);
         let name = fault.to_string() + if beside.is_empty() { "" } else { " and another" };
-        match counts.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, count)) => *count += 1,
-            None => counts.push((name, 1)),
-        }
+        *self.counts.entry(name).or_default() += 1;
+        Ok(())
     }
-    Ok(counts)
 }
 
 /// What is wrong with the network of another node at the same time, if anything.
@@ -260,9 +291,12 @@ async fn one(
             }
             return Ok((0..nodes.len()).map(|node| (node, since)).collect());
         }
-        Fault::Restart => {
+        Fault::Restart | Fault::Upgrade => {
             nodes.signal(node, "TERM")?;
             ended(nodes, node, Duration::from_secs(20)).await.context("after SIGTERM")?;
+            if fault == Fault::Upgrade {
+                nodes.upgraded = Some(node + 1);
+            }
             nodes.kill(node).await?;
             nodes.start(node, None, &[])?;
             nodes.ready(node).await?;
@@ -303,6 +337,7 @@ async fn one(
         Fault::Clock => {
             let library = tools.faketime.as_ref().context("faketime")?.to_string_lossy().into_owned();
             let off = ["-30s", "+30s", "-1h", "+1h"][random.below(4) as usize];
+            history.inner.lock().wrong_clock = Some(node);
             nodes.kill(node).await?;
             let environment = [
                 ("LD_PRELOAD", library.as_str()),
@@ -317,6 +352,7 @@ async fn one(
             sleep(a_while).await;
             since = history.now();
             nodes.kill(node).await?;
+            history.inner.lock().wrong_clock = None;
             nodes.start(node, None, &[])?;
             nodes.ready(node).await?;
         }

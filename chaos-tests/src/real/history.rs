@@ -5,15 +5,34 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::{
+    features::BUDGET,
+    load::{DAILY_LIMIT, LIMIT, WINDOW},
+    nodes::VIEW_AGE_MAX,
+};
 use crate::invariants::{
     answered::{self, Excuse, Failed},
+    answered_budget::{self, Books, Crash, ModelCall},
     answered_window::{self, Span},
+    certified::{self, Certificates},
+    happened::Deeds,
+    held_back::{self, Attempt},
+    kept::{self, Claim},
+    logged_in_once::{self, Redeemed},
     register::{self, Operation},
     revoked::{self, LetIn, Revocation},
+    rotated::{self, Rotated},
+    tool_calls::{self, ToolCall},
 };
 
 /// A node may be as late as this after its bound: it looks a few times in each second.
 const REVOKED_MARGIN: Duration = Duration::from_millis(700);
+/// For so many nanoseconds any node may answer from an old state.
+pub const LAG_MAX: u64 = nanos(VIEW_AGE_MAX) + nanos(REVOKED_MARGIN);
+
+const fn nanos(duration: Duration) -> u64 {
+    duration.as_nanos() as u64
+}
 
 /// All of it; times are nanoseconds since the run began.
 pub struct History {
@@ -26,6 +45,7 @@ pub struct Inner {
     /// Requests to the limited Service, and those that were admitted.
     pub limited: u64,
     pub admitted: Vec<Span>,
+    pub admitted_daily: Vec<Span>,
     /// Requests to the open Service.
     pub open: u64,
     pub failed: Vec<Failed>,
@@ -33,6 +53,20 @@ pub struct Inner {
     pub operations: Vec<Vec<Operation>>,
     pub revocations: Vec<Revocation>,
     pub let_in: Vec<LetIn>,
+    pub claims: Vec<Claim>,
+    pub redeemed: Vec<Redeemed>,
+    pub tool_calls: Vec<ToolCall>,
+    pub model_calls: Vec<ModelCall>,
+    pub rotations: Vec<Rotated>,
+    /// Tries of new features during an upgrade.
+    pub attempts: Vec<Attempt>,
+    /// These two are read at the end, unless their workloads are left out.
+    pub books: Option<Books>,
+    pub certificates: Option<Certificates>,
+    pub deeds: Deeds,
+    pub crashes: Vec<Crash>,
+    /// The node whose wall clock is off now.
+    pub wrong_clock: Option<usize>,
     /// When which node was under a fault that its callers may feel.
     pub excuses: Vec<Excuse>,
     /// When any node was under any fault.
@@ -53,17 +87,27 @@ impl History {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
+    /// From now on, callers should bring these deeds about.
+    pub fn expect(&self, deeds: &[&'static str]) {
+        self.inner.lock().deeds.expect(deeds, self.now());
+    }
+
+    /// Notes one of them.
+    pub fn did(&self, deed: &'static str) {
+        self.inner.lock().deeds.add(deed, self.now());
+    }
+
     /// Whether a fault is in force, or ended just now.
     pub fn is_disturbed_since(&self, from: u64) -> bool {
         self.inner.lock().faults.iter().any(|(_, to)| *to >= from)
     }
 
     /// What was broken. `revoked_within`: how long a node that nothing is wrong with may let in whom the others lock out.
-    pub fn judge(&self, limit: u64, window: Duration, revoked_within: Duration, view_age_max: Duration) -> Vec<String> {
-        let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+    pub fn judge(&self, revoked_within: Duration) -> Vec<String> {
         let mut inner = self.inner.lock();
         let mut broken = std::mem::take(&mut inner.broken);
-        broken.extend(answered_window::broken(&inner.admitted, nanos(window), limit));
+        broken.extend(answered_window::broken(&inner.admitted, nanos(WINDOW), LIMIT));
+        broken.extend(answered_window::broken(&inner.admitted_daily, nanos(Duration::from_hours(24)), DAILY_LIMIT));
         for operations in &inner.operations {
             broken.extend(register::broken(operations));
         }
@@ -72,13 +116,22 @@ impl History {
             let disturbs = |(from, to): &(u64, u64)| *from <= revocation.until && revocation.began <= *to;
             revocation.is_disturbed = faults.iter().any(disturbs);
         }
-        let bound = nanos(view_age_max + REVOKED_MARGIN);
-        broken.extend(revoked::broken(&inner.revocations, &inner.let_in, nanos(revoked_within), bound));
+        broken.extend(revoked::broken(&inner.revocations, &inner.let_in, nanos(revoked_within), LAG_MAX));
         let unexcused = answered::unexcused(&inner.failed, &inner.excuses);
         for failed in unexcused.iter().take(5) {
             let at = Duration::from_nanos(failed.sent);
             broken.push(format!("answered: a request to node {} at {at:.3?} failed: {}", failed.node, failed.why));
         }
+        broken.extend(kept::broken(&inner.claims, LAG_MAX));
+        broken.extend(logged_in_once::broken(&inner.redeemed));
+        broken.extend(tool_calls::broken(&inner.tool_calls));
+        if let Some(books) = &inner.books {
+            broken.extend(answered_budget::broken(&inner.model_calls, &inner.crashes, books, BUDGET));
+        }
+        broken.extend(inner.certificates.iter().flat_map(certified::broken));
+        broken.extend(rotated::broken(&inner.rotations));
+        broken.extend(held_back::broken(&inner.attempts));
+        broken.extend(inner.deeds.broken(faults.last().map_or(0, |(_, to)| *to)));
         broken
     }
 
@@ -95,13 +148,21 @@ impl History {
             lines.extend(operations.iter().map(|operation| format!("register {register}: {operation:?}")));
         }
         lines.extend(inner.admitted.iter().map(|span| format!("{span:?}")));
+        lines.extend(inner.crashes.iter().map(|crash| format!("crash {crash:?}")));
+        lines.extend(inner.claims.iter().map(|claim| format!("{claim:?}")));
+        lines.extend(inner.redeemed.iter().map(|redeemed| format!("{redeemed:?}")));
+        lines.extend(inner.tool_calls.iter().enumerate().map(|(number, call)| format!("{number} {call:?}")));
+        lines.extend(inner.model_calls.iter().enumerate().map(|(number, call)| format!("{number} {call:?}")));
+        lines.extend(inner.books.iter().map(|books| format!("{books:?}")));
+        lines.extend(inner.rotations.iter().map(|one| format!("rotation {}: {}", one.id, one.progress)));
+        lines.extend(inner.attempts.iter().map(|attempt| format!("{attempt:?}")));
         lines.join("\n")
     }
 
     /// The run in numbers.
-    pub fn summary(&self, limit: u64, window: Duration) -> Vec<(&'static str, String)> {
+    pub fn summary(&self) -> Vec<(&'static str, String)> {
         let inner = self.inner.lock();
-        let fullest = answered_window::fullest(&inner.admitted, u64::try_from(window.as_nanos()).unwrap_or(u64::MAX));
+        let fullest = answered_window::fullest(&inner.admitted, nanos(WINDOW));
         let acknowledged =
             |operation: &&Operation| matches!(operation.does, register::Action::Write(_)) && operation.ended.is_some();
         let all = || inner.operations.iter().flatten();
@@ -111,9 +172,9 @@ impl History {
             let of = delays.iter().filter(|(revocation, _)| revocation.is_disturbed == is_disturbed);
             spread(of.map(|(_, delay)| *delay).collect())
         };
-        vec![
+        let mut rows = vec![
             ("requests to the limited Service", format!("{}, {} admitted", inner.limited, inner.admitted.len())),
-            ("fullest window", format!("{fullest} of {limit}")),
+            ("fullest window", format!("{fullest} of {LIMIT}")),
             (
                 "requests to the open Service",
                 format!(
@@ -134,7 +195,17 @@ impl History {
             ("let in after a revocation, calm", of(false)),
             ("let in after a revocation, under faults", of(true)),
             ("healed after a fault within", spread(inner.healings.clone())),
-        ]
+            ("admitted by the daily limit", format!("{} of {DAILY_LIMIT}", inner.admitted_daily.len())),
+        ];
+        rows.extend(inner.deeds.counts().map(|(deed, count)| (deed, count.to_string())));
+        let fullest = answered_budget::fullest(&inner.model_calls);
+        rows.extend(inner.books.as_ref().map(|_| ("fullest budget", format!("{fullest} of {BUDGET}"))));
+        rows.extend(inner.certificates.as_ref().map(|Certificates { served, orders, invalid }| {
+            ("certificates by ACME", format!("{}, with {orders} orders, {invalid} of them invalid", served.len()))
+        }));
+        let refused = inner.attempts.iter().filter(|attempt| attempt.old > 0 && attempt.is_conclusive()).count();
+        rows.extend((refused > 0).then(|| ("new features refused with the reason", refused.to_string())));
+        rows
     }
 }
 

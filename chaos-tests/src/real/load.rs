@@ -2,6 +2,7 @@
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
+    ops::Range,
     path::PathBuf,
     sync::{
         Arc,
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use super::{
-    client::{Api, Caller},
+    client::{Answer, Api, Caller, send_once},
     history::History,
     nodes::{DOMAIN, HTTP, VIEW_AGE_MAX},
 };
@@ -37,6 +38,8 @@ use crate::{
 /// The strict limit: so many in each window.
 pub const LIMIT: u64 = 100;
 pub const WINDOW: Duration = Duration::from_secs(2);
+/// A strict limit that is spent at the start, and must stay so for a day.
+pub const DAILY_LIMIT: u64 = 20;
 /// Resources that are written and read.
 pub const REGISTERS: usize = 3;
 /// Callers are patient for so long.
@@ -44,6 +47,11 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 const CALL_WITHIN: Duration = Duration::from_secs(12);
 /// Tokens of the administrator are younger.
 const LOG_IN_EVERY: Duration = Duration::from_secs(600);
+
+const ADMITTED: &str = "admissions by the strict limit";
+const STILL_SPENT: &str = "refusals by the daily limit";
+const WRITTEN: &str = "acknowledged writes";
+const REVOKED: &str = "revocations";
 
 const MANIFEST: &str = "
 kind: Service
@@ -69,6 +77,18 @@ spec:
       response: {direct: {inline: ok}}
       plugins:
       - {name: limit, condition: {matchAny: true}, rateLimit: {limit: 100, window: {seconds: 2}}}
+---
+kind: Service
+metadata: {name: daily}
+spec:
+  mode: HTTP
+  isPublic: true
+  isAnonymous: true
+  config:
+    http:
+      response: {direct: {inline: ok}}
+      plugins:
+      - {name: limit, condition: {matchAny: true}, rateLimit: {limit: 20, window: {days: 1}}}
 ";
 
 /// What the callers share.
@@ -120,10 +140,10 @@ impl World {
     /// # Errors
     /// If a node refuses.
     pub async fn visitor(&self, random: &mut Random, number: u64) -> Result<String> {
-        let node = random.below(self.addresses.len() as u64) as usize;
-        let api = self.api(node).await?;
+        let api = self.api(self.any(random)).await?;
         api.apply(&format!(
-            "kind: User\nmetadata: {{name: visitor-{number}}}\nspec: {{type: WORKLOAD}}\n---\nkind: Credential\n\
+            "kind: User\nmetadata: {{name: visitor-{number}}}\nspec: {{type: WORKLOAD, session: {{accessTokenDuration: {{days: 2}}}}}}\n\
+             ---\nkind: Credential\n\
              metadata: {{name: visitor-{number}-key}}\nspec: {{type: ACCESS_TOKEN, user: visitor-{number}}}\n"
         ))
         .await?;
@@ -140,15 +160,34 @@ impl World {
         (self.addresses[node], HTTP).into()
     }
 
+    pub fn nodes(&self) -> Range<usize> {
+        0..self.addresses.len()
+    }
+
+    /// One of the nodes.
+    pub fn any(&self, random: &mut Random) -> usize {
+        random.below(self.addresses.len() as u64) as usize
+    }
+
+    /// Sends a request to a node.
+    ///
+    /// # Errors
+    /// Why there is no answer.
+    pub async fn send(&self, node: usize, request: String) -> Result<Answer> {
+        send_once(self.http(node), request, ANSWER_WITHIN).await
+    }
+
     /// All callers.
     pub fn begin(&self, seed: u64) -> JoinSet<()> {
+        self.history.expect(&[ADMITTED, STILL_SPENT, WRITTEN, REVOKED]);
         let mut tasks = JoinSet::new();
         let tokens = watch::Sender::new(String::new());
         let values = Arc::new(AtomicU64::new(1));
-        for node in 0..self.addresses.len() {
+        for node in self.nodes() {
             for _ in 0..2 {
                 tasks.spawn(self.clone().ask_limited(node));
             }
+            tasks.spawn(self.clone().ask_daily(node));
             tasks.spawn(self.clone().ask_open(node));
             tasks.spawn(self.clone().visit(node, tokens.subscribe()));
         }
@@ -171,10 +210,27 @@ impl World {
                 inner.limited += 1;
                 if answer.as_ref().is_ok_and(|answer| answer.status == 200) {
                     inner.admitted.push(Span { sent, answered });
+                    inner.deeds.add(ADMITTED, sent);
                 }
             }
             // Whoever isn't there isn't asked without end.
             sleep(Duration::from_millis(if answer.is_ok() { 15 } else { 100 })).await;
+        }
+    }
+
+    async fn ask_daily(self, node: usize) {
+        let mut caller = Caller::new(self.http(node), &format!("daily.{DOMAIN}"), None, ANSWER_WITHIN);
+        loop {
+            let sent = self.history.now();
+            let status = caller.ask().await.map_or(0, |answer| answer.status);
+            match status {
+                200 => self.history.inner.lock().admitted_daily.push(Span { sent, answered: self.history.now() }),
+                429 => self.history.did(STILL_SPENT),
+                _ => {}
+            }
+            if status != 200 {
+                sleep(Duration::from_millis(500)).await;
+            }
         }
     }
 
@@ -219,7 +275,7 @@ impl World {
     async fn write_and_read(self, mut random: Random, values: Arc<AtomicU64>) {
         loop {
             let register = random.below(REGISTERS as u64) as usize;
-            let node = random.below(self.addresses.len() as u64) as usize;
+            let node = self.any(&mut random);
             if random.chance(50) {
                 let value = values.fetch_add(1, Ordering::Relaxed);
                 self.write(node, register, value).await;
@@ -242,6 +298,7 @@ impl World {
         if api.apply(&register_text(register, value)).await.is_ok() {
             let ended = self.history.now();
             self.history.inner.lock().operations[register][place].ended = Some(ended);
+            self.history.did(WRITTEN);
         }
     }
 
@@ -288,6 +345,7 @@ impl World {
             let until = self.history.now();
             let revocation = Revocation { began, acknowledged, until, is_disturbed: false };
             self.history.inner.lock().revocations.push(revocation);
+            self.history.did(REVOKED);
         }
     }
 
@@ -296,8 +354,7 @@ impl World {
         let reference = ObjectReference { name, kind: "User".to_owned(), ..ObjectReference::default() };
         let request = SetLockRequest { kind: "User".to_owned(), r#ref: Some(reference), is_locked: true };
         loop {
-            let node = random.below(self.addresses.len() as u64) as usize;
-            if let Ok(api) = self.api(node).await
+            if let Ok(api) = self.api(self.any(random)).await
                 && api.control().set_lock(request.clone()).await.is_ok()
             {
                 return;

@@ -11,6 +11,8 @@ use anyhow::{Context, Result, bail};
 /// All that is made is named after this, so that leftovers of a run that was killed can be removed.
 const PREFIX: &str = "octchaos";
 const NETWORK: [u8; 3] = [10, 231, 77];
+/// An address of this program that no node has.
+pub const LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 0, 77, 1);
 /// How much a slow link carries, about as much as a busy leader sends, and how many packets wait before it.
 const SLOW: &str = "2mbit";
 const SLOW_QUEUE: &str = "50";
@@ -66,6 +68,11 @@ impl Network {
             true => Ipv4Addr::new(NETWORK[0], NETWORK[1], NETWORK[2], last),
             false => Ipv4Addr::new(127, 0, 77, last),
         }
+    }
+
+    /// Where nodes reach this program.
+    pub fn host(&self) -> Ipv4Addr {
+        if self.is_namespaced { Ipv4Addr::new(NETWORK[0], NETWORK[1], NETWORK[2], 1) } else { LOOPBACK }
     }
 
     /// A program that runs where the node lives.
@@ -177,7 +184,7 @@ impl Network {
     fn make_namespaces(&self) -> Result<()> {
         let bridge = format!("{PREFIX}br");
         run("ip", &["link", "add", "name", &bridge, "type", "bridge"])?;
-        let own = format!("{}.{}.{}.1/24", NETWORK[0], NETWORK[1], NETWORK[2]);
+        let own = format!("{}/24", self.host());
         run("ip", &["addr", "add", &own, "dev", &bridge])?;
         run("ip", &["link", "set", &bridge, "up"])?;
         for node in 0..self.nodes {

@@ -22,7 +22,7 @@ pub const DOMAIN: &str = "octelium.test";
 pub const HTTP: u16 = 8080;
 pub const HTTPS: u16 = 8443;
 pub const CLUSTER: u16 = 7443;
-const METRICS: u16 = 9464;
+pub const METRICS: u16 = 9464;
 /// What nodes are told; short, so that much happens in a short run, and long enough for nodes that are far from each other.
 pub const VIEW_AGE_MAX: Duration = Duration::from_secs(5);
 const START_WITHIN: Duration = Duration::from_secs(60);
@@ -38,6 +38,10 @@ pub struct Nodes {
     pub far: Vec<SocketAddr>,
     /// A node takes turns between them, with each start.
     pub programs: Vec<PathBuf>,
+    /// Instead of turns: the first so many nodes start with the second program, and the others with the first.
+    pub upgraded: Option<usize>,
+    /// More of them for each start.
+    pub arguments: Vec<String>,
     directory: PathBuf,
     processes: Vec<Option<Child>>,
     starts: Vec<usize>,
@@ -58,12 +62,24 @@ impl Nodes {
     /// `programs`: at least one.
     pub fn new(network: Network, programs: Vec<PathBuf>, directory: PathBuf, nodes: usize) -> Self {
         let processes = (0..nodes).map(|_| None).collect();
-        Self { network, far: Vec::new(), programs, directory, processes, starts: vec![0; nodes], mounted: Vec::new() }
+        let (far, arguments, mounted) = Default::default();
+        Self {
+            network,
+            far,
+            programs,
+            upgraded: None,
+            arguments,
+            directory,
+            processes,
+            starts: vec![0; nodes],
+            mounted,
+        }
     }
 
     /// The program of a node's last start.
     fn program(&self, node: usize) -> &Path {
-        &self.programs[self.starts[node].saturating_sub(1) % self.programs.len()]
+        let turn = self.starts[node].saturating_sub(1) % self.programs.len();
+        &self.programs[self.upgraded.map_or(turn, |upgraded| usize::from(node < upgraded))]
     }
 
     pub fn len(&self) -> usize {
@@ -141,7 +157,8 @@ impl Nodes {
             .args(["--listen", &format!("http://{address}:{HTTP},https://{address}:{HTTPS}")])
             .args(["--cluster-listen", &format!("{address}:{CLUSTER}")])
             .args(["--metrics-listen", &format!("{address}:{METRICS}")])
-            .args(["--voter-grace", "20s", "--view-age-max", &format!("{}s", VIEW_AGE_MAX.as_secs())]);
+            .args(["--voter-grace", "20s", "--view-age-max", &format!("{}s", VIEW_AGE_MAX.as_secs())])
+            .args(&self.arguments);
         if let Some(far) = self.far.get(node) {
             command.args(["--cluster-address", &far.to_string()]);
         }
@@ -260,7 +277,7 @@ impl Nodes {
     pub async fn metrics(&self, node: usize) -> Option<Metrics> {
         let address = (self.network.address(node), METRICS).into();
         let answer = client::get_once(address, "metrics", "/metrics", Duration::from_millis(500)).await.ok()?;
-        let values = answer.body.lines().filter(|line| !line.starts_with('#'));
+        let values = answer.message.body.lines().filter(|line| !line.starts_with('#'));
         let values = values.filter_map(|line| {
             let (name, value) = line.rsplit_once(' ')?;
             Some((name.to_owned(), value.parse().ok()?))
