@@ -69,10 +69,7 @@ impl Secrets {
             return Ok(value.clone());
         }
         let plain = self.open(secret, stored)?;
-        // A byte-order mark and a final line feed aren't part of the Secret: editors add them to files.
-        let plain = plain.strip_prefix(text::BOM).unwrap_or(&plain);
-        let plain = plain.strip_suffix(b"\n").unwrap_or(plain);
-        let plain = plain.strip_suffix(b"\r").unwrap_or(plain);
+        let plain = text::secret(&plain);
         let bytes = match &key.format {
             HeaderFormat::Bearer => [b"Bearer ", plain].concat(),
             HeaderFormat::Basic(username) => {
