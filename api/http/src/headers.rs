@@ -59,6 +59,7 @@ impl Headers {
                 value_length: span(header.value.len()),
                 kind,
                 is_as_sent,
+                is_sensitive: false,
             }
         }));
         headers
@@ -140,6 +141,13 @@ impl Headers {
         lines.iter().map(|line| (line.kind, line.name(bytes), line.value(bytes)))
     }
 
+    /// The same, each with whether its value was added as a sensitive one.
+    #[inline]
+    pub fn marked_lines(&self) -> impl Iterator<Item = (HeaderKind, &[u8], &[u8], bool)> {
+        let Store { bytes, lines } = self.store();
+        lines.iter().map(|line| (line.kind, line.name(bytes), line.value(bytes), line.is_sensitive))
+    }
+
     /// The lines that the engine itself acts on: kinds and values.
     #[inline]
     pub fn kinds(&self) -> impl Iterator<Item = (HeaderKind, &[u8])> {
@@ -175,6 +183,11 @@ impl Headers {
     /// Adds a line. `name` is the name of a header, in lower case.
     pub fn append(&mut self, name: impl AsRef<str>, value: &HeaderValue) {
         self.push(name.as_ref(), value.as_bytes());
+        if value.is_sensitive()
+            && let Some(line) = self.store_mut().lines.last_mut()
+        {
+            line.is_sensitive = true;
+        }
     }
 
     /// Adds a line and returns its kind. The caller vouches that the name is a token in lower case, and that the value

@@ -62,6 +62,8 @@ pub(super) struct Line {
     pub(super) kind: HeaderKind,
     /// Whether the whole line lies there as it is sent: name, colon, one space, value, line end.
     pub(super) is_as_sent: bool,
+    /// See [`http::HeaderValue::is_sensitive`].
+    pub(super) is_sensitive: bool,
 }
 
 impl Line {
@@ -75,6 +77,7 @@ impl Line {
             value_length: span(value_length),
             kind,
             is_as_sent: true,
+            is_sensitive: false,
         }
     }
 

@@ -44,8 +44,9 @@ impl<'a> RequestHead<'a> {
         block.method_and_scheme(method, self.is_https);
         block.field(b":authority", self.authority);
         block.field(b":path", self.path.as_bytes());
-        for (_, name, value) in headers.lines().filter(|(kind, name, _)| *kind == HeaderKind::Other && *name != b"te") {
-            block.field(name, value);
+        let lines = headers.marked_lines().filter(|(kind, name, ..)| *kind == HeaderKind::Other && *name != b"te");
+        for (_, name, value, is_sensitive) in lines {
+            if is_sensitive { block.secret_field(name, value) } else { block.field(name, value) }
         }
         // HTTP/2 allows no other value (RFC 9113 §8.2.2).
         if headers.get("te").is_some_and(|te| te.eq_ignore_ascii_case(b"trailers")) {

@@ -127,6 +127,16 @@ impl BlockWriter<'_> {
         } else {
             LITERAL
         };
+        self.literal(form, name, value);
+    }
+
+    /// Adds a credential, which neither enters the table nor is looked for in it.
+    pub(crate) fn secret_field(&mut self, name: &[u8], value: &[u8]) {
+        self.literal(NEVER_INDEXED, name, super::trim_blanks(value));
+    }
+
+    #[inline]
+    fn literal(&mut self, form: (u8, u32), name: &[u8], value: &[u8]) {
         let name_index = static_index(name);
         integer(self.out, form, name_index);
         if name_index == 0 {
