@@ -87,6 +87,7 @@ impl Dns {
                 if is_tcp { by_tcp(*resolver, message).await } else { by_udp(*resolver, message, &query).await }
             };
             match timeout(ANSWER_WITHIN, forwarded).await {
+                Ok(Ok(response)) if is_failure(&response) => {}
                 Ok(Ok(response)) if is_tcp || response.len() <= Datagram::PAYLOAD_BYTES_MAX => return Some(response),
                 Ok(Ok(_)) => return Some(query.respond(Answer::Truncated)),
                 Ok(Err(_)) | Err(_) => {}
@@ -102,6 +103,11 @@ impl Dns {
         let address = || routes.route(name).and_then(|route| routes.directory().address(route));
         (labels.is_empty() || labels.ends_with('.')).then(|| address().map_or(Answer::Unknown, Answer::Address))
     }
+}
+
+/// Whether the code is SERVFAIL, NOTIMP or REFUSED (RFC 1035 §4.1.1), which say nothing about the name.
+fn is_failure(response: &[u8]) -> bool {
+    response.get(3).is_none_or(|flags| matches!(flags & 0x0f, 2 | 4 | 5))
 }
 
 /// Asks from a port of its own, which the system chooses at random.

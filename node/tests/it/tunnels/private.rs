@@ -170,9 +170,9 @@ async fn a_tunnel_outlives_its_access_token_and_its_requests_do_not() {
     assert_eq!(status().await, "401");
 }
 
-/// A name server that gives every name 192.0.2.7. By UDP its answer about `large` doesn't fit into a tunnel.
-async fn resolver() -> SocketAddr {
-    let respond = |question: &[u8]| Query::parse(question).unwrap().respond(Answer::Address([192, 0, 2, 7].into()));
+/// A name server that gives every name this answer. By UDP its answer about `large` doesn't fit into a tunnel.
+async fn resolver(answer: Answer) -> SocketAddr {
+    let respond = move |question: &[u8]| Query::parse(question).unwrap().respond(answer);
     let (listener, socket) = until("a port for both protocols", async || {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = UdpSocket::bind(listener.local_addr().unwrap()).await.ok()?;
@@ -200,7 +200,8 @@ async fn resolver() -> SocketAddr {
 
 #[tokio::test]
 async fn the_name_server_knows_services_and_forwards_the_rest() {
-    let resolvers = Some(vec![free().to_string(), resolver().await.to_string()]);
+    let all = [free(), resolver(Answer::Failed).await, resolver(Answer::Address([192, 0, 2, 7].into())).await];
+    let resolvers = Some(all.map(|address| address.to_string()).into());
     let cluster = Cluster::with(Settings { tunnel_resolvers: resolvers, ..Settings::default() }).await;
     cluster.api.apply(&[private("web", "http://127.0.0.1:9", json!({ "port": 8080 }))]).await;
     let alice = cluster.api.with(&cluster.api.login("alice", of_clients(), &[]).await.access);
