@@ -21,7 +21,11 @@ pub async fn run(socket: PathBuf, node: u64, control: Control) {
     };
     let engine = Engine { socket, node: format!("{node:016x}") };
     let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, watch::Sender<_>>::new());
-    let mut inventory = std::pin::pin!(engine.names());
+    let mut inventory = std::pin::pin!(async {
+        let names = engine.names().await;
+        engine.warn_if_exposed().await;
+        names
+    });
     let (mut is_listed, mut found) = (false, Vec::new());
     loop {
         // A name without a workload has containers to remove.

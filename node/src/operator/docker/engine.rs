@@ -91,6 +91,21 @@ impl Engine {
         }
     }
 
+    /// Warns if other hosts can reach the ports that containers publish on 127.0.0.1. Docker 28 closed that way.
+    pub async fn warn_if_exposed(&self) {
+        let Ok((_, about)) = self.call(Request::get("/version"), None).await else { return };
+        // Podman calls its component `Podman Engine`.
+        let mut components = about["Components"].as_array().into_iter().flatten();
+        let version = components.find(|one| one["Name"] == "Engine").and_then(|one| one["Version"].as_str());
+        let is_old = |version: &&str| version.split('.').next().and_then(|major| major.parse().ok()) < Some(28_u32);
+        if let Some(version) = version.filter(is_old) {
+            tracing::warn!(
+                version,
+                "before Docker 28, other hosts on the local network can reach managed containers and bypass the gateway: upgrade Docker"
+            );
+        }
+    }
+
     /// This node's containers that have a label: `name` or `name=value`.
     pub async fn list(&self, label: &str) -> Result<Vec<Listed>> {
         let filters = json!({ "label": [format!("{NODE_LABEL}={}", self.node), label] }).to_string();
