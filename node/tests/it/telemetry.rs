@@ -104,6 +104,7 @@ async fn three_signals_arrive_over_mutual_tls_and_wait_for_a_killed_collector() 
     let duration = point(&collector, "http.server.request.duration", "exponentialHistogram").await;
     let bucket = (duration["sum"].as_f64().unwrap().log2() * 8.0).floor() as i64;
     assert_has(&duration, json!({ "count": "1", "scale": 3, "positive": { "bucketCounts": ["1"] } }));
+    assert_has(&duration["attributes"], json!({ "http.response.status_code": 200, "error.type": null }));
     assert_eq!(duration["positive"]["offset"].as_i64().unwrap_or(0), bucket);
     for bytes in ["octelium.service.received", "octelium.service.sent"] {
         assert_eq!(point(&collector, bytes, "sum").await["asInt"], body.len().to_string());

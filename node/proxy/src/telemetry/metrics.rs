@@ -6,7 +6,10 @@ use octelium_telemetry::{
 };
 use opentelemetry_semantic_conventions::attribute as semconv;
 
-use super::{Finished, OTHER, known_method, timeline::Operation};
+use super::{
+    Finished, OTHER, known_method, status_text,
+    timeline::{Ending, Operation},
+};
 use crate::{counts, grpc, respond::Code};
 
 /// Those of the semantic conventions for HTTP, and two more at each end.
@@ -22,6 +25,8 @@ static REQUESTS: Instrument = Instrument {
         "octelium.decision",
         semconv::HTTP_REQUEST_METHOD,
         semconv::URL_SCHEME,
+        semconv::HTTP_RESPONSE_STATUS_CODE,
+        semconv::ERROR_TYPE,
     ],
     bounds: REQUEST_SECONDS,
     outputs: &[
@@ -67,6 +72,7 @@ static ATTEMPTS: Instrument = Instrument {
         semconv::SERVER_PORT,
         semconv::HTTP_REQUEST_METHOD,
         semconv::ERROR_TYPE,
+        semconv::HTTP_RESPONSE_STATUS_CODE,
     ],
     bounds: REQUEST_SECONDS,
     outputs: &[
@@ -98,12 +104,12 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, by_user: bool
     // Strangers would otherwise make a series for each method at each Service.
     let is_stranger = exchange.caller.is_none() && exchange.outcome.config.is_none();
     let method = if is_stranger { OTHER } else { known_method(&request.method) };
+    let (status, server_error) = (response.status.map_or("", status_text), finished.server_error());
     recorder.measure(
         &REQUESTS,
-        &[service, class, decision, method, request.peer.scheme()],
+        &[service, class, decision, method, request.peer.scheme(), status, server_error.unwrap_or_default()],
         Measurement { duration: finished.latency, amounts: [finished.received_bytes, response.body_bytes] },
     );
-    let server_error = finished.server_error();
     let error = server_error.or(finished.code().map(Code::text));
     if let Some(error) = error {
         let fault = if server_error.is_some() { "server" } else { "client" };
@@ -125,9 +131,10 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, by_user: bool
         match &step.operation {
             Operation::Attempt(upstream) => {
                 let (mut port, method) = (itoa::Buffer::new(), known_method(finished.upstream_method()));
+                let status = if let Some((_, Ending::Answered(status))) = step.end { status_text(status) } else { "" };
                 recorder.measure(
                     &ATTEMPTS,
-                    &[service, &upstream.host, port.format(upstream.port), method, error],
+                    &[service, &upstream.host, port.format(upstream.port), method, error, status],
                     took,
                 );
             }

@@ -55,9 +55,9 @@ fn point(out: &mut Writer<'_>, point: &Point, started: u64, now: u64) {
     }
     let mut attributes = Attributes::of(out, if matches!(point.value, Value::Histogram(_)) { 1 } else { 7 });
     for (key, value) in &point.labels {
-        // The semantic conventions give these two a type other than string.
+        // The semantic conventions give these a type other than string.
         match (*key, value.parse()) {
-            ("server.port", Ok(port)) => attributes.number(key, port),
+            ("server.port" | "http.response.status_code", Ok(number)) => attributes.number(key, number),
             (crate::metrics::OVERFLOW, _) => attributes.boolean(key, true),
             _ => attributes.text(key, value),
         }
