@@ -166,7 +166,7 @@ impl Settings {
         let kubernetes = kubernetes::check(&self)?;
         let pod = pod::check(&self)?;
         let tunnel = tunnel::check(&self)?;
-        let telemetry = telemetry::check(&self, &|name| std::env::var(name).ok())?;
+        let telemetry = telemetry::of_process(&self)?;
         let domain = self
             .domain
             .clone()

@@ -81,7 +81,9 @@ fn newer_feature(object: &Object) -> Option<&'static str> {
             let idles = spec.session.and_then(|session| session.human?.idle_timeout).is_some();
             let logs_in =
                 idles || spec.device.is_some() || spec.authenticator.is_some() || spec.authentication.is_some();
-            spec.acme.as_ref().map(|_| "`spec.acme`").or(logs_in.then_some(LOGIN))
+            let mut receivers = spec.telemetry.iter().flat_map(|telemetry| &telemetry.receivers);
+            let delta = receivers.any(|receiver| receiver.temporality != 0).then_some("`temporality`");
+            spec.acme.as_ref().map(|_| "`spec.acme`").or(delta).or(logs_in.then_some(LOGIN))
         }
         Object::IdentityProvider(_) | Object::Device(_) | Object::Authenticator(_) => Some(LOGIN),
         Object::User(user) => user.spec.as_ref()?.authentication.as_ref().map(|_| LOGIN),

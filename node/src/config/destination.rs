@@ -41,6 +41,8 @@ pub struct Destination {
     pub certificate: Option<CertificateFiles>,
     /// Whether exports are compressed.
     pub is_gzip: bool,
+    /// Whether metrics are sent as changes.
+    pub is_delta: bool,
     /// The time limit for one export.
     pub timeout: Duration,
 }
@@ -79,6 +81,7 @@ impl Destination {
             ca_file: None,
             certificate: None,
             is_gzip: false,
+            is_delta: false,
             timeout: TIMEOUT,
         })
     }
@@ -104,6 +107,7 @@ impl Destination {
                 Ok(Self {
                     headers: headers.clone(),
                     is_gzip: receiver.compression() == Compression::Gzip,
+                    is_delta: signal == Signal::Metrics && receiver.temporality() == receiver::Temporality::Delta,
                     timeout: receiver.timeout.as_ref().and_then(duration::to_std).unwrap_or(TIMEOUT),
                     ..Self::new(&receiver.name, signal, &signal_url(base.clone(), signal, is_grpc), is_grpc, &tls)?
                 })

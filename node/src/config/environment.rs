@@ -23,7 +23,7 @@ pub fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 /// Pods are told of each Service by variables that begin with its name, `octelium-node` for example.
-fn is_of_kubernetes(name: &str) -> bool {
+pub(super) fn is_of_kubernetes(name: &str) -> bool {
     let has_port = |(_, port): (&str, &str)| port.starts_with(|c: char| c.is_ascii_digit());
     name.contains("_SERVICE_HOST")
         || name.contains("_SERVICE_PORT")

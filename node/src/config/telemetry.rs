@@ -1,6 +1,10 @@
 //! The settings for OTLP. The standard `OTEL_*` variables fill in what isn't set.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use http::{HeaderName, HeaderValue};
@@ -15,6 +19,7 @@ use percent_encoding::percent_decode_str;
 use super::{
     CertificateFiles, Settings,
     destination::{Destination, HeaderSource, signal_url},
+    environment::is_of_kubernetes,
 };
 
 /// What a node's own settings say about telemetry. The ClusterConfig decides what is `None`.
@@ -82,8 +87,30 @@ struct Reader<'a> {
     environment: &'a dyn Fn(&str) -> Option<String>,
 }
 
+/// Checks the settings with the variables of this process, and warns of each `OTEL_` variable that has no effect.
+pub(super) fn of_process(settings: &Settings) -> Result<TelemetrySettings> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let value = |name: &str| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
+    let given = names.filter(|name| name.starts_with("OTEL_") && !is_of_kubernetes(name) && value(name).is_some());
+    let unread = RefCell::new(given.collect::<BTreeSet<_>>());
+    let mut checked = check(settings, &|name| {
+        unread.borrow_mut().remove(name);
+        value(name)
+    })?;
+    if !is_disabled(&value) {
+        let warning =
+            |name| format!("{name} has no effect: it isn't supported, is overridden, or needs another variable");
+        checked.warnings.extend(unread.into_inner().into_iter().map(warning));
+    }
+    Ok(checked)
+}
+
+fn is_disabled(environment: &dyn Fn(&str) -> Option<String>) -> bool {
+    environment("OTEL_SDK_DISABLED").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+}
+
 /// Checks the settings, and reads the variables that `environment` returns.
-pub(super) fn check(settings: &Settings, environment: &dyn Fn(&str) -> Option<String>) -> Result<TelemetrySettings> {
+fn check(settings: &Settings, environment: &dyn Fn(&str) -> Option<String>) -> Result<TelemetrySettings> {
     let path = |path: &Option<std::path::PathBuf>| path.as_ref().map(|path| path.display().to_string());
     let own = [
         ("ENDPOINT", "otlpEndpoint", settings.otlp_endpoint.clone()),
@@ -95,7 +122,7 @@ pub(super) fn check(settings: &Settings, environment: &dyn Fn(&str) -> Option<St
         ("CLIENT_KEY", "otlpClientKey", path(&settings.otlp_client_key)),
     ];
     let own = own.into_iter().filter_map(|(end, name, text)| Some((end, name, text.filter(|text| !text.is_empty())?)));
-    let is_disabled = environment("OTEL_SDK_DISABLED").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+    let is_disabled = is_disabled(environment);
     let reader = Reader { settings: own.collect(), environment: if is_disabled { &|_| None } else { environment } };
 
     let mut checked = TelemetrySettings { by_user: settings.metrics_by_user, ..TelemetrySettings::default() };
@@ -194,6 +221,11 @@ impl Reader<'_> {
         let is_gzip = optional(get("COMPRESSION"), |given| given.one_of(&[("gzip", true), ("none", false)]), warnings)?;
         destination.is_gzip = is_gzip.unwrap_or_default();
         destination.timeout = optional(get("TIMEOUT"), Given::milliseconds, warnings)?.unwrap_or(destination.timeout);
+        if signal == Signal::Metrics {
+            let given = self.variable("OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE");
+            let choices = [("cumulative", false), ("delta", true), ("lowmemory", true)];
+            destination.is_delta = optional(given, |given| given.one_of(&choices), warnings)?.unwrap_or_default();
+        }
         Ok(Some(destination))
     }
 
@@ -207,12 +239,12 @@ impl Reader<'_> {
             ("parentbased_always_off", (Some(0.0), false)),
             ("parentbased_traceidratio", (None, false)),
         ])?;
-        let ratio = match (fixed, self.variable("OTEL_TRACES_SAMPLER_ARG")) {
-            (None, Some(given)) => {
+        let ratio = match fixed.is_none().then(|| self.variable("OTEL_TRACES_SAMPLER_ARG")).flatten() {
+            Some(given) => {
                 let ratio = given.text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
                 ratio.ok_or_else(|| given.error("expected 0 to 1"))?
             }
-            _ => fixed.unwrap_or(1.0),
+            None => fixed.unwrap_or(1.0),
         };
         (checked.ratio, checked.ignores_parent) = (Some(ratio), ignores_parent);
         Ok(())
@@ -221,8 +253,7 @@ impl Reader<'_> {
     fn interval(&self, checked: &mut TelemetrySettings) -> Result<()> {
         checked.interval =
             self.variable("OTEL_METRIC_EXPORT_INTERVAL").map(|given| given.milliseconds()).transpose()?;
-        let temporality = self.variable("OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE");
-        temporality.map_or(Ok(()), |given| given.one_of(&[("cumulative", ())]))
+        Ok(())
     }
 
     fn resource(&self, checked: &mut TelemetrySettings) -> Result<()> {

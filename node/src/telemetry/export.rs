@@ -6,6 +6,7 @@ mod response;
 mod sender;
 
 use std::{
+    cell::LazyCell,
     io,
     rc::Rc,
     sync::Arc,
@@ -21,7 +22,7 @@ use octelium_proxy::{
     secrets::Secrets,
     telemetry::{metrics::USERS, unix_nanos},
 };
-use octelium_telemetry::{Signal, otlp, queue::Queue};
+use octelium_telemetry::{Signal, metrics::Deltas, otlp, queue::Queue};
 use tokio::{
     runtime::{Builder, LocalOptions},
     sync::{oneshot, watch},
@@ -107,6 +108,8 @@ struct Export {
     target: (Destination, otlp::Envelope),
     queue: Arc<Queue>,
     task: JoinHandle<()>,
+    /// `None` unless the receiver takes metrics as changes.
+    deltas: Option<Deltas>,
 }
 
 impl Drop for Export {
@@ -133,7 +136,7 @@ impl Exports {
                 }
                 () = sleep_until(collected + interval) => {
                     collected = Instant::now();
-                    self.collect();
+                    self.collect(false);
                 }
                 _ = &mut stopped => break,
             }
@@ -153,8 +156,8 @@ impl Exports {
             let export = match known.map(|index| earlier.swap_remove(index)) {
                 Some(export) if export.target == target => export,
                 // What has waited for a wrong address goes to the corrected one.
-                Some(export) => self.start(target, export.queue.clone()),
-                None => self.start(target, Arc::new(Queue::new(name, signal))),
+                Some(mut export) => self.start(target, export.queue.clone(), export.deltas.take()),
+                None => self.start(target, Arc::new(Queue::new(name, signal)), None),
             };
             self.running.push(export);
         }
@@ -165,23 +168,33 @@ impl Exports {
         plan.interval
     }
 
-    fn start(&self, target: (Destination, otlp::Envelope), queue: Arc<Queue>) -> Export {
+    fn start(&self, target: (Destination, otlp::Envelope), queue: Arc<Queue>, deltas: Option<Deltas>) -> Export {
+        // A new receiver must not get all that was ever counted as the change of one interval.
+        let from_now = || Deltas::after(&self.sources.collect(), unix_nanos(Now::read().time));
+        let deltas = target.0.is_delta.then(|| deltas.unwrap_or_else(from_now));
         let task =
             spawn_local(sender::run(self.client.clone(), target.clone(), queue.clone(), self.finishing.subscribe()));
-        Export { target, queue, task }
+        Export { target, queue, task, deltas }
     }
 
-    fn collect(&self) {
-        let queues = self.running.iter().map(|export| &export.queue);
-        let queues: Vec<_> = queues.filter(|queue| queue.signal == Signal::Metrics).collect();
-        if !queues.is_empty() {
-            let chunks = otlp::metrics(&self.sources.collect(), unix_nanos(self.started), unix_nanos(Now::read().time));
-            queues.iter().for_each(|queue| queue.replace(&chunks));
+    fn collect(&mut self, is_last: bool) {
+        let (sources, started, now) = (&self.sources, unix_nanos(self.started), unix_nanos(Now::read().time));
+        let families = LazyCell::new(|| sources.collect());
+        let cumulative = LazyCell::new(|| otlp::metrics(&families, started, now));
+        for export in self.running.iter_mut().filter(|export| export.queue.signal == Signal::Metrics) {
+            match &mut export.deltas {
+                None => export.queue.replace(&cumulative),
+                Some(deltas) if is_last || export.queue.is_idle() => {
+                    export.queue.append(&deltas.encode(&families, now))
+                }
+                // What waits can't be replaced. The next collection covers this interval too.
+                Some(_) => {}
+            }
         }
     }
 
     async fn finish(mut self) {
-        self.collect();
+        self.collect(true);
         self.finishing.send_replace(true);
         let deadline = Instant::now() + FINISH_WITHIN;
         for Export { queue, task, .. } in &mut self.running {

@@ -1,5 +1,6 @@
 //! Metrics as they are collected, for OTLP and for the Prometheus page alike.
 
+mod delta;
 pub(crate) mod histogram;
 pub mod prometheus;
 mod registry;
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 pub(crate) use self::registry::Samples;
 pub use self::{
+    delta::Deltas,
     histogram::Histogram,
     registry::{Instrument, Measurement, Output, Registry, SERIES_DEFAULT},
 };
@@ -63,7 +65,7 @@ pub struct Point {
 }
 
 /// What a series holds.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Value {
     /// A value that rises and falls.
     Gauge(f64),

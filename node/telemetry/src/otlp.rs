@@ -8,6 +8,7 @@ mod tests;
 
 use bytes::Bytes;
 
+pub(crate) use self::metrics::delta_metrics;
 use self::protobuf::Writer;
 pub use self::{attributes::Attributes, metrics::metrics};
 use crate::queue::Chunk;

@@ -147,6 +147,11 @@ impl Queue {
         state.stats.bytes = 0;
         state.is_begun = false;
         drop(state);
+        self.append(chunks);
+    }
+
+    /// Adds a collection of metrics behind what waits.
+    pub fn append(&self, chunks: &[Chunk]) {
         chunks.iter().for_each(|chunk| self.push(chunk.clone()));
     }
 

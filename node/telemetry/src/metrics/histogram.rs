@@ -45,6 +45,19 @@ impl Histogram {
         self.count += 1;
         self.sum += seconds;
     }
+
+    /// What was added since it was `earlier`.
+    pub(crate) fn without(&self, earlier: &Self) -> Self {
+        let mut rest = self.clone();
+        rest.count = self.count.saturating_sub(earlier.count);
+        rest.sum = (self.sum - earlier.sum).max(0.0);
+        let skipped = usize::try_from(earlier.offset - self.offset).unwrap_or_default();
+        let exponential = rest.exponential.iter_mut().skip(skipped).zip(&earlier.exponential);
+        for (count, before) in rest.fixed.iter_mut().zip(&earlier.fixed).chain(exponential) {
+            *count = count.saturating_sub(*before);
+        }
+        rest
+    }
 }
 
 #[cfg(test)]

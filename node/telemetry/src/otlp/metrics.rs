@@ -1,4 +1,4 @@
-//! Metrics as OTLP: cumulative sums, gauges and exponential histograms.
+//! Metrics as OTLP: sums, gauges and exponential histograms.
 
 use super::{Attributes, ITEM, protobuf::Writer};
 use crate::{
@@ -6,12 +6,22 @@ use crate::{
     queue::Chunk,
 };
 
+const DELTA: u64 = 1;
 const CUMULATIVE: u64 = 2;
 /// A family with more data points is divided, so that requests stay small.
 const CHUNK_POINTS: usize = 250;
 
 /// Encodes a collection. `started` and `now` are nanoseconds since 1970; the first is the node's start.
 pub fn metrics(families: &[Family], started: u64, now: u64) -> Vec<Chunk> {
+    encode(families, CUMULATIVE, started, now)
+}
+
+/// Encodes what was counted from `began` until `now`.
+pub(crate) fn delta_metrics(families: &[Family], began: u64, now: u64) -> Vec<Chunk> {
+    encode(families, DELTA, began, now)
+}
+
+fn encode(families: &[Family], temporality: u64, started: u64, now: u64) -> Vec<Chunk> {
     let mut chunks = Vec::new();
     for Family { descriptor, points } in families {
         for points in points.chunks(CHUNK_POINTS) {
@@ -20,7 +30,7 @@ pub fn metrics(families: &[Family], started: u64, now: u64) -> Vec<Chunk> {
                 metric.bytes(1, descriptor.name.as_bytes());
                 metric.bytes(2, descriptor.help.as_bytes());
                 metric.bytes(3, descriptor.unit.as_bytes());
-                data(metric, points, started, now);
+                data(metric, points, temporality, started, now);
             });
             chunks.push(Chunk { bytes: out.into_boxed_slice().into(), items: points.len() as u64, is_excess: false });
         }
@@ -28,19 +38,19 @@ pub fn metrics(families: &[Family], started: u64, now: u64) -> Vec<Chunk> {
     chunks
 }
 
-fn data(metric: &mut Writer<'_>, points: &[Point], started: u64, now: u64) {
+fn data(metric: &mut Writer<'_>, points: &[Point], temporality: u64, started: u64, now: u64) {
     let all =
         |data: &mut Writer<'_>| points.iter().for_each(|one| data.message(1, |out| point(out, one, started, now)));
     match points[0].value {
         Value::Gauge(_) => metric.message(5, all),
         Value::Count(_) | Value::Sum(_) => metric.message(7, |sum| {
             all(sum);
-            sum.varint(2, CUMULATIVE);
+            sum.varint(2, temporality);
             sum.varint(3, true.into()); // is_monotonic
         }),
         Value::Histogram(_) => metric.message(10, |histogram| {
             all(histogram);
-            histogram.varint(2, CUMULATIVE);
+            histogram.varint(2, temporality);
         }),
     }
 }
