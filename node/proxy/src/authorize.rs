@@ -61,18 +61,12 @@ pub(crate) async fn identify_again(
     routes: &Routes,
     rejection: Rejection,
 ) -> Result<(), Rejection> {
-    if authenticate::is_unknown(&rejection)
-        && let Some(key) = authenticate::unknown_token(&exchange.request, routes, &proxy.token_verifier)
-    {
+    if let Some(key) = token_to_await(proxy, &exchange.request, routes, &rejection) {
         // Its caller is still a stranger.
         exchange.charge()?;
         proxy.built_in.catch_up().await;
         let identified = identify(proxy, exchange, route.access, routes, &proxy.view_age, Now::read());
-        // A token doesn't tell its age, and one that has ended must not cause a call to the leader each time.
-        if identified.as_ref().is_err_and(authenticate::is_unknown) {
-            proxy.token_verifier.note_awaited(key);
-        }
-        return identified;
+        return identified.inspect_err(|rejection| note_awaited(proxy, key, rejection));
     }
     let jwt = authenticate::shown_jwt(&exchange.request, routes).filter(|_| rejection.code == Code::Unauthenticated);
     let Some((providers, text)) = jwt else {
@@ -83,6 +77,19 @@ pub(crate) async fn identify_again(
     authenticate::accept(exchange, authenticate::with_its_token(session), false, &proxy.views.sessions, now.unix)?;
     hide_credentials(&mut exchange.request, &proxy.token_verifier, routes);
     Ok(())
+}
+
+/// The key of the request's token, if it is genuine and was refused for what may be this node's lag.
+pub fn token_to_await(proxy: &Proxy, request: &Request, routes: &Routes, rejection: &Rejection) -> Option<u64> {
+    authenticate::is_unknown(rejection).then(|| authenticate::unknown_token(request, routes, &proxy.token_verifier))?
+}
+
+/// Notes how a token was refused after the node had caught up. A token doesn't tell its age, and one that has ended must not
+/// cause a call to the leader each time.
+pub fn note_awaited(proxy: &Proxy, key: u64, rejection: &Rejection) {
+    if authenticate::is_unknown(rejection) {
+        proxy.token_verifier.note_awaited(key);
+    }
 }
 
 /// Takes away what no rule, expression or upstream may see of a request.

@@ -129,7 +129,11 @@ async fn call(api: &Api, request: Request) -> Response {
     let path = exchange.request.escaped_path().to_owned();
     let mut body = std::mem::take(&mut exchange.request.body);
     let mut headers = exchange.request.headers.to_map();
-    let caller = match admit(proxy, exchange, &path, now) {
+    let admitted = match admit(proxy, exchange, &path, now) {
+        Err(refusal) => Box::pin(admit_again(api, exchange, &path, refusal)).await,
+        admitted => admitted,
+    };
+    let caller = match admitted {
         Ok(caller) => caller,
         Err(refusal) => return refuse(guard, refusal),
     };
@@ -401,6 +405,22 @@ fn admit(proxy: &Proxy, exchange: &mut Exchange, path: &str, now: Now) -> Result
         return Err(refused(code, message, rejection));
     }
     Ok(exchange.session().map(|session| caller_of(session)))
+}
+
+/// Catches up once before a token is refused that another node may just have issued.
+async fn admit_again(
+    api: &Api,
+    exchange: &mut Exchange,
+    path: &str,
+    refusal: RejectedCall,
+) -> Result<Option<Caller>, RejectedCall> {
+    let proxy = &api.connection.proxy;
+    let key = authorize::token_to_await(proxy, &exchange.request, &proxy.routes(), &refusal.rejection);
+    // Without a leader, there is nobody to catch up with.
+    let (Some(key), false) = (key, proxy.view_age.is_too_old()) else { return Err(refusal) };
+    let Ok(_turn) = api.control.token_waits.try_acquire() else { return Err(refusal) };
+    proxy.built_in.catch_up().await;
+    admit(proxy, exchange, path, Now::read()).inspect_err(|again| authorize::note_awaited(proxy, key, &again.rejection))
 }
 
 pub(super) fn caller_of(session: &SessionEntry) -> Caller {

@@ -34,6 +34,8 @@ const DETACHED_CHANGES_MAX: usize = 256;
 /// The most log-ins that a worker of a full node runs at once. It is above the number of failed ones that the control
 /// plane holds back, so that those can't stall the queue.
 const LOGINS_MAX: usize = 128;
+/// The most calls of a worker that wait to learn whether their token is new. They have no other capacity yet.
+const TOKEN_WAITS_MAX: usize = 32;
 /// The gRPC method by whose name policies decide who may introspect every token.
 const INTROSPECT: &str = "/octelium.control.v1.ControlService/IntrospectToken";
 
@@ -45,13 +47,15 @@ pub struct ControlEndpoints {
     /// Permits for changes that go on after their callers have left.
     detached_changes: Arc<Semaphore>,
     logins: Arc<Semaphore>,
+    pub(super) token_waits: Arc<Semaphore>,
 }
 
 impl ControlEndpoints {
     /// `runtime`: where the control plane runs.
     pub fn new(control: Control, runtime: Handle) -> Self {
-        let [detached_changes, logins] = [DETACHED_CHANGES_MAX, LOGINS_MAX].map(|max| Arc::new(Semaphore::new(max)));
-        Self { control, runtime, detached_changes, logins }
+        let [detached_changes, logins, token_waits] =
+            [DETACHED_CHANGES_MAX, LOGINS_MAX, TOKEN_WAITS_MAX].map(|max| Arc::new(Semaphore::new(max)));
+        Self { control, runtime, detached_changes, logins, token_waits }
     }
 
     /// Waits in the queue of log-ins for which `requestsMax` has no room.
