@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use openraft::{
     BasicNode, ReadPolicy,
+    async_runtime::WatchReceiver,
     errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError},
     impls::ProgressResponder,
 };
@@ -76,7 +77,12 @@ impl Replica {
             Ok(outcome) => return outcome,
             Err(target) => target,
         };
-        let Some(answer) = self.send(target, Method::Propose, proposal.bytes.to_vec(), deadline).await else {
+        let request = proposal.bytes.to_vec();
+        let answer = match proposal.command.request_id.is_empty() {
+            true => self.send(target, Method::Propose, request, deadline).await,
+            false => self.send_while_leading(target, Method::Propose, request, deadline).await,
+        };
+        let Some(answer) = answer else {
             return Err(Error::NotLeader);
         };
         let answer = match answer {
@@ -216,7 +222,7 @@ impl Replica {
             Ok(result) => return result,
             Err(target) => target,
         };
-        let Some(Ok(answer)) = self.send(target, Method::Confirm, Vec::new(), deadline).await else {
+        let Some(Ok(answer)) = self.send_while_leading(target, Method::Confirm, Vec::new(), deadline).await else {
             return Err(Error::NotLeader);
         };
         let confirmed: wire::Confirmed = wire::message(&answer).map_err(|reason| Error::Failed { reason })?;
@@ -265,6 +271,30 @@ impl Replica {
         let (peers, (node, at)) = (self.inner.peers.as_ref()?, target?);
         let within = deadline.saturating_duration_since(Instant::now());
         Some(peers.link.call(node, &at.addr, method, whole(request), within).await)
+    }
+
+    /// The same for a request that can be repeated. It is given up once another node leads: one that hangs keeps its
+    /// connections open.
+    async fn send_while_leading(
+        &self,
+        target: Target,
+        method: Method,
+        request: Vec<u8>,
+        deadline: Instant,
+    ) -> Option<Result<bytes::Bytes, LinkError>> {
+        let (node, address) = target.as_ref().map(|(node, at)| (*node, at.addr.clone()))?;
+        let mut metrics = self.inner.raft.server_metrics();
+        let replaced = async move {
+            while metrics.borrow_watched().current_leader.is_none_or(|leader| leader == node) {
+                metrics.changed().await.ok()?;
+            }
+            Some(())
+        };
+        tokio::select! {
+            biased;
+            answer = self.send(target, method, request, deadline) => answer,
+            Some(()) = replaced => Some(Err(LinkError::NoAnswer { node, address, reason: "another node leads".to_owned() })),
+        }
     }
 
     /// Asks the leader, if it isn't this node.

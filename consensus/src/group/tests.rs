@@ -407,6 +407,18 @@ async fn a_read_that_finds_no_way_looks_for_another() {
     read.unwrap();
 }
 
+/// The paused leader would hold each of them until its deadline, after which there is no other try.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_and_reads_leave_a_paused_leader_for_the_new_one() {
+    let cluster = Cluster::of(3).await;
+    let leader = cluster.leader().await;
+    let (_, replica) = cluster.replicas.iter().find(|(number, _)| **number != leader).unwrap();
+    cluster.switch.pause(&address(leader));
+    let (proposed, read) = tokio::join!(within(replica.propose(put("resent"))), within(replica.confirm()));
+    assert!(proposed.is_ok() && read.is_ok(), "{proposed:?} {read:?}");
+    assert!(has(replica, "resent"));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_earlier_try_may_have_done_is_not_denied() {
     let cluster = Cluster::of(3).await;

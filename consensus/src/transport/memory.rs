@@ -25,6 +25,7 @@ struct Inner {
     nodes: HashMap<String, Replica>,
     cut: HashSet<String>,
     unanswered: HashSet<String>,
+    hanging: HashSet<String>,
     old: Option<String>,
 }
 
@@ -47,6 +48,12 @@ impl Switch {
         self.inner.lock().cut.insert(address.to_owned());
     }
 
+    /// The same, but who asks it waits in vain, as for a process that is paused.
+    pub fn pause(&self, address: &str) {
+        self.cut(address);
+        self.inner.lock().hanging.insert(address.to_owned());
+    }
+
     /// What the node asks arrives, and no answer comes back.
     pub fn lose_answers(&self, address: &str) {
         self.inner.lock().unanswered.insert(address.to_owned());
@@ -61,6 +68,7 @@ impl Switch {
         let mut inner = self.inner.lock();
         inner.cut.clear();
         inner.unanswered.clear();
+        inner.hanging.clear();
     }
 
     fn replica(&self, from: &str, to: &str) -> Option<Replica> {
@@ -88,6 +96,9 @@ impl Link for Port {
         Box::pin(async move {
             let unreachable =
                 |reason: &str| LinkError::Unreachable { node, address: address.clone(), reason: reason.to_owned() };
+            if switch.inner.lock().hanging.contains(&address) {
+                tokio::time::sleep(within).await;
+            }
             let target = switch.replica(&from, &address).ok_or_else(|| unreachable("it is cut off"))?;
             let source = switch.inner.lock().nodes.get(&from).map(Replica::node_id);
             let source = source.ok_or_else(|| unreachable("this node is not plugged in"))?;
