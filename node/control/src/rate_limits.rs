@@ -35,8 +35,6 @@ const LIST_MAX: u32 = 1_000;
 const LIST_DEFAULT: u32 = 100;
 /// Nodes are asked for the names of so many counters at once: question and answer must fit into their limits.
 const NAMES_AT_ONCE: usize = 2_000;
-/// A list looks at no more counters.
-const LOOKED_AT_MAX: usize = 50_000;
 
 /// What a node answers: the counters of the question that it knows.
 #[derive(Clone, PartialEq, Message)]
@@ -104,13 +102,10 @@ pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Resu
     counters.extend(budgets.map(|(id, account)| (*id, shown_budget(id, account, now))));
     counters.retain(|(_, shown)| shown.used > 0 || shown.held > 0);
     counters.sort_by(|(_, a), (_, b)| fullness(b).total_cmp(&fullness(a)).then_with(|| b.used.cmp(&a.used)));
-    let is_partial = counters.len() > LOOKED_AT_MAX;
     let (mut total, mut rate_limits) = (0, Vec::new());
     let is_everything = selector.is_empty();
-    let looked_at = counters.len().min(LOOKED_AT_MAX);
-    let all = counters.len() as u64;
     let (mut unnamed, mut silent) = (0, BTreeSet::new());
-    for batch in counters[..looked_at].chunks_mut(NAMES_AT_ONCE) {
+    for batch in counters.chunks_mut(NAMES_AT_ONCE) {
         let room = (limit as usize).saturating_sub(rate_limits.len());
         if is_everything && room == 0 {
             // Nobody asks what the others are.
@@ -139,10 +134,8 @@ pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Resu
             }
         }
     }
-    if is_everything {
-        total = all;
-    }
-    Ok(ListRateLimitsResponse { rate_limits, total, is_partial, unnamed })
+    // Only older nodes leave counters out.
+    Ok(ListRateLimitsResponse { rate_limits, total, is_partial: false, unnamed })
 }
 
 /// The real budgets that count one User's requests, with the names of their Services and plugins.

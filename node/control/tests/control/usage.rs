@@ -10,6 +10,10 @@ use octelium_actors::{
 use octelium_api::control::{
     ListRateLimitsRequest, RateLimitSelector, ResetRateLimitsRequest, SummarizeUsageRequest, rate_limit,
 };
+use octelium_consensus::{
+    LeaseDemand, LeaseRequest,
+    state::grants::{DEMANDS_MAX, LeaseClass},
+};
 
 use crate::support::Cluster;
 
@@ -59,4 +63,27 @@ async fn a_budget_keeps_its_name_over_a_restart_and_is_reset_by_it() {
     let request = ResetRateLimitsRequest { selector: selector.clone(), all: false };
     assert_eq!(cluster.extra().reset_rate_limits(request).await.unwrap().into_inner().count, 1);
     assert!(reserve(&cluster).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_selector_is_held_against_every_counter() {
+    const COUNTERS: u128 = 13 * DEMANDS_MAX as u128;
+    let cluster = Cluster::start().await;
+    let demand = |number: u128| LeaseDemand {
+        counter: number.to_be_bytes(),
+        limit: 1,
+        revision: 1,
+        window: 3_600_000_000_000,
+        tokens: 1,
+        class: LeaseClass::Long,
+    };
+    let demands: Vec<_> = (0..COUNTERS).map(demand).collect();
+    for (sequence, some) in (1..).zip(demands.chunks(DEMANDS_MAX)) {
+        let request = LeaseRequest { node: 7, incarnation: 1, sequence, demands: some.to_vec(), ..Default::default() };
+        cluster.replica.request_leases(request).await.unwrap();
+    }
+    let selector = Some(RateLimitSelector { key: "alice".into(), ..Default::default() });
+    let found = cluster.extra().list_rate_limits(ListRateLimitsRequest { selector, ..Default::default() }).await;
+    // No node knows their names, so each one that was looked at is unnamed.
+    assert_eq!(u128::from(found.unwrap().into_inner().unnamed), COUNTERS);
 }
