@@ -86,8 +86,10 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     let passphrases = arguments.passphrase.candidates()?;
     cluster.force(arguments.force.then_some(Forced { yes: arguments.yes, dry_run: arguments.dry_run }));
     cluster.authenticated().await?;
-    // What can be refused is refused here, and what is agreed to is known.
-    let (begin, checked) = check(cluster, path, bytes, &passphrases, arguments.prune).await?;
+    // The server checks everything before it changes anything. A dry run is only for those who want to see it first.
+    let dry_run = arguments.dry_run || !arguments.yes;
+    let begin = Begin { dry_run, prune: arguments.prune, ..Begin::default() };
+    let (begin, checked) = open(cluster, path, bytes, &passphrases, begin).await?;
     if let Some(warning) = foreign(&checked, cluster.domain()) {
         output::warning(&warning);
     }
@@ -97,7 +99,10 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     if arguments.dry_run {
         return Ok(output::result(&format!("{}{}", changes(&checked)?, report(&checked, true)))?);
     }
-    if !arguments.yes && !prompt::confirmed(&question(&checked, path, cluster.domain(), arguments.prune))? {
+    if arguments.yes {
+        return Ok(output::result(&report(&checked, false))?);
+    }
+    if !prompt::confirmed(&question(&checked, path, cluster.domain(), arguments.prune))? {
         return Err(exit::Error::new(Exit::Failed, "nothing was changed").into());
     }
     let begin = Begin { dry_run: false, ..begin };
@@ -106,20 +111,21 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 }
 
 /// Tries the passphrases one after another. The first one's refusal counts: it is what the file says today.
-async fn check(
+async fn open(
     cluster: &mut Cluster,
     path: &Path,
     bytes: u64,
     passphrases: &[Zeroizing<Vec<u8>>],
-    prune: bool,
+    begin: Begin,
 ) -> anyhow::Result<(Begin, RestoreBackupResponse)> {
     let mut refused = None;
     for passphrase in passphrases {
-        let begin = Begin { passphrase: passphrase.to_vec(), dry_run: true, prune, ..Begin::default() };
+        let begin = Begin { passphrase: passphrase.to_vec(), ..begin.clone() };
         match upload(cluster, path, bytes, &begin).await {
             Ok(checked) => return Ok((begin, checked)),
             Err(error) if is_unopened(&error) => refused = refused.or(Some(error)),
-            Err(error) => return Err(error),
+            Err(error) if begin.dry_run => return Err(error),
+            Err(error) => return Err(midway(error, bytes)),
         }
     }
     Err(refused.unwrap_or_else(|| anyhow::anyhow!("there is no passphrase")))
@@ -187,11 +193,12 @@ fn foreign(checked: &RestoreBackupResponse, domain: &str) -> Option<String> {
     is_foreign.then(|| format!("the backup is of another cluster: {}, and this one is {domain}", checked.domain))
 }
 
-/// Says what is left of a restore that failed after its check was passed.
+/// Says what is left of a restore that failed.
 fn midway(error: anyhow::Error, bytes: u64) -> anyhow::Error {
-    let perhaps = error
-        .downcast_ref::<rpc::Error>()
-        .is_some_and(|error| !error.is_unsent() && (!error.is_settled() || bytes > ONE_CHANGE_BYTES));
+    let is_refusal = |error: &rpc::Error| matches!(error.code(), Code::PermissionDenied | Code::Unauthenticated);
+    let perhaps = error.downcast_ref::<rpc::Error>().is_some_and(|error| {
+        !error.is_unsent() && (!error.is_settled() || bytes > ONE_CHANGE_BYTES && !is_refusal(error))
+    });
     if perhaps { error.context("part of it may be restored; run it again") } else { error }
 }
 

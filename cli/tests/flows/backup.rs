@@ -32,7 +32,7 @@ fn a_backup_is_written_as_a_whole_and_restored() {
     assert_eq!(run.out, "2 created, 1 deleted from a backup of old.example\n", "{}", run.err);
     let warning = "warning: the backup is of another cluster: old.example, and this one is test.example";
     assert!(run.err.contains(warning), "{}", run.err);
-    assert_eq!(server.count("RestoreBackup"), 3, "each was checked before it was made");
+    assert_eq!(server.count("RestoreBackup"), 2, "with --yes, the file is sent once");
     let run =
         server.run_with(&["restore", &shown, "--yes", "--passphrase-file", "-"], &[], b"another horse's battery\n");
     assert_eq!((run.code, run.err.contains("does not open")), (1, true), "{}", run.err);
