@@ -10,7 +10,7 @@ use std::{
 use clap::ValueEnum;
 pub use octelium_api::portable::without_secrets;
 use octelium_api::{API_VERSION, Object, manifest};
-pub use octelium_files::plain;
+pub use octelium_files::{plain, plain_json};
 use serde_json::{Value, json};
 
 /// An output format for programs.
@@ -124,8 +124,12 @@ pub fn any(text: &str) -> Cow<'_, str> {
 /// If the value has no such form.
 pub fn document(value: &Value, format: Format) -> anyhow::Result<String> {
     let mut text = match format {
-        Format::Json => serde_json::to_string_pretty(value)?,
-        Format::Yaml => serde_saphyr::to_string(value)?,
+        Format::Json => plain_json(&serde_json::to_string_pretty(value)?).into_owned(),
+        Format::Yaml => match serde_saphyr::to_string(value)? {
+            text if plain(&text) == text => text,
+            // This writer leaves direction marks unescaped, and JSON is YAML too.
+            _ => return document(value, Format::Json),
+        },
     };
     if !text.ends_with('\n') {
         text.push('\n');

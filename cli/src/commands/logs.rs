@@ -18,6 +18,8 @@ use crate::{
     time,
 };
 
+/// A worker holds a record for up to 100 ms, and people ask right after their request.
+const RECORDED_WITHIN: Duration = Duration::from_millis(150);
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The rings whose positions are kept. Each start of a node makes one.
 const RINGS_MAX: usize = 900;
@@ -116,6 +118,7 @@ async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<(
         AccessLogFilter { decision: arguments.decision.clone().unwrap_or_default(), ..arguments.filter.message()? };
     let request = ReadAccessLogRequest { filter: Some(filter), ..Default::default() };
     let mut reader = Reader { request, form: arguments.out, lines: Vec::new(), warnings: Vec::new() };
+    tokio::time::sleep(RECORDED_WITHIN).await;
     reader.catch_up(cluster).await?;
     if reader.lines.is_empty() && !arguments.follow {
         output::note(match arguments.decision {
@@ -166,7 +169,8 @@ impl Reader {
                 has_gap |= page.has_gap;
                 for text in page.records {
                     let record: Value = serde_json::from_str(&text)?;
-                    let shown = if self.form.is_some() { text + "\n" } else { line(&record) };
+                    let shown =
+                        if self.form.is_some() { format!("{}\n", output::plain_json(&text)) } else { line(&record) };
                     self.lines.push((moment(&record, "endedAt"), shown));
                 }
             }

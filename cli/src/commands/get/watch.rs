@@ -157,7 +157,7 @@ fn text(event: Event, object: &Object, out: &Out) -> anyhow::Result<String> {
     match out {
         Out::Name | Out::Wide => Ok(format!("{word} {}\n", plain(object.name()))),
         // On one line, so that programs know where it ends.
-        Out::Document(Format::Json) => Ok(format!("{}\n", document())),
+        Out::Document(Format::Json) => Ok(format!("{}\n", output::plain_json(&document().to_string()))),
         Out::Document(Format::Yaml) => Ok(format!("---\n{}", output::document(&document(), Format::Yaml)?)),
         Out::Path(template) => Ok(output::any(&template.render(&output::object(object))).into_owned()),
     }

@@ -34,12 +34,12 @@ async fn logs_selects_and_follows_and_top_adds_up() {
     {
         cluster.call(&get(host, path).token(token)).await;
     }
-    cluster.record("the last one", |record| record["error"]["code"] == "HOST_UNKNOWN").await;
+    // The first follows the last request at once.
     for (flags, expected) in [
+        ("--denied", "34"),
         ("--since 5m", "1234"),
         ("--service API", "123"),
         ("--user alice", "12"),
-        ("--denied", "34"),
         ("--failed", "2"),
         ("--tail 1", "4"),
         ("--user nobody", ""),
