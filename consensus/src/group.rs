@@ -77,6 +77,8 @@ pub struct Status {
     pub up: Duration,
     /// How far its wall clock is ahead of that of the node that asked, if it tells the time.
     pub clock_offset_millis: Option<i64>,
+    /// Whether its disk has no room for changes.
+    pub is_disk_full: bool,
 }
 
 /// The name of the key in the state that says that this node is drained.
@@ -133,12 +135,13 @@ impl Replica {
 
     pub(crate) async fn status_of(&self, member: &Member) -> Result<Status, String> {
         let before = self.inner.wall_clock.unix_millis();
-        let wire::Status { version, applied, decided, up_seconds, unix_millis, .. } = self.ask_status(member).await?;
+        let wire::Status { version, applied, decided, up_seconds, unix_millis, is_disk_full, .. } =
+            self.ask_status(member).await?;
         // It read its clock at some moment of the call. Only a reading outside of that span proves an offset.
         let span = before.zip(self.inner.wall_clock.unix_millis());
         let clock_offset_millis =
             unix_millis.zip(span).map(|(told, (from, to))| told.saturating_sub(told.max(from).min(to)));
-        Ok(Status { version, applied, decided, up: Duration::from_secs(up_seconds), clock_offset_millis })
+        Ok(Status { version, applied, decided, up: Duration::from_secs(up_seconds), clock_offset_millis, is_disk_full })
     }
 
     /// Of the members that answer, the one whose log is the most up to date (Raft §5.4.1); this node among equals.
@@ -174,6 +177,7 @@ impl Replica {
             last_term: last.map_or(0, |last| last.leader_id.term),
             last_index: last.map_or(0, |last| last.index),
             unix_millis: self.inner.wall_clock.unix_millis(),
+            is_disk_full: self.check_disk_space(0).is_err(),
             command_version: Command::VERSION_OF_ACCOUNTING,
         }
     }

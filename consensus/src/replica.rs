@@ -397,6 +397,11 @@ impl Replica {
         disk_space::check(&self.inner.disk, self.inner.directory.lock().path(), bytes)
     }
 
+    /// Whether the log waits for room while other nodes may go on without it.
+    pub fn is_held_by_disk(&self) -> bool {
+        self.inner.disk.space.is_exhausted() && self.known_members().len() > 1
+    }
+
     /// The id of this node, which is as old as its data directory.
     pub fn node_id(&self) -> u64 {
         self.inner.node_id

@@ -231,6 +231,7 @@ fn role(node: &Node) -> &'static str {
 fn health(node: &Node) -> String {
     let silent = || node.silent_milliseconds.map(|milliseconds| time::span(Duration::from_millis(milliseconds)));
     match (node.is_reachable, node.is_drained) {
+        (true, _) if node.is_disk_full => "disk full".to_owned(),
         (true, false) => "ok".to_owned(),
         (true, true) => "drained".to_owned(),
         (false, _) => {
@@ -277,6 +278,7 @@ fn document(cluster: &Nodes) -> Value {
             "isReachable": node.is_reachable,
             "unreachableReason": node.unreachable_reason,
             "isDrained": node.is_drained,
+            "isDiskFull": node.is_disk_full,
             "logIndex": node.log_index,
             "lag": node.lag,
             "silentMilliseconds": node.silent_milliseconds,
@@ -303,5 +305,6 @@ mod tests {
         assert_eq!(health(&lost), "silent for 12s: connecting to 10.0.0.7:7443: Connection refused");
         assert_eq!(health(&Node { unreachable_reason: String::new(), ..lost }), "silent for 12s", "of an older node");
         assert_eq!(health(&Node { is_reachable: true, ..Node::default() }), "ok");
+        assert_eq!(health(&Node { is_reachable: true, is_disk_full: true, ..Node::default() }), "disk full");
     }
 }

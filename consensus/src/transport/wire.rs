@@ -206,6 +206,8 @@ pub struct Status {
     /// The highest version of commands that it reads. Older versions don't tell it.
     #[prost(uint32, tag = "8")]
     pub command_version: u32,
+    #[prost(bool, tag = "15")]
+    pub is_disk_full: bool,
 }
 
 fn read<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {

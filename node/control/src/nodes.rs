@@ -241,7 +241,7 @@ fn node(member: Member, status: Result<Status, String>, peer: Option<&Peer>) -> 
         load: peer.map_or(0, |peer| peer.load),
         unreachable_reason,
         clock_skew_milliseconds: None,
-        is_disk_full: false,
+        is_disk_full: status.is_disk_full,
     }
 }
 

@@ -117,7 +117,10 @@ impl Served {
             applied_index: group.applied,
             view_age_milliseconds: age.filter(|age| *age != Duration::MAX).map(milliseconds),
             members: cluster.nodes.iter().map(|node| self.member(node)).collect(),
-            warning: cluster.warning,
+            warning: match replica.check_disk_space(0) {
+                Err(full) if cluster.warning.is_empty() => full.to_string(),
+                _ => cluster.warning,
+            },
             ..status
         }
     }

@@ -68,7 +68,13 @@ impl Sources {
         if self.replica.state().key(&octelium_consensus::drained_key(self.replica.node_id())).is_some() {
             return Some("drained: `octeliumctl cluster drain` took this node out of service");
         }
-        (self.view_age.is_too_old() && !self.is_majority_lost.load(Ordering::Relaxed))
+        if self.is_majority_lost.load(Ordering::Relaxed) {
+            return None;
+        }
+        if self.replica.is_held_by_disk() {
+            return Some("disk full: this node can't store changes, so it misses revocations; free some space");
+        }
+        self.view_age.is_too_old()
             .then_some("view too old: no leader was heard within viewAgeMax; requests with a Session are refused")
     }
 }

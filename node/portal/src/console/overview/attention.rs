@@ -95,6 +95,9 @@ fn of_node(node: &Node) -> Option<Item> {
     let skew = node.clock_skew_milliseconds.unwrap_or_default().unsigned_abs();
     let (is_critical, fault, detail) = match node {
         Node { is_reachable: false, .. } => (true, "doesn't answer", node.unreachable_reason.clone()),
+        Node { is_disk_full: true, .. } => {
+            (true, "has a full disk", "Free some space in its data directory.".to_owned())
+        }
         Node { lag: LAG_MAX.., .. } => {
             (false, "lags behind", format!("It lacks {} log entries.", words::number(node.lag)))
         }
