@@ -1,6 +1,8 @@
 //! The data directory: its files, how they are written, and a check of what it holds before a start creates anything.
 //! What a node can't restore is never silently replaced.
 
+pub(crate) mod start_room;
+
 use std::{
     fs,
     io::Write,

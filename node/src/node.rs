@@ -74,6 +74,7 @@ impl Node {
         let mut replicated = Box::pin(replicate::start(config, &mut claimed, &mut tasks)).await?;
         let plane = Box::pin(control_plane::start(config, &mut claimed, &mut replicated, &mut tasks)).await?;
         prepared.await?;
+        crate::data_dir::start_room::keep(&config.data_dir);
         let serving = Box::pin(serving::start(config, &mut claimed, &replicated, &plane, &mut tasks)).await?;
 
         let Claimed { certificates, operator, served, pod, admin_socket, metrics, addresses, writer, .. } = claimed;

@@ -58,6 +58,7 @@ pub async fn start(config: &Config) -> Result<Claimed> {
     make_directory(&config.data_dir)?;
     // From now on somebody on this machine can ask what the node waits for.
     let mut admin_socket = AdminSocket::open(&config.data_dir, served.clone(), pod.clone())?;
+    data_dir::start_room::release(&config.data_dir);
     let metrics = match config.metrics_listen {
         None => None,
         Some(address) => {
