@@ -22,7 +22,7 @@ use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{UnixListener, UnixStream},
     task::JoinSet,
-    time::timeout,
+    time::{Instant, timeout},
 };
 use zeroize::Zeroizing;
 
@@ -43,6 +43,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
 pub(crate) const REPAIR_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// The time limit for sending a request or an answer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a change waits for the node's start. A first start listens for its cluster for three seconds.
+const STARTED_WITHIN: Duration = Duration::from_secs(10);
+/// How long a node that was just started may take to open its socket.
+const OPENED_WITHIN: Duration = Duration::from_secs(1);
 const CALLS_MAX: usize = 16;
 
 #[derive(Serialize, Deserialize)]
@@ -207,7 +211,10 @@ async fn serve(stream: UnixStream, served: &Served, pod: Option<&Pod>) -> Result
 }
 
 async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) -> Result<Response> {
-    let unready = || anyhow!("this node can't change anything yet: {}", served.startup.text());
+    let started = async || {
+        wait_until(STARTED_WITHIN, || served.control.get().is_some()).await;
+        served.control.get().with_context(|| format!("this node can't change anything yet: {}", served.startup.text()))
+    };
     let pod = || pod.context("this node is no pod of a StatefulSet: it has no kubernetesPod");
     match request {
         Request::Found { passphrase } => {
@@ -220,7 +227,7 @@ async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) 
         }
         Request::Status => Ok(Response::Status(Box::new(served.status().await))),
         Request::CreateToken { ttl_seconds } => {
-            served.control.get().ok_or_else(unready)?;
+            started().await?;
             let Some(JoinTokenIssuer { join_handler, identity, address }) = served.handlers.join_token_issuer.get()
             else {
                 bail!("this node has no cluster address: start it with clusterListen set, so that others can join");
@@ -229,7 +236,7 @@ async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) 
             Ok(Response::Token(Token { token, address: address.clone() }))
         }
         Request::Rescue { detach_policies } => {
-            let control = served.control.get().ok_or_else(unready)?;
+            let control = started().await?;
             // Answer at once, instead of after the time in which a leader might be found.
             let warning = served.warning().await;
             if !warning.is_empty() {
@@ -245,6 +252,13 @@ async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) 
             );
             Ok(Response::Rescued(Rescued { token, credential, changes, detached, governing }))
         }
+    }
+}
+
+async fn wait_until(within: Duration, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + within;
+    while !holds() && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -284,6 +298,7 @@ fn unexpected<T>() -> Result<T> {
 /// # Errors
 /// If no node runs there, or it refuses.
 pub async fn create_token(data_dir: &Path, ttl: Duration) -> Result<Token> {
+    wait_until(OPENED_WITHIN, || data_dir.join(NAME).exists()).await;
     match call(data_dir, &Request::CreateToken { ttl_seconds: ttl.as_secs() }).await? {
         Response::Token(token) => Ok(token),
         _ => unexpected(),
