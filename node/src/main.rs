@@ -1,7 +1,7 @@
 //! `octelium-node`: one node of the gateway.
 
 use std::{
-    io::{IsTerminal, Write},
+    io::{ErrorKind, IsTerminal, Write},
     path::PathBuf,
     process::ExitCode,
 };
@@ -31,6 +31,23 @@ use tracing_subscriber::{
     filter::{FilterExt, LevelFilter, filter_fn},
     prelude::*,
 };
+
+/// Prints a line of the result, or returns why it can't. A reader that has left is no failure.
+macro_rules! say {
+    ($($text:tt)*) => {
+        match writeln!(std::io::stdout(), $($text)*) {
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => return Err(error).context("writing the result"),
+            _ => {}
+        }
+    };
+}
+
+/// Like `eprintln!`, which panics if nobody reads.
+macro_rules! note {
+    ($($text:tt)*) => {
+        drop(writeln!(std::io::stderr(), $($text)*))
+    };
+}
 
 /// A request makes some thirty short-lived allocations.
 #[global_allocator]
@@ -173,7 +190,7 @@ fn main() -> ExitCode {
     log.finish();
     if result.as_ref().is_err_and(anyhow::Error::is::<Restart>) {
         let error = restart::exec();
-        eprintln!("octelium-node: it can't start again: {error}");
+        note!("octelium-node: it can't start again: {error}");
     }
     if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -183,9 +200,9 @@ fn run(command: Command, log: &OwnLog) -> Result<()> {
         Command::Check(with_file) => {
             let config = with_file.check()?;
             for warning in files::check(&config)? {
-                eprintln!("octelium-node: warning: {warning}");
+                note!("octelium-node: warning: {warning}");
             }
-            println!("the settings are valid: domain {}, {} worker(s)", config.domain, config.workers);
+            say!("the settings are valid: domain {}, {} worker(s)", config.domain, config.workers);
             Ok(())
         }
         Command::Start(with_file) => {
@@ -216,7 +233,7 @@ fn run(command: Command, log: &OwnLog) -> Result<()> {
         Command::Ca(with_file) => {
             let file = with_file.data_dir()?.join(data_dir::CA);
             let missing = || format!("reading {}, which a node writes before it is ready", file.display());
-            print!("{}", std::fs::read_to_string(&file).with_context(missing)?);
+            say!("{}", std::fs::read_to_string(&file).with_context(missing)?.trim_end());
             Ok(())
         }
         Command::Quickstart(options) => in_runtime(&options.log.clone(), log, async move {
@@ -292,8 +309,8 @@ fn asking<T>(question: impl Future<Output = Result<T>>) -> Result<T> {
 fn tell_status(StatusOf { out, file }: StatusOf) -> Result<()> {
     let status = asking(socket::status(&file.data_dir()?))?;
     match out {
-        Some(Format::Json) => println!("{}", serde_json::to_string_pretty(&status)?),
-        None => print!("{status}"),
+        Some(Format::Json) => say!("{}", serde_json::to_string_pretty(&status)?),
+        None => say!("{}", status.to_string().trim_end()),
     }
     Ok(())
 }
@@ -302,21 +319,21 @@ fn rescue(Rescue { detach_policies, file }: Rescue) -> Result<()> {
     let done = asking(socket::rescue(&file.data_dir()?, detach_policies))?;
     let Rescued { token, credential, changes, detached, governing } = done;
     for change in changes {
-        eprintln!("Changed: {change}");
+        note!("Changed: {change}");
     }
     if !detached.is_empty() {
-        eprintln!("This was taken off; keep it if you want it back:\n\n{detached}");
+        note!("This was taken off; keep it if you want it back:\n\n{detached}");
     }
     if !governing.is_empty() {
-        eprintln!(
+        note!(
             "Policies of {} decide about root's calls too. If they refuse them: octelium-node rescue --detach-policies",
             governing.join(" and ")
         );
     }
-    eprintln!(
+    note!(
         "A new authentication token of the User root, by its Credential {credential}: octeliumctl login --auth-token -"
     );
-    println!("{}", *token);
+    say!("{}", *token);
     Ok(())
 }
 
@@ -325,17 +342,17 @@ fn create_token(create: CreateToken) -> Result<()> {
     let ttl = ttl.with_context(|| format!("ttl: `{}` is not a duration from 1s to 168h, like 10m", create.ttl))?;
     let data_dir = create.file.data_dir()?;
     let Created { token, address } = asking(socket::create_token(&data_dir, ttl))?;
-    println!("{}@{address}", *token);
-    eprintln!("Good for {} and for one node: octelium-node start --join TOKEN@{address} …", create.ttl);
+    say!("{}@{address}", *token);
+    note!("Good for {} and for one node: octelium-node start --join TOKEN@{address} …", create.ttl);
     Ok(())
 }
 
 fn found(options: Found) -> Result<()> {
     let backup = options.from_backup.then(|| std::io::stdin().lock());
     for warning in asking(repair::found(&options.file.data_dir()?, backup))? {
-        eprintln!("Warning: {warning}");
+        note!("Warning: {warning}");
     }
-    println!("The cluster is founded anew, and the other pods join it. `octelium-node rescue` makes a token of root.");
+    say!("The cluster is founded anew, and the other pods join it. `octelium-node rescue` makes a token of root.");
     Ok(())
 }
 
@@ -351,21 +368,23 @@ fn recover(options: Recover) -> Result<()> {
         );
     }
     if is_pod {
-        eprintln!("Making sure that the cluster has no majority…");
+        note!("Making sure that the cluster has no majority…");
         asking(repair::recover(&data_dir))?;
-        println!("The cluster goes on with this pod's data, and the other pods join it as new nodes.");
+        say!("The cluster goes on with this pod's data, and the other pods join it as new nodes.");
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let found = runtime.block_on(cluster::recover(&data_dir))?;
-    println!(
+    say!(
         "Node {:016x} is a cluster of its own now, with all {} entries of its log; its cluster had {} nodes.",
-        found.node, found.index, found.members
+        found.node,
+        found.index,
+        found.members
     );
     if found.undecided > 0 {
-        println!("The last {} of them may not have been decided by the old cluster. They are kept.", found.undecided);
+        say!("The last {} of them may not have been decided by the old cluster. They are kept.", found.undecided);
     }
-    println!("Start it as usual, and let new nodes join: each with an empty data directory.");
+    say!("Start it as usual, and let new nodes join: each with an empty data directory.");
     Ok(())
 }
 

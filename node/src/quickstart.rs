@@ -230,7 +230,7 @@ fn explain_nodes(nodes: &[Node]) {
         nodes.iter().filter_map(|node| node.addresses.first()).map(|listen| listen.address.to_string()).collect();
     say!(
         r"
-The cluster has {} nodes, which listen on {}; any of them serves all of this.
+The cluster has {} nodes, on {}. Each serves all of this.
 
   octeliumctl cluster status
   octeliumctl --address {} get service",
@@ -374,7 +374,7 @@ fn explain(config: &Config, home: &Path, port: u16, client: Option<&Client>, log
     let (ca, log) = (ca.display(), &config.access_log);
     say!(
         r#"{made}
-One node listens on 127.0.0.1:{port}. Access log: {log}
+The gateway listens on 127.0.0.1:{port}. Access log: {log}
 
 Paste in another terminal, in this directory:
 
