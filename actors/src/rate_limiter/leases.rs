@@ -25,6 +25,8 @@ const RESERVE_MAX: u64 = 4;
 const RESERVE_OF_MANY_MAX: u64 = 64;
 /// Long leases of all nodes together may hold one part in this many of a limit, while half of it is free.
 const HELD_FOR_LONG: u64 = 128;
+/// Empty counters that are watched for tokens which a slow node may yet return.
+const OVERDUE_MAX: usize = 128;
 const SECOND: u64 = 1_000_000_000;
 /// How long renewals and reports may be gathered while [no lease is urgent](Leases::may_gather).
 pub(super) const GATHER_NS: u64 = SECOND / 20;
@@ -62,6 +64,8 @@ pub struct Leases {
     wanted: BTreeMap<CounterId, Arc<LocalCounter>>,
     /// When the last lease expires whose renewal and report can't wait.
     urgent_until: u64,
+    /// Counters that count as empty only because a node hasn't answered a recall in time.
+    overdue: BTreeMap<CounterId, Arc<LocalCounter>>,
     #[cfg(feature = "planted")]
     injected_bug: Option<InjectedBug>,
 }
@@ -109,6 +113,7 @@ impl Leases {
             unsent: BTreeSet::new(),
             wanted: BTreeMap::new(),
             urgent_until: 0,
+            overdue: BTreeMap::new(),
             #[cfg(feature = "planted")]
             injected_bug: None,
         }
@@ -314,6 +319,12 @@ impl Leases {
             self.resets = grants.resets();
             self.counters.forget_exhausted();
         }
+        self.overdue.retain(|id, counter| {
+            if grants.availability(&id.0, grants.log_time()).is_none_or(|availability| availability.free > 0) {
+                counter.empty_until.store(0, Relaxed);
+            }
+            counter.empty_for(now).is_some() && has_unspent(grants, *id)
+        });
         for (id, digest) in grants.recalled_from(self.node) {
             if let Some(counter) = self.counters.get(&CounterId::from_digest(digest)) {
                 // Requests that wait here go first, or nodes would pass the last token round without spending it. The node
@@ -395,6 +406,9 @@ impl Leases {
                 Some(back_at) => {
                     counter.empty_until.store(now.saturating_add(back_at.saturating_sub(log_time).max(1)), Relaxed);
                     self.counters.wake_all(&counter);
+                    if self.overdue.len() < OVERDUE_MAX && has_unspent(grants, counter.id) {
+                        self.overdue.insert(counter.id, counter);
+                    }
                 }
                 None => {
                     counter.empty_until.store(0, Relaxed);
@@ -405,6 +419,11 @@ impl Leases {
             }
         }
     }
+}
+
+/// Whether a running node may hold tokens of the counter.
+fn has_unspent(grants: &Grants, id: CounterId) -> bool {
+    grants.leases(&id.0).iter().any(|lease| lease.left() > 0 && grants.is_current(lease))
 }
 
 /// The report of a lease; `None` if nothing was spent since the last one.

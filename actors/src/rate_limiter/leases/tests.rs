@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use octelium_consensus::{Command, State, state::apply};
 
 use super::*;
@@ -116,6 +117,31 @@ fn a_cold_counter_gets_tokens_with_the_next_tick_and_serves_the_next_requests_at
     assert_eq!((admission.remaining, admission.reset), (99, Duration::from_secs(10)));
     assert!(cluster.spend(0, "a", rule(100)).is_some());
     assert!(cluster.request(0).is_none(), "there is a reserve");
+}
+
+#[test]
+fn renewals_are_gathered_only_while_no_lease_is_urgent() {
+    let mut cluster = Cluster::of(1);
+    assert!(cluster.admits(0, "ample", rule(1_000_000)));
+    assert!(cluster.nodes[0].leases.may_gather(cluster.now));
+    assert!(cluster.admits(0, "tight", rule(10)));
+    assert!(!cluster.nodes[0].leases.may_gather(cluster.now));
+    cluster.turn(2_000);
+    assert!(cluster.nodes[0].leases.may_gather(cluster.now));
+}
+
+#[test]
+fn a_request_without_a_token_interrupts_the_gathering() {
+    let (mut cluster, rule) = (Cluster::of(1), rule(1_000_000));
+    assert!(cluster.admits(0, "a", rule));
+    let counters = cluster.nodes[0].counters.clone();
+    let was_woken = || counters.wake.notified().now_or_never().is_some();
+    assert!(was_woken());
+    counters.set_gathering(true);
+    while cluster.spend(0, "a", rule).is_some() {
+        assert!(!was_woken());
+    }
+    assert!(was_woken() && counters.backlog() == 1);
 }
 
 #[test]
@@ -363,4 +389,27 @@ fn a_token_that_arrives_with_its_recall_goes_to_the_request_that_waits_for_it() 
     counters.end_wait(counter);
     cluster.turn(4);
     assert!(cluster.refused(1, "a", rule(1)).is_some());
+}
+
+#[test]
+fn a_token_that_a_slow_node_returns_late_is_used_at_once() {
+    let mut cluster = Cluster::of(2);
+    assert_eq!(cluster.spend(0, "a", rule(1)), None);
+    cluster.turn(1);
+    assert_eq!(cluster.spend(1, "a", rule(1)), None);
+    let counters = cluster.nodes[1].counters.clone();
+    let counter = counters.get(&id("a")).unwrap();
+    assert!(counters.begin_wait(&counter));
+    // The first node sees nothing of the recall.
+    for pause in [0, 1_100 * MS] {
+        cluster.now += pause;
+        let request = cluster.request(1).unwrap();
+        cluster.apply(request);
+        cluster.nodes[1].leases.absorb(cluster.state.grants(), cluster.now);
+    }
+    counters.end_wait(&counter);
+    assert!(cluster.refused(1, "a", rule(1)).is_some());
+    cluster.absorb();
+    cluster.turn(1);
+    assert!(cluster.admits(1, "a", rule(1)));
 }

@@ -94,9 +94,10 @@ async fn m10_a_tools_rate_limit_holds_over_three_nodes() {
     let client = ann(&gateway, MODERN).await;
     for turn in 0..11 {
         let client = client.at(gateway.nodes[turn % 3].http);
-        // On a busy machine, a lease may come later than a request waits.
+        // On a busy machine, a lease may come later than a request waits, and so may a token that another node holds.
+        let is_late = |status| status == 503 || status == 429 && turn < 10;
         let decided =
-            async || Some(client.call("tickets_comment", json!({})).await).filter(|answer| answer.status != 503);
+            async || Some(client.call("tickets_comment", json!({})).await).filter(|answer| !is_late(answer.status));
         let answer = until("a decision", decided).await;
         if turn < 10 {
             result(&answer);
