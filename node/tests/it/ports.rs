@@ -2,18 +2,39 @@
 
 use std::{
     net::SocketAddr,
-    sync::atomic::{AtomicU16, Ordering::Relaxed},
+    ops::Range,
+    os::{linux::net::SocketAddrExt, unix::net as unix},
+    sync::Mutex,
 };
 
 use tokio::net::TcpSocket;
 
+/// A process claims so many ports at once.
+const BLOCK: u16 = 200;
+
 /// The first of `count` ports in a row that no other test gets. They lie below 32768, where Linux hands out none by itself.
 pub fn reserve(count: u16) -> u16 {
-    static RESERVED: AtomicU16 = AtomicU16::new(0);
-    // Processes that run tests at the same time begin at different ports.
-    let base = 10_000 + u16::try_from(std::process::id() % 80).unwrap() * 200;
-    let mut firsts = std::iter::repeat_with(|| base + RESERVED.fetch_add(count, Relaxed));
+    static LEFT: Mutex<Range<u16>> = Mutex::new(0..0);
+    let mut left = LEFT.lock().unwrap();
+    let mut firsts = std::iter::repeat_with(|| {
+        if left.len() < usize::from(count) {
+            *left = claim_block();
+        }
+        left.start += count;
+        left.start - count
+    });
     firsts.find(|first| (*first..first + count).all(is_free)).unwrap()
+}
+
+/// A port looks free until its node listens, which may take seconds. So processes that run tests at the same time tell each
+/// other by the name of a socket, which ends with the process.
+fn claim_block() -> Range<u16> {
+    let claim = |first: &u16| {
+        let name = unix::SocketAddr::from_abstract_name(format!("octelium-test-ports-{first}")).unwrap();
+        unix::UnixDatagram::bind_addr(&name).map(std::mem::forget).is_ok()
+    };
+    let first = (10_000..32_768 - BLOCK).step_by(BLOCK.into()).find(claim).expect("too many tests run at once");
+    first..first + BLOCK
 }
 
 /// An address at which nobody listens.

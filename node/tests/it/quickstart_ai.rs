@@ -12,7 +12,7 @@ use crate::{
         http::{Answer, Connection, get, post},
         mcp::{Client, LEGACY, MODERN, result},
         process::{client_program, command},
-        soon,
+        soon, until,
         upstream::{Upstream, answer},
     },
 };
@@ -48,7 +48,9 @@ impl Gateway {
             true => call.header("X-Api-Key", &self.key()).header("Anthropic-Version", "2023-06-01"),
             false => call.token(&self.key()),
         };
-        Connection::plain(self.address).await.call(&call).await
+        // The first call after a start needs a share of the budget, which a busy disk may not commit in time.
+        let ask = async || Connection::plain(self.address).await.call(&call).await;
+        until("the budget", async || Some(ask().await).filter(|answer| answer.code() != "RATE_LIMIT_UNAVAILABLE")).await
     }
 }
 
