@@ -6,10 +6,12 @@ use serde_json::json;
 
 pub use crate::support::shell::shell;
 use crate::support::{
+    api::Api,
     cluster::{Cluster, DOMAIN},
     http::get,
     manifest::service,
     shell::MANIFEST,
+    until,
     upstream::Upstream,
 };
 
@@ -71,8 +73,12 @@ async fn a_backup_brings_back_what_was_deleted() {
     let wrong = [("OCTELIUM_BACKUP_PASSPHRASE", "incorrect horse battery")];
     assert_ne!(shell.run_with(&["restore", &file, "--yes"], &wrong, "").await.code, 0);
     assert_eq!(shell.run(&["get", "svc", "api"]).await.code, 3);
-    shell.run_with(&["restore", &file, "--yes"], &environment, "").await.ok();
+    let restored = shell.run_with(&["restore", &file, "--yes"], &environment, "").await;
+    assert_eq!((restored.code, restored.errors.as_str()), (0, ""));
     assert_eq!(shell.run(&["get", "svc", "api", "-o", "name"]).await.ok().trim(), "api.default");
+    // One call with the wrong passphrase and one with the right: no dry run doubles the work.
+    let (records, _) = cluster.stop_with_text().await;
+    assert_eq!(records.iter().filter(|record| record.to_string().contains("/RestoreBackup")).count(), 2);
 }
 
 #[tokio::test]
@@ -89,6 +95,13 @@ async fn a_restore_into_a_new_cluster_names_the_access_tokens_that_are_lost() {
     assert_eq!(new.call(&call).await.status, 404);
     let restored = at_new.run_with(&["restore", &file, "--yes"], &environment, "").await;
     assert!(restored.errors.contains("Credential `alice-key` isn't valid here: generate a new one"), "{restored:?}");
+    assert!(["the old ca.pem", "token of root"].iter().all(|step| restored.errors.contains(step)), "{restored:?}");
+    // Without a restart, callers find the CA that they know.
+    until("the old CA", async || (fs::read(&new.node.ca_file).ok() == fs::read(&old.node.ca_file).ok()).then_some(()))
+        .await;
+    let at_new = Api::anonymous(new.https, &old.node.ca_file, &format!("octelium-api.{DOMAIN}"));
+    assert!(at_new.try_log_in(old.node.root_token.as_ref().unwrap(), &[]).await.is_err());
+    at_new.log_in(new.node.root_token.as_ref().unwrap()).await;
     assert_eq!(new.call(&call).await.short(), (401, "UNAUTHENTICATED"));
     assert_eq!(new.call(&get("svc", "/").token(&new.api.caller("alice").await)).await.short(), (200, ""));
 }

@@ -43,6 +43,12 @@ const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 /// A file is read in parts of this size.
 const PART_BYTES: u64 = 1 << 20;
 
+/// What the administrator meets after a restore into another cluster.
+const IN_A_NEW_CLUSTER: [&str; 2] = [
+    "the backup's CA replaces this cluster's: from then on, give octeliumctl the old ca.pem, which `octelium-node ca` prints again",
+    "the old cluster's token of root isn't valid here: keep this cluster's, or run `octelium-node rescue`",
+];
+
 /// A backup that was received whole.
 pub struct Upload {
     contents: Contents,
@@ -271,6 +277,7 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
     count(&proposal, &mut answer);
     answer.warnings = lost_tokens(&proposal);
     answer.warnings.extend(left_alone);
+    answer.warnings.extend(IN_A_NEW_CLUSTER.iter().filter(|_| !knows_keys).map(|step| (*step).to_owned()));
     if dry_run {
         answer.results = results(&proposal);
         return Ok(answer);
