@@ -86,8 +86,9 @@ impl Controller {
         let mut this = spawn_blocking(move || {
             this.reconciler.record(outcomes);
             let state = this.feed.newest();
+            let of_services = this.control.lint_owned_services(&state);
             for source in &mut this.sources {
-                source.queue_statuses(|item| this.reconciler.report(item, &state));
+                source.queue_statuses(|item| this.reconciler.report(item, &state, &of_services));
             }
             this
         })

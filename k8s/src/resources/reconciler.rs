@@ -183,7 +183,7 @@ impl Reconciler {
     }
 
     /// What the object's status should say; `None` if that isn't known.
-    pub fn report(&self, item: &Item, state: &State) -> Option<Report> {
+    pub fn report(&self, item: &Item, state: &State, of_services: &HashMap<&str, Vec<String>>) -> Option<Report> {
         let (entry, (kind, name)) = (self.entries.get(&item.key)?, &item.key);
         if entry.name != item.name {
             let message = format!("the object `{}` describes {kind} `{name}` too; delete one of them", entry.name);
@@ -194,7 +194,8 @@ impl Reconciler {
             Progress::Checked(_, refusal) => refusal.as_ref().map(Report::from),
             Progress::Applied { warnings, references, .. } => {
                 let report = self.report_applied(&state.by_name(*kind, name)?.object, references);
-                Some(Report { warnings: [&warnings[..], &item.warnings].concat(), ..report })
+                let more = of_services.get(name.as_str()).filter(|_| *kind == Kind::Service).map_or(&[][..], Vec::as_slice);
+                Some(Report { warnings: [&warnings[..], more, &item.warnings].concat(), ..report })
             }
         }
     }

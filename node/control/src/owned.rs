@@ -14,6 +14,7 @@ use crate::{
     Control,
     draft::Draft,
     history::{Author, Source},
+    lint::Applied,
     plan::{Actor, MISSING_REFERENCE, Mode, Plan, Proposal, is_system, is_untouched_config},
     rejection::{Rejection, Violation},
     store::Store,
@@ -63,12 +64,13 @@ pub enum Refusal {
 pub struct Document {
     draft: Draft,
     owner: Owner,
+    warnings: Vec<String>,
 }
 
 impl Document {
     /// Sentences about what is valid, but may not be what was meant.
     pub fn warnings(&self) -> &[String] {
-        self.draft.warnings()
+        &self.warnings
     }
 
     /// The resources that it names.
@@ -131,18 +133,32 @@ impl Control {
     /// Checks each document on its own. This compiles expressions, so it belongs on a blocking thread.
     pub fn check_owned(&self, documents: &[(Object, Owner)]) -> Vec<Result<Document, Refusal>> {
         let now = self.inner.store.now().system_time();
+        let linter = self.inner.linter.get().map(Arc::as_ref);
         octelium_policy::compile_each(documents, |(object, owner)| {
-            let draft = Draft::new(path(object.kind(), object.name()), object.clone(), now);
+            let draft = Draft::new(path(object.kind(), object.name()), object.clone(), now).checked_by(linter);
+            let mut warnings = draft.warnings().to_vec();
+            if let Some(linter) = linter.filter(|_| object.kind() == Kind::Secret) {
+                warnings.extend(linter.warnings(&[Some(Applied::from(&draft))]).concat());
+            }
             let mut violations = draft.violations(false);
             if matches!(object, Object::Credential(it) if it.spec.as_ref().is_some_and(|spec| spec.auto_delete)) {
                 let message = "the object would bring the Credential back; `maxAuthentications` alone ends its use";
                 violations.push(Violation::at(draft.path_of("spec.autoDelete"), message));
             }
             match violations.is_empty() {
-                true => Ok(Document { draft, owner: owner.clone() }),
+                true => Ok(Document { draft, owner: owner.clone(), warnings }),
                 false => Err(refusal(violations)),
             }
         })
+    }
+
+    /// Warnings about the owned Services, by name. They depend on the certificates, so they may change while a Service doesn't.
+    pub fn lint_owned_services<'s>(&self, state: &'s State) -> HashMap<&'s str, Vec<String>> {
+        let Some(linter) = self.inner.linter.get() else { return HashMap::new() };
+        let all = state.list(Kind::Service).map(|stored| &stored.object);
+        let owned: Vec<_> = all.filter(|object| kubernetes::owner(object).is_some()).collect();
+        let applied: Vec<_> = owned.iter().map(|object| Some(Applied { object, secret: None })).collect();
+        owned.iter().map(|object| object.name()).zip(linter.warnings(&applied)).collect()
     }
 
     /// Makes those of the changes that can be made. No two may be about the same resource.
@@ -249,7 +265,7 @@ fn enter(plan: &mut Plan, change: &Change) -> Result<(), Refusal> {
 }
 
 /// An object replaces what somebody else made only if it says so.
-fn may_own(state: &State, Document { draft, owner }: &Document) -> Result<(), Refusal> {
+fn may_own(state: &State, Document { draft, owner, .. }: &Document) -> Result<(), Refusal> {
     let (kind, name) = (draft.object.kind(), draft.object.name());
     let Some(stored) = state.by_name(kind, name).map(|stored| &stored.object) else { return Ok(()) };
     if kubernetes::owner(stored).is_some() || is_untouched_config(stored) {
