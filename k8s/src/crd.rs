@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::Resource;
 pub use schema::Describe;
+pub(crate) use schema::unserved;
 
 /// The only version of each definition.
 const VERSION: &str = "v1";

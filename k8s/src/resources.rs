@@ -78,7 +78,7 @@ impl Controller {
         }
         // Checks and walks over all objects run on a blocking thread, since this runtime runs Raft.
         let (mut this, changes) = spawn_blocking(move || {
-            let changes = self.reconciler.plan(&self.sources, &self.feed.newest(), &self.control);
+            let changes = self.reconciler.plan(&mut self.sources, &self.feed.newest(), &self.control);
             (self, changes)
         })
         .await?;

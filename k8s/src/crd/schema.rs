@@ -156,6 +156,12 @@ fn status() -> Value {
     described(schema, "What the gateway made of the object.")
 }
 
+/// The status of an object that no gateway serves.
+pub(crate) fn unserved(status: &str, reason: &str, message: &str) -> Value {
+    let ready = json!({ "type": "Ready", "status": status, "reason": reason, "message": message });
+    json!({ "observedGeneration": -1, "conditions": [ready] })
+}
+
 fn object(members: Value) -> Value {
     let mut schema = json!({ "type": "object", PRESERVE: true });
     if members != json!({}) {

@@ -35,6 +35,8 @@ pub struct Item {
     /// Of the object without its status. Unlike the generation it also changes with labels and annotations.
     pub digest: u128,
     pub adopt: Option<String>,
+    /// It was deleted, and another tool's finalizer keeps it.
+    pub is_terminating: bool,
     pub status: Status,
     /// About the labels and annotations that are left out.
     pub warnings: Vec<String>,
@@ -74,7 +76,8 @@ impl Item {
         let reference = |half| Some((half, SecretReference::deserialize(&document.pointer(half)?[SECRET_REF]).ok()?));
         let secrets = SECRET_HALVES.into_iter().filter(|_| kind == Kind::Secret).filter_map(reference).collect();
         let document = document.to_string();
-        let hash = digest(&SHA256, format!("{document}{adopt:?}").as_bytes());
+        let is_terminating = metadata.deletion_timestamp.is_some();
+        let hash = digest(&SHA256, format!("{document}{adopt:?}{is_terminating}").as_bytes());
         Self {
             key: (kind, if kind == Kind::Service { name::canonical_service(&name) } else { name.clone() }),
             name,
@@ -83,6 +86,7 @@ impl Item {
             generation,
             digest: u128::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")),
             adopt,
+            is_terminating,
             status,
             warnings: warnings.into_iter().flat_map(|of_map| of_map.into_values()).take(WARNINGS_MAX).collect(),
             document: document.into(),

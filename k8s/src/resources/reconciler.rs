@@ -17,7 +17,7 @@ use super::{
     Retry,
     item::Item,
     source::Source,
-    status::{Health, Report},
+    status::{Health, Report, TERMINATING},
 };
 use crate::{Release, secrets::Secrets};
 
@@ -89,7 +89,7 @@ impl Reconciler {
     }
 
     /// The changes to try now. Kinds whose lists aren't confirmed have none.
-    pub fn plan(&mut self, sources: &[Source], state: &State, control: &Control) -> Vec<Change> {
+    pub fn plan(&mut self, sources: &mut [Source], state: &State, control: &Control) -> Vec<Change> {
         let items = sources.iter().flat_map(|source| source.items().values());
         self.secrets.want(items.flat_map(Item::secret_names).cloned().collect());
         let mut changes = Vec::new();
@@ -114,7 +114,12 @@ impl Reconciler {
                 self.check(source, items, control);
             }
             self.undeleted.retain(|key, _| key.0 != source.kind || gone.contains(key));
-            self.should_retry |= gone.iter().any(|key| !self.undeleted.contains_key(key));
+            for (kind, name) in gone.iter().filter(|key| !self.undeleted.contains_key(key)) {
+                self.should_retry = true;
+                if let Some(stored) = state.by_name(*kind, name) {
+                    source.note_lost(&stored.object);
+                }
+            }
             changes.extend(gone.into_iter().map(Change::Delete));
         }
         if !std::mem::take(&mut self.should_retry) {
@@ -184,6 +189,9 @@ impl Reconciler {
 
     /// What the object's status should say; `None` if that isn't known.
     pub fn report(&self, item: &Item, state: &State, of_services: &HashMap<&str, Vec<String>>) -> Option<Report> {
+        if item.is_terminating {
+            return Some(Report::new(Health::Waiting, TERMINATING, "it counts as deleted, and only waits for a finalizer"));
+        }
         let (entry, (kind, name)) = (self.entries.get(&item.key)?, &item.key);
         if entry.name != item.name {
             let message = format!("the object `{}` describes {kind} `{name}` too; delete one of them", entry.name);
@@ -246,7 +254,7 @@ impl Entry {
 /// The object for each resource. Of two, it is the one that owns the resource already, or else the first by name.
 fn wanted<'s>(source: &'s Source, state: &State) -> HashMap<&'s Key, &'s Item> {
     let mut wanted = HashMap::new();
-    for item in source.items().values() {
+    for item in source.items().values().filter(|item| !item.is_terminating) {
         let owner = || kubernetes::owner(&state.by_name(item.key.0, &item.key.1)?.object);
         if !wanted.contains_key(&item.key) || owner() == Some(source.owner(item).object.as_str()) {
             wanted.insert(&item.key, item);

@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use octelium_api::{Kind, kubernetes::CLASS};
+use octelium_api::{
+    Kind, Object,
+    kubernetes::{self, CLASS},
+};
 use octelium_control::owned::Owner;
 
 use super::{
@@ -89,6 +92,16 @@ impl Source {
             object: format!("{}/{}", self.release.namespace, item.name),
             source: format!("{}/{}", self.id(), item.uid),
             adopt: item.adopt.clone(),
+        }
+    }
+
+    /// Queues a last status for the object of this resource, which has left the list. It may only have changed its class.
+    pub fn note_lost(&mut self, resource: &Object) {
+        let last_part = |key| Some(kubernetes::system_label(resource, key)?.rsplit_once('/')?.1);
+        if let (Some(name), Some(uid)) = (last_part(kubernetes::OWNER), last_part(kubernetes::SOURCE))
+            && !self.items().contains_key(name)
+        {
+            self.statuses.queue_last(name, uid);
         }
     }
 

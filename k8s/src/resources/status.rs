@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 
 use futures_util::{StreamExt, stream};
+use http::Method;
 use k8s_openapi::jiff::Timestamp;
 use octelium_control::owned::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{Retry, item::Item};
-use crate::{Error, Release, Resource};
+use crate::{Error, Release, Resource, crd::unserved};
 
 /// Writes of one kind in one pass, so that changes don't wait for thousands of them. Their events start the next pass.
 const WRITES_MAX: usize = 256;
@@ -21,6 +22,8 @@ const FAILURES_MAX: usize = 16;
 const MESSAGE_CHARS_MAX: usize = 2_000;
 /// The reason of an object that waited while its CRD dropped fields.
 pub const OUTDATED_CRD: &str = "OutdatedCRD";
+/// The reason of a deleted object that a finalizer keeps.
+pub const TERMINATING: &str = "Terminating";
 
 /// What there is to say about an object.
 #[derive(Clone, Default)]
@@ -122,6 +125,8 @@ pub struct Writer {
     resource: Resource,
     /// The name, `resourceVersion` and new status of each object to write.
     queued: Vec<(String, String, Value)>,
+    /// The names and uids of objects that have left the list.
+    dropped: Vec<(String, String)>,
     /// By name, versions that are known to be outdated while the watch hasn't brought the next one.
     outdated: HashMap<String, String>,
     /// By name, the generation whose status was last written.
@@ -138,6 +143,7 @@ impl Writer {
             class: (!class.is_empty()).then(|| class.to_owned()),
             resource,
             queued: Vec::new(),
+            dropped: Vec::new(),
             outdated: HashMap::new(),
             reported: HashMap::new(),
             rival: String::new(),
@@ -161,6 +167,33 @@ impl Writer {
                 self.queued.push((item.name.clone(), item.resource_version.clone(), json!(status)));
             }
         }
+    }
+
+    /// Queues the status of an object that this release no longer serves. Of very many, most were deleted and need none.
+    pub fn queue_last(&mut self, name: &str, uid: &str) {
+        if self.dropped.len() < WRITES_MAX {
+            self.dropped.push((name.to_owned(), uid.to_owned()));
+        }
+    }
+
+    /// Replaces this release's `Ready=True`, if that is still there. Each is tried once.
+    async fn write_last(&mut self) {
+        let (release, resource) = (&self.release, self.resource);
+        let writes = stream::iter(std::mem::take(&mut self.dropped)).map(|(name, uid)| async move {
+            let message = format!("release `{}` no longer serves it, and no other has reported: check its class", release.name);
+            let patch = json!([
+                { "op": "test", "path": "/metadata/uid", "value": uid },
+                { "op": "test", "path": "/status/release", "value": release.name },
+                { "op": "test", "path": "/status/conditions/0/status", "value": "True" },
+                { "op": "replace", "path": "/status", "value": unserved("False", "Dropped", &message) },
+            ]);
+            let path = release.path(resource, &format!("{name}/status"));
+            match release.call(Method::PATCH, path, "json-patch+json", Some(&patch)).await {
+                Ok(_) | Err(Error { code: 404 | 422, .. }) => {}
+                Err(error) => tracing::warn!(objects = resource.plural, name, %error, "a last status can't be written"),
+            }
+        });
+        writes.buffer_unordered(WRITES_AT_ONCE).count().await;
     }
 
     /// Whether another release of the same class has replaced this one's report on this generation. Else the two would
@@ -205,6 +238,7 @@ impl Writer {
 
     /// Writes what is queued. A write fails if the object has changed since it was read.
     pub async fn write(&mut self) {
+        self.write_last().await;
         if self.queued.is_empty() {
             return;
         }
