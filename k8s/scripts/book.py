@@ -30,7 +30,7 @@ def follow(page, runner, cluster, namespace, environment=None):
         directory = Path(directory)
         (directory / "k8s").symlink_to(K8S)
         (directory / "kubeconfig").write_text(Path(cluster.environment["KUBECONFIG"]).read_text())
-        environment = cluster.environment | {"HOME": directory, "KUBECONFIG": directory / "kubeconfig"} | (environment or {})
+        environment = cluster.environment | {"HOME": directory, "KUBECONFIG": directory / "kubeconfig", "NAMESPACE": namespace} | (environment or {})
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
         with subprocess.Popen(["bash", "-eo", "pipefail"], cwd=directory, env=environment, start_new_session=True, **pipes) as bash:
             try:

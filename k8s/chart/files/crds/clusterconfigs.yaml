@@ -1277,6 +1277,11 @@ spec:
             x-kubernetes-preserve-unknown-fields: true
           status:
             default:
+              conditions:
+              - message: no gateway has reported; a gateway reads only the objects of its own namespace and class
+                reason: NotReported
+                status: Unknown
+                type: Ready
               observedGeneration: -1
             description: What the gateway made of the object.
             properties:
