@@ -4,12 +4,19 @@
 //! writes the statuses that differ (`status`). There are no finalizers: a resource carries the mark of its object, so a
 //! complete list tells what was deleted while nobody watched.
 
+mod event;
 mod item;
 mod reconciler;
 mod source;
 mod status;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::future::{join_all, select_all};
 use octelium_api::{Kind, Object, backoff::Backoff, kubernetes};
@@ -30,19 +37,33 @@ use crate::{Release, crd};
 const GATHER: Duration = Duration::from_millis(100);
 /// The replicated state is looked at no more often, however often it changes.
 const STATE_EVERY: Duration = Duration::from_millis(200);
+/// Warnings depend on the certificates, which follow the state a moment later. So each change of it gets a second pass.
+const CERTIFICATES_LOADED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Goes on until it is dropped. `class`: see [`kubernetes::CLASS`].
-pub async fn run(release: Release, control: Control, class: Option<String>) {
+/// The number of objects that aren't ready. It is zero once this node doesn't lead.
+struct Gauge(Arc<AtomicUsize>);
+
+impl Drop for Gauge {
+    fn drop(&mut self) {
+        self.0.store(0, Ordering::Relaxed);
+    }
+}
+
+/// Goes on until it is dropped. `class`: see [`kubernetes::CLASS`]. `not_ready` counts the objects that aren't ready.
+pub async fn run(release: Release, control: Control, class: Option<String>, not_ready: Arc<AtomicUsize>) {
+    let not_ready = Gauge(not_ready);
     let class = class.unwrap_or_default();
     let sources = crd::resources().map(|(kind, resource)| Source::new(&release, &class, kind, resource)).collect();
     let states = control.watch();
     let seen = states.borrow().clone();
     let feed = Feed { states, seen, next_look: Instant::now() };
     let reconciler = Reconciler::new(&release);
-    let mut controller = Box::new(Controller { control, sources, feed, reconciler });
+    let mut controller = Box::new(Controller { control, sources, feed, reconciler, second_look: Retry::default() });
     // A pass fails only by a panic, after which the operator starts over.
     while let Ok(passed) = controller.pass().instrument(info_span!("reconcile resources")).await {
         controller = passed;
+        let items = controller.sources.iter().flat_map(|source| source.items().values());
+        not_ready.0.store(items.filter(|item| !item.is_ready()).count(), Ordering::Relaxed);
         controller.changed().await;
         let gather = async {
             loop {
@@ -58,6 +79,7 @@ struct Controller {
     sources: Vec<Source>,
     feed: Feed,
     reconciler: Reconciler,
+    second_look: Retry,
 }
 
 impl Controller {
@@ -66,7 +88,11 @@ impl Controller {
         tokio::select! {
             _ = select_all(self.sources.iter_mut().map(|source| Box::pin(source.changed()))) => {}
             () = self.reconciler.changed() => {}
-            () = self.feed.changed() => self.reconciler.retry_refused(),
+            () = self.feed.changed() => {
+                self.reconciler.retry_refused();
+                self.second_look.at = Some(Instant::now() + CERTIFICATES_LOADED_WITHIN);
+            }
+            () = self.second_look.due() => {}
         }
     }
 

@@ -4,7 +4,11 @@ mod docker;
 #[cfg(feature = "kubernetes")]
 mod endpoints;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
 use anyhow::Result;
 use octelium_consensus::Replica;
@@ -24,6 +28,8 @@ pub struct Operator {
     /// The release that this node belongs to.
     #[cfg(feature = "kubernetes")]
     pub kubernetes: Option<(octelium_k8s::Release, crate::config::Kubernetes)>,
+    /// The Kubernetes objects that aren't ready, if the release follows any.
+    pub objects_not_ready: Option<Arc<AtomicUsize>>,
     container_socket: Option<PathBuf>,
     has_runtime: bool,
     acme: acme::Controller,
@@ -53,6 +59,7 @@ impl Operator {
                 }
                 None => None,
             },
+            objects_not_ready: config.kubernetes.as_ref().filter(|it| it.applies_resources).map(|_| Arc::default()),
             container_socket: config.container_socket.clone(),
             has_runtime: container_runtime(config).is_some(),
             acme: acme::Controller::new(config, certificates)?,
@@ -111,11 +118,12 @@ impl Operator {
                     settings.container_egress.clone(),
                 ));
             }
-            if settings.applies_resources {
+            if let Some(not_ready) = &self.objects_not_ready {
                 controllers.spawn(octelium_k8s::resources::run(
                     release.clone(),
                     control.clone(),
                     settings.class.clone(),
+                    not_ready.clone(),
                 ));
             }
         }

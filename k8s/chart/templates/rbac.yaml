@@ -33,6 +33,7 @@ rules:
 {{- end }}
 {{- if .Values.gitops.enabled }}
 # Custom resources.
+- {apiGroups: [""], resources: [events], verbs: [create]}
 - apiGroups: [octelium.com]
   resources: [{{ join ", " $plurals }}]
   verbs: [list, watch]

@@ -17,7 +17,7 @@ use super::{
     Retry,
     item::Item,
     source::Source,
-    status::{Health, Report, TERMINATING},
+    status::{CONTAINERS_NOT_READY, Health, Report, TERMINATING},
 };
 use crate::{Release, secrets::Secrets};
 
@@ -190,7 +190,11 @@ impl Reconciler {
     /// What the object's status should say; `None` if that isn't known.
     pub fn report(&self, item: &Item, state: &State, of_services: &HashMap<&str, Vec<String>>) -> Option<Report> {
         if item.is_terminating {
-            return Some(Report::new(Health::Waiting, TERMINATING, "it counts as deleted, and only waits for a finalizer"));
+            return Some(Report::new(
+                Health::Waiting,
+                TERMINATING,
+                "it counts as deleted, and only waits for a finalizer",
+            ));
         }
         let (entry, (kind, name)) = (self.entries.get(&item.key)?, &item.key);
         if entry.name != item.name {
@@ -202,7 +206,8 @@ impl Reconciler {
             Progress::Checked(_, refusal) => refusal.as_ref().map(Report::from),
             Progress::Applied { warnings, references, .. } => {
                 let report = self.report_applied(&state.by_name(*kind, name)?.object, references);
-                let more = of_services.get(name.as_str()).filter(|_| *kind == Kind::Service).map_or(&[][..], Vec::as_slice);
+                let more =
+                    of_services.get(name.as_str()).filter(|_| *kind == Kind::Service).map_or(&[][..], Vec::as_slice);
                 Some(Report { warnings: [&warnings[..], more, &item.warnings].concat(), ..report })
             }
         }
@@ -218,7 +223,7 @@ impl Reconciler {
                 format!("the object of {kind} `{name}` was deleted; it stays in effect until nothing names it");
             Report::new(Health::Waiting, "DeletedReference", &message)
         } else if let Some(summary) = containers.as_ref().filter(|summary| !summary.is_ready) {
-            let reason = if summary.reason.is_empty() { "ContainersNotReady" } else { &summary.reason };
+            let reason = if summary.reason.is_empty() { CONTAINERS_NOT_READY } else { &summary.reason };
             Report::new(Health::Waiting, reason, &summary.text)
         } else {
             Report::new(Health::Ready, "Applied", "in effect")

@@ -9,7 +9,7 @@ use octelium_control::owned::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Retry, item::Item};
+use super::{Retry, event, item::Item};
 use crate::{Error, Release, Resource, crd::unserved};
 
 /// Writes of one kind in one pass, so that changes don't wait for thousands of them. Their events start the next pass.
@@ -22,6 +22,8 @@ const FAILURES_MAX: usize = 16;
 const MESSAGE_CHARS_MAX: usize = 2_000;
 /// The reason of an object that waited while its CRD dropped fields.
 pub const OUTDATED_CRD: &str = "OutdatedCRD";
+/// The reason of a Service whose containers are starting.
+pub const CONTAINERS_NOT_READY: &str = "ContainersNotReady";
 /// The reason of a deleted object that a finalizer keeps.
 pub const TERMINATING: &str = "Terminating";
 
@@ -180,7 +182,8 @@ impl Writer {
     async fn write_last(&mut self) {
         let (release, resource) = (&self.release, self.resource);
         let writes = stream::iter(std::mem::take(&mut self.dropped)).map(|(name, uid)| async move {
-            let message = format!("release `{}` no longer serves it, and no other has reported: check its class", release.name);
+            let message =
+                format!("release `{}` no longer serves it, and no other has reported: check its class", release.name);
             let patch = json!([
                 { "op": "test", "path": "/metadata/uid", "value": uid },
                 { "op": "test", "path": "/status/release", "value": release.name },
@@ -245,7 +248,11 @@ impl Writer {
         let (release, resource) = (&self.release, self.resource);
         let writes = stream::iter(std::mem::take(&mut self.queued)).map(|(name, version, status)| async move {
             let patch = json!({ "metadata": { "resourceVersion": version }, "status": status });
-            (release.patch(resource, &format!("{name}/status"), &patch).await, name, version)
+            let written = release.patch(resource, &format!("{name}/status"), &patch).await;
+            if let Ok(object) = &written {
+                event::report(release, object).await;
+            }
+            (written, name, version)
         });
         let (mut writes, mut failures) = (writes.buffer_unordered(WRITES_AT_ONCE), Vec::new());
         while failures.len() < FAILURES_MAX

@@ -86,6 +86,7 @@ pub async fn start(
         raft_times: raft_times.clone(),
         lost_records: writer.lost(),
         certificates: certificates.clone(),
+        objects_not_ready: claimed.operator.objects_not_ready.clone(),
         leaving: left,
         is_majority_lost: Arc::default(),
     };

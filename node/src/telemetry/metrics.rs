@@ -8,7 +8,7 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -47,6 +47,8 @@ pub struct Sources {
     pub lost_records: Arc<AtomicU64>,
     /// The operator's own certificates.
     pub certificates: Arc<ConfiguredCertificates>,
+    /// See [`crate::operator::Operator::objects_not_ready`].
+    pub objects_not_ready: Option<Arc<AtomicUsize>>,
     /// Whether the node was told to stop.
     pub leaving: watch::Receiver<bool>,
     /// Set by a pod that hears no leader and finds that no other pod does. It stays ready, for anonymous Services.
@@ -74,7 +76,8 @@ impl Sources {
         if self.replica.is_held_by_disk() {
             return Some("disk full: this node can't store changes, so it misses revocations; free some space");
         }
-        self.view_age.is_too_old()
+        self.view_age
+            .is_too_old()
             .then_some("view too old: no leader was heard within viewAgeMax; requests with a Session are refused")
     }
 }

@@ -43,6 +43,10 @@ impl Sources {
                 end as f64,
             );
         }
+        if let Some(count) = &self.objects_not_ready {
+            let help = "Kubernetes objects that aren't ready; counted by the leader";
+            out.gauge("octelium.kubernetes_objects_not_ready", help, whole(count.load(Ordering::Relaxed)));
+        }
         let acme = self.certificates.acme_health();
         if let Some(end) = acme.end {
             out.gauge(
