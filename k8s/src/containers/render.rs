@@ -69,6 +69,13 @@ impl Wanted {
         self.object("v1", "Service", json!({ "selector": self.selector(), "ports": ports }))
     }
 
+    /// One pod may always go, so that a single replica doesn't block a drain.
+    pub fn disruption_budget(&self) -> Value {
+        let selector = json!({ "matchLabels": self.selector() });
+        let spec = json!({ "selector": selector, "maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow" });
+        self.object("policy/v1", "PodDisruptionBudget", spec)
+    }
+
     /// The Secrets for the environment and for the registry, by name; `None` where none is needed.
     pub fn secrets(&self) -> [(String, Option<Value>); 2] {
         let SecretValues { variables, login, .. } = &self.secrets;
@@ -125,6 +132,14 @@ impl Wanted {
             "automountServiceAccountToken": self.pod.service_account.is_empty().then_some(false),
             "nodeSelector": self.pod.node_selector,
             "tolerations": self.pod.tolerations,
+            "topologySpreadConstraints": [{
+                "topologyKey": "kubernetes.io/hostname",
+                "maxSkew": 1,
+                "whenUnsatisfiable": "ScheduleAnyway",
+                "labelSelector": { "matchLabels": self.selector() },
+                // The pods that a rollout replaces don't count.
+                "matchLabelKeys": ["pod-template-hash"],
+            }],
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": DRAIN_SECONDS + 30,
             "imagePullSecrets": pull_secrets.collect::<Value>(),

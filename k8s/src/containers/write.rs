@@ -9,6 +9,8 @@ use super::{
 };
 use crate::{APP, Error, NAME_LABEL, Release, Resource};
 
+const BUDGETS: Resource = Resource::namespaced("policy/v1", "poddisruptionbudgets");
+
 /// [`Object::fingerprint`], in the order of [`KINDS`].
 pub type Fingerprints = [Option<u64>; 3];
 
@@ -48,6 +50,15 @@ pub async fn apply(
         }
     }
     let deployment = put(DEPLOYMENT, with_replicas(wanted, found[DEPLOYMENT].as_ref())).await?;
+    let mut budget = wanted.disruption_budget();
+    budget["metadata"]["ownerReferences"] = owned_by("apps/v1", "Deployment", &wanted.name, &deployment.uid);
+    match release.apply(BUDGETS, &wanted.name, &budget).await {
+        // A Role from an earlier chart must not hold the container back.
+        Err(error @ Error { code: 403, .. }) => {
+            tracing::warn!(name = wanted.name, %error, "a container has no disruption budget")
+        }
+        written => drop(written?),
+    }
     Ok([policy, service, deployment].map(|object| Some(object.fingerprint)))
 }
 

@@ -105,6 +105,6 @@ async fn traffic_goes_on_without_the_api_server_and_500_changes_follow_when_it_i
     let calls = stage.release.calls();
     let writes = calls.iter().filter(|call| call.starts_with("patch")).count();
     println!("{writes} writes of {} calls", calls.len());
-    assert!(writes < 4 * 501, "{writes} writes for three objects each");
+    assert!(writes < 5 * 501, "{writes} writes for four objects each");
     assert_eq!(calls.iter().find(|call| call.starts_with("delete")), None);
 }

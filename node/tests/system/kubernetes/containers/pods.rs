@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Stage, values, web, web_with};
+use super::{Stage, name, values, web, web_with};
 use crate::{
     containers::{eventually, managed},
     kubernetes::server::Server,
@@ -105,4 +105,25 @@ async fn a_service_overrides_the_defaults_of_the_chart_and_gains_nothing_of_the_
         stage.shows("greedy", text).await;
     }
     stage.objects("deployments", 2).await;
+}
+
+#[tokio::test]
+async fn replicas_are_spread_and_evicted_one_at_a_time() {
+    let Some(stage) = Stage::new().await else { return };
+    stage.cluster.api.apply(&[managed("pair", web_with(json!({ "replicas": 2 })))]).await;
+    let pods = stage.objects("pods", 2).await;
+    assert_eq!(pods[0]["spec"]["topologySpreadConstraints"][0]["topologyKey"], "kubernetes.io/hostname");
+    for pod in &pods {
+        let status = json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] });
+        stage.release.patch("pod", name(pod), json!({ "status": status })).await;
+    }
+    let budget = stage.objects("poddisruptionbudgets", 1).await.remove(0);
+    stage.release.wait("pdb", name(&budget), |budget| budget["status"]["disruptionsAllowed"] == 1).await;
+    let evict = async |pod: &Value| {
+        let path = format!("/api/v1/namespaces/{}/pods/{}/eviction", stage.release.namespace, name(pod));
+        let eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": name(pod) } });
+        stage.release.try_kubectl(&["create", "--raw", &path, "--filename=-"], &eviction.to_string()).await
+    };
+    evict(&pods[0]).await.unwrap();
+    assert!(evict(&pods[1]).await.unwrap_err().contains("disruption budget"));
 }
