@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::{AbortHandle, JoinSet},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use zeroize::Zeroizing;
 
@@ -23,6 +23,8 @@ use crate::{APP, Error, MANAGED_BY_LABEL, NAME_LABEL, Release, Resource};
 /// Each watch takes a connection. Further Secrets are read every [`POLL_EVERY`].
 const WATCHES_MAX: usize = 128;
 const POLL_EVERY: Duration = Duration::from_secs(60);
+/// So many watches of one Secret have to fail in a row.
+const WARN_AFTER_FAILURES: u32 = 3;
 /// Reads at the same time.
 const READS_MAX: usize = 8;
 /// The API server ends a watch after 290 seconds. One that lasts longer has lost its connection.
@@ -102,9 +104,16 @@ impl Reader {
         if self.release.private_secrets.contains(&name) {
             return self.publish(&name, Err(private(&name))).await;
         }
-        let mut backoff = Backoff::default();
+        let (mut backoff, mut failures) = (Backoff::default(), 0_u32);
         loop {
-            match timeout(WATCH_TIMEOUT, Box::pin(self.read_and_watch(&name))).await {
+            let began = Instant::now();
+            let ended = timeout(WATCH_TIMEOUT, Box::pin(self.read_and_watch(&name))).await;
+            let is_failure = matches!(ended, Ok(Err(_))) && began.elapsed() < POLL_EVERY;
+            failures = if is_failure { failures.saturating_add(1) } else { 0 };
+            match ended {
+                Ok(Err(error)) if error.is_transient() && failures == WARN_AFTER_FAILURES => {
+                    tracing::warn!(name, %error, "a Kubernetes Secret can't be watched, so its changes arrive late");
+                }
                 Ok(Err(error)) if error.is_transient() => {}
                 Ok(Err(error)) => self.publish(&name, Err(error)).await,
                 Ok(Ok(())) | Err(_) => backoff = Backoff::default(),

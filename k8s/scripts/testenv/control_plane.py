@@ -103,6 +103,8 @@ class ControlPlane:
             # A loopback address can't be an endpoint of the Service `kubernetes`.
             f"--endpoint-reconciler-type={'none' if self.address == '127.0.0.1' else 'lease'}",
             "--service-cluster-ip-range=10.96.0.0/16",
+            # With it, a watch that names no version needs progress reports, which this etcd can't give.
+            "--feature-gates=WatchList=false",
             "--authorization-mode=Node,RBAC",
             f"--tls-cert-file={state}/api.crt",
             f"--tls-private-key-file={state}/api.key",
