@@ -71,3 +71,24 @@ namespace: {{ .root.Release.Namespace | quote }}
 {{ .Values.persistence.initialSize | default .Values.persistence.size }}
 {{- end -}}
 {{- end }}
+
+{{/*
+The number of pods of a release that was installed over a cluster's volumes; otherwise nothing. One pod would wait for a
+majority for ever. Upgrades then repeat the present number, because a field that Helm stops setting falls back to one.
+*/}}
+{{- define "octelium.resumedReplicas" -}}
+{{- $name := include "octelium.name" . -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if dig "metadata" "annotations" "octelium.com/resumed" "" $installed -}}
+{{ $installed.spec.replicas }}
+{{- else if not $installed -}}
+{{- $count := 0 -}}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
+{{- $hasData := and (dig "annotations" "octelium.com/cluster" "" .metadata) (not .metadata.deletionTimestamp) -}}
+{{- if and $hasData (regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name) -}}
+{{- $count = max $count (regexFind "[0-9]+$" .metadata.name | atoi | add1) -}}
+{{- end -}}
+{{- end -}}
+{{- if gt (int $count) 1 }}{{ $count }}{{ end -}}
+{{- end -}}
+{{- end }}

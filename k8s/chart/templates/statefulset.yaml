@@ -2,6 +2,7 @@
 {{- $name := include "octelium.name" . -}}
 {{- $selector := dict "matchLabels" (include "octelium.selector" . | fromYaml) -}}
 {{- $tlsSecret := include "octelium.tlsSecret" . -}}
+{{- $resumed := kindIs "invalid" .Values.replicas | ternary (include "octelium.resumedReplicas" .) "" -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -9,10 +10,15 @@ metadata:
   {{- $own := dict "octelium.com/volume-size" .Values.persistence.size }}
   {{- /* It also reads these values here, so that a change of them restarts no gateway. */}}
   {{- $_ := set $own "octelium.com/containers" (pick .Values.containers "defaults" "serviceAccounts" | toJson) }}
+  {{- if $resumed }}
+  {{- $_ = set $own "octelium.com/resumed" "true" }}
+  {{- end }}
   {{- include "octelium.metadata" (dict "root" . "annotations" $own) | nindent 2 }}
 spec:
   {{- if not (kindIs "invalid" .Values.replicas) }}
   replicas: {{ .Values.replicas }}
+  {{- else if $resumed }}
+  replicas: {{ $resumed }}
   {{- end }}
   serviceName: {{ $name }}-nodes
   # No pod is ready without a majority, so after a full stop they must start together.

@@ -107,6 +107,33 @@ def replicas_can_be_handed_over(cluster):
     expect(cluster.get(there, "statefulset", "gateway")["spec"]["replicas"] == 5, "the number of pods changed")
 
 
+def the_notes_warn_of_a_rollback_that_drops_replicas(cluster):
+    there = namespace(cluster, "rolled-back")
+    cluster.helm(there, "install", "gateway", CHART, REQUIRED, NO_CRDS)
+    notes = cluster.helm(there, "upgrade", "gateway", CHART, REQUIRED, NO_CRDS, "--set=replicas=3")
+    expect("Don't use `helm rollback`" in notes and "--set replicas=3" in notes, f"the notes don't warn: {notes}")
+
+
+def a_new_installation_starts_a_pod_for_each_volume(cluster):
+    there = namespace(cluster, "resumed")
+
+    def replicas():
+        return cluster.get(there, "statefulset", "gateway")["spec"]["replicas"]
+
+    cluster.helm(there, "install", "gateway", CHART, REQUIRED, NO_CRDS, "--set=replicas=4")
+    wait_for("the claims", lambda: len(cluster.get(there, "pvc")["items"]) == 4)
+    # As the leader does for its members.
+    cluster.kubectl(there, "annotate", "pvc", *(f"data-gateway-{ordinal}" for ordinal in range(3)), "octelium.com/cluster=an-id")
+    cluster.helm(there, "uninstall", "gateway")
+    cluster.helm(there, "install", "gateway", CHART, REQUIRED, NO_CRDS)
+    expect(replicas() == 3, "too few pods start for a majority")
+    cluster.helm(there, "upgrade", "gateway", CHART, REQUIRED, NO_CRDS)
+    expect(replicas() == 3, "the next upgrade changed the number of pods")
+    cluster.kubectl(there, "scale", "statefulset", "gateway", "--replicas=5")
+    cluster.helm(there, "upgrade", "gateway", CHART, REQUIRED, NO_CRDS)
+    expect(replicas() == 5, "the upgrade undid `kubectl scale`")
+
+
 def all_options_reach_the_pod(cluster):
     there = namespace(cluster, "options")
     # `restricted` forbids a host port, which has a check of its own.
@@ -158,6 +185,8 @@ CHECKS = [
     releases_share_the_crds,
     an_upgrade_keeps_the_scale_and_asks_for_larger_volumes,
     replicas_can_be_handed_over,
+    the_notes_warn_of_a_rollback_that_drops_replicas,
+    a_new_installation_starts_a_pod_for_each_volume,
     all_options_reach_the_pod,
     a_host_port_leads_to_the_pod,
     every_release_name_works,
