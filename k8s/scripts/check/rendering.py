@@ -1,6 +1,9 @@
 """Checks that need only Helm."""
 
+import json
 import re
+import shutil
+import tempfile
 from pathlib import Path
 
 from .. import image
@@ -76,7 +79,34 @@ def wrong_values_are_refused_by_name():
         expect_refusal(words, template, "--set", value)
 
 
+def kustomize_finds_images_and_secrets():
+    def resource(kind, **members):
+        return {"apiVersion": "octelium.com/v1", "kind": kind, "metadata": {"name": "mine"}, **members}
+
+    reference = {"kubernetesSecretRef": {"name": "keys", "key": "token"}}
+    plugin = {"name": "check", "extProc": {"container": {"image": "app:1"}}}
+    config = {"upstream": {"container": {"image": "app:1", "env": [{"name": "KEY", **reference}]}}, "http": {"plugins": [plugin]}}
+    files = {
+        "service.json": resource("Service", spec={"config": config, "dynamicConfig": {"configs": [config]}}),
+        "secret.json": resource("Secret", spec={}, dataFrom=reference),
+        "kustomization.yaml": {
+            "resources": ["service.json", "secret.json"],
+            "configurations": ["kustomizeconfig.yaml"],
+            "images": [{"name": "app", "newTag": "2"}],
+            "secretGenerator": [{"name": "keys", "literals": ["token=dummy"]}],
+        },
+    }
+    with tempfile.TemporaryDirectory() as directory:
+        shutil.copy(CHART / "files/kustomizeconfig.yaml", directory)
+        for name, content in files.items():
+            (Path(directory) / name).write_text(json.dumps(content))
+        built = run(PROGRAMS / "kubectl", "kustomize", directory)
+    expect(built.count("image: app:2") == 4, f"an image keeps its tag: {built}")
+    expect(built.count("name: keys-") == 4, f"a reference misses the generated name: {built}")
+
+
 CHECKS = [
+    kustomize_finds_images_and_secrets,
     the_chart_passes_lint,
     the_manifests_are_up_to_date,
     the_same_values_render_the_same_text,
