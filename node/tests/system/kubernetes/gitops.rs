@@ -1,6 +1,7 @@
 //! Resources as Kubernetes objects.
 
 mod gateway;
+mod reports;
 
 use octelium_api::control::{ApplyRequest, WaitForIndexRequest};
 use serde_json::{Value, json};
@@ -144,6 +145,10 @@ async fn a_secret_follows_its_kubernetes_secret() {
         gateway.apply(&[kubernetes_secret("keys", token), kubernetes_secret("public", "a-chain")]).await;
         eventually(token, async || sends(token).await.then_some(())).await;
     }
+    // A watch that fails is started again and again, and each time the Secret is read.
+    let watches =
+        gateway.release.calls().into_iter().filter(|call| call.starts_with("watch") && call.contains("%3Dkeys"));
+    assert_eq!(watches.count(), 1);
     gateway.ready("secret/pair").await;
     let pair = format!("{:?}", gateway.api.core().get_secret(by_name("pair")).await.unwrap());
     assert!(pair.contains("a-chain") && !pair.contains("second-token"), "{pair}");
@@ -261,8 +266,10 @@ async fn releases_in_one_namespace_heed_their_class_and_do_not_fight() {
     first.release.kubectl(&["label", "oservice/shop", "octelium.com/class=edge"]).await;
     first.release.wait("oservice", "shop", |object| object["status"]["release"] == "edge").await;
     first.loses("Service", "shop.default").await;
+    eventually("the last statuses", async || (first.status_writes() + twin.status_writes() > 3).then_some(())).await;
+    assert_eq!(edge.ready("service/shop").await["release"], "edge");
     assert_eq!(edge.call("shop").await, 200);
-    assert_eq!([&first, &twin].map(Gateway::status_writes), [1, 1]);
+    assert_eq!([&first, &twin].map(Gateway::status_writes), [2, 2], "one report each, and one last status");
 }
 
 #[tokio::test]
@@ -295,7 +302,7 @@ async fn five_hundred_objects_take_few_commands_and_a_new_leader_writes_nothing(
     gateway.pass("marker").await;
     assert_eq!((gateway.call("shop-7").await, gateway.call("shop-499").await), (404, 200));
     assert_eq!(gateway.api.core().get_service(by_name("shop-499")).await.unwrap().into_inner(), stored);
-    assert_eq!(gateway.status_writes(), 501);
+    assert_eq!(gateway.status_writes(), 502, "one more for the object that is gone");
 
     // Log-ins cost no call.
     let is_other =
@@ -387,7 +394,10 @@ async fn an_outdated_crd_a_deleted_crd_and_an_outage_change_nothing() {
     assert_eq!(answers().await, (200, 403));
     gateway.logs("shop.default, vault.default").await;
 
+    gateway.apply(&[secret("key", "keys")]).await;
+    gateway.reports("secret/key", "SecretNotFound", "").await;
     server.stop().await;
+    gateway.logs("a Kubernetes Secret can't be watched").await;
     let gateway = gateway.restart(async |_| {}).await;
     gateway.logs("the Kubernetes API doesn't answer").await;
     assert_eq!((gateway.call("shop").await, gateway.call("new").await), (200, 403));

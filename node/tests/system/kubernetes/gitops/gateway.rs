@@ -19,7 +19,7 @@ pub struct Gateway {
     pub release: Release,
     pub api: Api,
     pub upstream: Upstream,
-    node: Process,
+    pub node: Process,
     directory: TempDir,
 }
 
