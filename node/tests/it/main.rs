@@ -54,6 +54,7 @@ mod oauth2;
 mod octeliumctl;
 #[cfg(feature = "opa")]
 mod opa;
+mod operating;
 mod people;
 mod plugin_order;
 mod plugins;

@@ -474,11 +474,11 @@ async fn a_damaged_log_is_not_started_from() {
 }
 
 /// A small disk of its own; unmounted when dropped.
-struct Disk(tempfile::TempDir);
+pub struct Disk(tempfile::TempDir);
 
 impl Disk {
     /// `None` means that the test is skipped.
-    fn mount(mebibytes: u32) -> Option<Self> {
+    pub fn mount(mebibytes: u32) -> Option<Self> {
         let directory = tempfile::tempdir().unwrap();
         let size = format!("size={mebibytes}m,mode=0700");
         let mut mount = std::process::Command::new("mount");
@@ -490,7 +490,7 @@ impl Disk {
         Some(Self(directory))
     }
 
-    fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.0.path()
     }
 
@@ -551,9 +551,9 @@ async fn a_full_disk_for_logs_loses_records_and_nothing_else() {
 }
 
 /// Takes all the room there is.
-fn fill(disk: &Disk) -> PathBuf {
+pub fn fill(disk: &Disk) -> PathBuf {
     let ballast = disk.path().join("ballast");
-    let mut file = fs::File::create(&ballast).unwrap();
+    let mut file = fs::File::options().create(true).append(true).open(&ballast).unwrap();
     while file.write_all(&[1; 4096]).is_ok() {}
     ballast
 }
