@@ -107,10 +107,12 @@ rules:
 - {apiGroups: [apps], resources: [deployments], verbs: [list, watch, create, patch, delete]}
 - {apiGroups: [""], resources: [services], verbs: [list, watch, create, patch, delete]}
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch, create, patch, delete]}
+- {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [create, patch]}
 - {apiGroups: [""], resources: [secrets], verbs: [create, patch, delete]}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
 - {apiGroups: [""], resources: [limitranges], verbs: [list, watch]}
 # Custom resources.
+- {apiGroups: [""], resources: [events], verbs: [create]}
 - apiGroups: [octelium.com]
   resources: [clusterconfigs, configs, credentials, groups, identityproviders, namespaces, policies, secrets, services, users]
   verbs: [list, watch]
