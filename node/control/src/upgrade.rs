@@ -3,7 +3,8 @@
 
 use octelium_actors::login::is_offered;
 use octelium_api::{
-    Kind, Object, config,
+    Kind, Object, config, container,
+    core::cluster_config::spec::telemetry::{Receiver, receiver::Signal},
     core::credential,
     core::service::Spec,
     core::service::spec::{
@@ -11,6 +12,7 @@ use octelium_api::{
         config::{
             Type,
             http::auth::{self, bearer, custom::value},
+            http::plugin::{self, rate_limit::Mode},
         },
         dynamic_config::rule,
     },
@@ -27,7 +29,7 @@ const LOGIN: &str = "the log-in of people";
 pub(crate) async fn check_members(replica: &Replica, state: &State, writes: &[Write]) -> Result<(), Rejection> {
     let unconfirmed = |write: &Write| {
         let Write::Put { object, .. } = write else { return None };
-        let feature = newer_feature(object).filter(|feature| *feature != LOGIN || !has_logins(state, object));
+        let feature = newer_feature(object).filter(|feature| !is_in_use(state, object, feature));
         feature.or_else(|| adds_shadow(state, object).then_some("`isShadow`"))
     };
     if let Some(feature) = writes.iter().find_map(unconfirmed)
@@ -39,10 +41,11 @@ pub(crate) async fn check_members(replica: &Replica, state: &State, writes: &[Wr
     Ok(())
 }
 
-/// Whether the members were asked about log-ins before. Log-ins write such resources, and must not wait for one that is away.
-fn has_logins(state: &State, object: &Object) -> bool {
+/// Whether the members were asked about it before. Log-ins and controllers write such resources, and must not wait for a
+/// member that is away.
+fn is_in_use(state: &State, object: &Object, feature: &str) -> bool {
     let stored = state.get(object.kind(), object.uid());
-    is_offered(state) || stored.is_some_and(|stored| newer_feature(&stored.object) == Some(LOGIN))
+    feature == LOGIN && is_offered(state) || stored.is_some_and(|stored| newer_feature(&stored.object) == Some(feature))
 }
 
 /// An older node would enforce a shadow. Log-ins write Users and Credentials, and Sessions with a Credential's rules, and must
@@ -82,17 +85,22 @@ fn newer_feature(object: &Object) -> Option<&'static str> {
             let logs_in =
                 idles || spec.device.is_some() || spec.authenticator.is_some() || spec.authentication.is_some();
             let mut receivers = spec.telemetry.iter().flat_map(|telemetry| &telemetry.receivers);
-            let delta = receivers.any(|receiver| receiver.temporality != 0).then_some("`temporality`");
-            spec.acme.as_ref().map(|_| "`spec.acme`").or(delta).or(logs_in.then_some(LOGIN))
+            first([
+                (spec.acme.is_some(), "`spec.acme`"),
+                (receivers.any(is_newer_receiver), "`temporality` or the signals `AUDIT` and `NODE_LOGS`"),
+                (logs_in, LOGIN),
+            ])
         }
         Object::IdentityProvider(_) | Object::Device(_) | Object::Authenticator(_) => Some(LOGIN),
         Object::User(user) => user.spec.as_ref()?.authentication.as_ref().map(|_| LOGIN),
-        Object::Credential(invitation) => {
-            (invitation.spec.as_ref()?.r#type() == credential::spec::Type::Invitation).then_some(LOGIN)
-        }
+        Object::Credential(credential) => match credential.spec.as_ref()?.r#type() {
+            credential::spec::Type::Invitation => Some(LOGIN),
+            credential::spec::Type::ApiKey => Some("API keys"),
+            _ => None,
+        },
         Object::Service(service) => {
             let spec = service.spec.as_ref()?;
-            let uses = [
+            first([
                 (llm::is_served(spec), "models"),
                 (mcp::is_served(spec), "MCP"),
                 (config::all(spec).any(|(_, config)| has_secret_eval(config)), "`fromSecretEval`"),
@@ -100,11 +108,36 @@ fn newer_feature(object: &Object) -> Option<&'static str> {
                 (!spec.hostnames.is_empty(), "`spec.hostnames`"),
                 (spec.authentication.is_some() || login::has_identity_token(spec), LOGIN),
                 (config::steers_traffic(spec), "`timeouts`, `weight`, `stickyTo` or `kubernetesService`"),
-            ];
-            uses.into_iter().find_map(|(is_used, feature)| is_used.then_some(feature))
+                (config::all(spec).any(|(_, config)| has_smooth_limit(config)), "`mode: SMOOTH`"),
+                (config::all(spec).any(|(_, config)| places_container(config)), "the new fields of `container`"),
+            ])
         }
         _ => None,
     }
+}
+
+fn first<const N: usize>(uses: [(bool, &'static str); N]) -> Option<&'static str> {
+    uses.into_iter().find_map(|(is_used, feature)| is_used.then_some(feature))
+}
+
+fn is_newer_receiver(receiver: &Receiver) -> bool {
+    receiver.temporality != 0 || receiver.signals().any(|signal| matches!(signal, Signal::Audit | Signal::NodeLogs))
+}
+
+fn has_smooth_limit(config: &Config) -> bool {
+    let Some(Type::Http(http)) = &config.r#type else { return false };
+    let mut types = http.plugins.iter().filter_map(|plugin| plugin.r#type.as_ref());
+    types.any(|it| matches!(it, plugin::Type::RateLimit(limit) if limit.mode() == Mode::Smooth))
+}
+
+fn places_container(config: &Config) -> bool {
+    container::of_upstream(config).is_some_and(|container| {
+        container.resource_request.is_some()
+            || !container.node_selector.is_empty()
+            || !container.tolerations.is_empty()
+            || !container.service_account_name.is_empty()
+            || !container.image_pull_secrets.is_empty()
+    })
 }
 
 fn has_newer_credential(config: &Config) -> bool {
@@ -133,6 +166,26 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn small_additions_are_held_back_too() {
+        let receiver = |more| json!({ "telemetry": { "receivers": [more] } });
+        let limit = |mode| json!({ "config": { "http": { "plugins": [{ "rateLimit": { "mode": mode } }] } } });
+        let container = |more| json!({ "config": { "upstream": { "container": more } } });
+        for (kind, older, newer) in [
+            (Kind::Credential, json!({ "type": "ACCESS_TOKEN" }), json!({ "type": "API_KEY" })),
+            (Kind::ClusterConfig, receiver(json!({ "signals": ["LOGS"] })), receiver(json!({ "signals": ["AUDIT"] }))),
+            (Kind::ClusterConfig, receiver(json!({})), receiver(json!({ "temporality": "DELTA" }))),
+            (Kind::Service, limit("LOCAL"), limit("SMOOTH")),
+            (Kind::Service, container(json!({ "port": 80 })), container(json!({ "serviceAccountName": "a" }))),
+        ] {
+            for (spec, is_newer) in [(older, false), (newer, true)] {
+                let document = json!({ "kind": kind.name(), "metadata": { "name": "default" }, "spec": spec });
+                let object = manifest::from_json(kind, &document).unwrap();
+                assert_eq!(newer_feature(&object).is_some(), is_newer, "{document}");
+            }
+        }
+    }
 
     #[test]
     fn a_shadow_is_found_wherever_it_can_stand() {
