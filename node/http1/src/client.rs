@@ -123,35 +123,43 @@ impl Pool {
     ///
     /// A kept connection that turns out to be stale is replaced by a new one, once, if the body can be sent twice and
     /// the method is idempotent or nothing was sent yet.
-    pub async fn send<C: Connect>(&self, key: &str, connect: &C, mut request: Request) -> Result<Response, SendError> {
+    pub fn send<C: Connect>(
+        &self,
+        key: &str,
+        connect: &C,
+        mut request: Request,
+    ) -> impl Future<Output = Result<Response, SendError>> {
         let mut body = std::mem::take(&mut request.body);
-        let mut found = poll_fn(|cx| Poll::Ready(self.take(key, true, cx))).await;
-        if let Found::Lacking(lane) = found {
-            // If this fails, a connection of another lane serves the request.
-            if let Ok(Ok(upstream)) = Box::pin(timeout(WIDEN_TIMEOUT, self.dial(key, connect, Some(lane)))).await {
-                self.put(upstream, false);
+        // The future of an `async fn` would hold the request twice, and copy it.
+        async move {
+            let mut found = poll_fn(|cx| Poll::Ready(self.take(key, true, cx))).await;
+            if let Found::Lacking(lane) = found {
+                // If this fails, a connection of another lane serves the request.
+                if let Ok(Ok(upstream)) = Box::pin(timeout(WIDEN_TIMEOUT, self.dial(key, connect, Some(lane)))).await {
+                    self.put(upstream, false);
+                }
+                found = poll_fn(|cx| Poll::Ready(self.take(key, false, cx))).await;
             }
-            found = poll_fn(|cx| Poll::Ready(self.take(key, false, cx))).await;
-        }
-        let turn = if let Found::Nothing(turn) = found { turn } else { None };
-        if let Found::Kept(upstream) = found {
-            let (replay, begun) = (body.replay(), clock::now());
-            match self.attempt(upstream, true, &request, body, connect.timeouts()).await {
-                Ok(response) => return Ok(response),
-                Err(failed) => match replay {
-                    Some(again)
-                        if failed.is_silent
-                            && (failed.is_unsent || request.method.is_idempotent())
-                            && clock::now() < begun + STALE_WITHIN =>
-                    {
-                        body = again;
-                    }
-                    _ => return Err(failed.error),
-                },
+            let turn = if let Found::Nothing(turn) = found { turn } else { None };
+            if let Found::Kept(upstream) = found {
+                let (replay, begun) = (body.replay(), clock::now());
+                match self.attempt(upstream, true, &request, body, connect.timeouts()).await {
+                    Ok(response) => return Ok(response),
+                    Err(failed) => match replay {
+                        Some(again)
+                            if failed.is_silent
+                                && (failed.is_unsent || request.method.is_idempotent())
+                                && clock::now() < begun + STALE_WITHIN =>
+                        {
+                            body = again;
+                        }
+                        _ => return Err(failed.error),
+                    },
+                }
             }
+            let upstream = self.dial(key, connect, turn).await?;
+            self.attempt(upstream, false, &request, body, connect.timeouts()).await.map_err(|failed| failed.error)
         }
-        let upstream = self.dial(key, connect, turn).await?;
-        self.attempt(upstream, false, &request, body, connect.timeouts()).await.map_err(|failed| failed.error)
     }
 
     async fn dial<C: Connect>(&self, key: &str, connect: &C, turn: Option<usize>) -> Result<SharedUpstream, SendError> {

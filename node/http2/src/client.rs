@@ -75,38 +75,41 @@ impl Pool {
     ///
     /// # Errors
     /// Why there is no response.
-    pub async fn forward<C: Connect>(
+    pub fn forward<C: Connect>(
         &self,
         key: &str,
         connect: &C,
         mut request: Request,
         options: SendOptions<'_>,
-    ) -> Result<Response, SendError> {
+    ) -> impl Future<Output = Result<Response, SendError>> {
         let limits = &self.0.limits;
         let is_call = options.is_call || request.method == Method::POST && request.headers.is_call();
         let mut body = std::mem::take(&mut request.body);
-        let head = RequestHead::new(&request, options.is_https)?;
-        let (has_body, whole) = (!body.is_end(), body.as_whole());
-        let (mut rotations_left, mut resends_left) = (ROTATIONS_MAX, 1);
-        loop {
-            let connection = match self.find(key, has_body) {
-                Found::Kept(connection) => connection,
-                // Boxed, as dialling is rare: otherwise every request's future would be larger by it.
-                Found::Lacking(lane) => Box::pin(self.widen(key, connect, has_body, lane)).await?,
-                Found::Nothing(turn) => Box::pin(self.dial(key, connect, has_body, turn)).await?,
-            };
-            // The stream begins before anything else runs, so nobody can take its place.
-            let failed = match exchange::send(&connection, &head, body, is_call, connect.timeouts(), limits).await {
-                Ok(response) => return Ok(response),
-                Err(failed) => failed,
-            };
-            let left =
-                if connection.shared.borrow().peer.has_rotated { &mut rotations_left } else { &mut resends_left };
-            if !failed.is_retryable || *left == 0 {
-                return Err(failed.error);
+        // The future of an `async fn` would hold the request twice, and copy it.
+        async move {
+            let head = RequestHead::new(&request, options.is_https)?;
+            let (has_body, whole) = (!body.is_end(), body.as_whole());
+            let (mut rotations_left, mut resends_left) = (ROTATIONS_MAX, 1);
+            loop {
+                let connection = match self.find(key, has_body) {
+                    Found::Kept(connection) => connection,
+                    // Boxed, as dialling is rare: otherwise every request's future would be larger by it.
+                    Found::Lacking(lane) => Box::pin(self.widen(key, connect, has_body, lane)).await?,
+                    Found::Nothing(turn) => Box::pin(self.dial(key, connect, has_body, turn)).await?,
+                };
+                // The stream begins before anything else runs, so nobody can take its place.
+                let failed = match exchange::send(&connection, &head, body, is_call, connect.timeouts(), limits).await {
+                    Ok(response) => return Ok(response),
+                    Err(failed) => failed,
+                };
+                let left =
+                    if connection.shared.borrow().peer.has_rotated { &mut rotations_left } else { &mut resends_left };
+                if !failed.is_retryable || *left == 0 {
+                    return Err(failed.error);
+                }
+                *left -= 1;
+                body = whole.clone().map(Body::full).or_else(|| options.replay?()).ok_or(failed.error)?;
             }
-            *left -= 1;
-            body = whole.clone().map(Body::full).or_else(|| options.replay?()).ok_or(failed.error)?;
         }
     }
 

@@ -257,29 +257,32 @@ impl Exchange {
 ///
 /// # Errors
 /// Why the request may not go on.
-pub async fn or_revoked<F: Future>(exchange: &mut Exchange, future: Pin<&mut F>) -> Result<F::Output, Rejection> {
+pub fn or_revoked<F: Future>(
+    exchange: &mut Exchange,
+    future: Pin<&mut F>,
+) -> impl Future<Output = Result<F::Output, Rejection>> {
     let (guard, watched, _) = exchange.guarded();
-    until_revoked(guard, watched, future).await
+    until_revoked(guard, watched, future)
 }
 
 /// The same for a future that borrows what is watched.
 ///
 /// # Errors
 /// Why the request may not go on.
-pub async fn until_revoked<F: Future>(
+pub fn until_revoked<F: Future>(
     mut guard: Option<&mut RevocationGuard>,
     watched: Watched<'_>,
     mut future: Pin<&mut F>,
-) -> Result<F::Output, Rejection> {
-    poll_fn(|cx| match guard.as_mut().map_or(Poll::Pending, |guard| guard.poll_revoked(watched, cx)) {
+) -> impl Future<Output = Result<F::Output, Rejection>> {
+    poll_fn(move |cx| match guard.as_mut().map_or(Poll::Pending, |guard| guard.poll_revoked(watched, cx)) {
         Poll::Ready(rejection) => Poll::Ready(Err(rejection)),
         Poll::Pending => future.as_mut().poll(cx).map(Ok),
     })
-    .await
 }
 
 impl RevocationGuard {
     /// Ready with the reason if the request may not go on. Otherwise the task is woken when the next check is due.
+    #[inline]
     pub fn poll_revoked(&mut self, watched: Watched<'_>, cx: &Context<'_>) -> Poll<Rejection> {
         if !self.is_due(cx) {
             return Poll::Pending;
@@ -315,6 +318,7 @@ impl RevocationGuard {
     }
 
     /// Repeats the checks of the request's start with the current views.
+    #[cold]
     fn check(&mut self, watched: Watched<'_>, cx: &Context<'_>) -> Result<(), Rejection> {
         let Watched { request, caller, is_decided } = watched;
         let now = Now::read();
