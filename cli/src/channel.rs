@@ -98,7 +98,7 @@ pub fn open(settings: &Settings, request_timeout: Duration) -> anyhow::Result<Ch
     tls.alpn_protocols = vec![b"h2".to_vec()];
     let connector = TlsConnector::from(Arc::new(tls));
     let (address, host) = (settings.address.clone(), settings.host());
-    let name = ServerName::try_from(host.clone()).context("the domain is no host name")?;
+    let name = ServerName::try_from(host.clone()).context("the domain isn't a host name")?;
     let proxy = Proxy::from_environment(Traffic::Tls, &address.0, address.1);
     let proxy = proxy.map_err(|error| UsageError(error.to_string()))?;
     let endpoint = endpoint(format!("https://{host}"), request_timeout)?;
@@ -191,8 +191,7 @@ fn explain(error: &io::Error, host: &str) -> String {
     match error.get_ref().and_then(|error| error.downcast_ref::<Tls>()) {
         // The latter: by an authority of the same name, as that of a cluster that was made anew.
         Some(Tls::InvalidCertificate(Certificate::UnknownIssuer | Certificate::BadSignature)) => {
-            "its certificate is by an authority that isn't trusted here: name the cluster's by --ca-file; a node writes it into its \
-             dataDir, as ca.pem"
+            "its certificate is from a CA that isn't trusted here: pass the cluster's CA with --ca-file; a node writes it into its dataDir, as ca.pem"
                 .to_owned()
         }
         Some(Tls::InvalidCertificate(Certificate::NotValidForName | Certificate::NotValidForNameContext { .. })) => {
@@ -201,7 +200,7 @@ fn explain(error: &io::Error, host: &str) -> String {
         Some(Tls::AlertReceived(Alert::AccessDenied | Alert::UnrecognisedName)) => {
             format!("it doesn't serve the domain {domain}: check --domain and --address")
         }
-        Some(Tls::InvalidMessage(_)) => "no TLS is spoken there: give the address of an https:// listener".to_owned(),
+        Some(Tls::InvalidMessage(_)) => "that port doesn't use TLS: give the address of an https:// listener".to_owned(),
         _ => error.to_string(),
     }
 }
@@ -242,7 +241,7 @@ fn roots(settings: &Settings) -> anyhow::Result<RootCertStore> {
         let found = rustls_native_certs::load_native_certs();
         roots.add_parsable_certificates(found.certs);
         if roots.is_empty() {
-            bail!("this system has no trusted certificates; name the cluster's by --ca-file");
+            bail!("this system has no trusted certificates; pass the cluster's CA with --ca-file");
         }
         return Ok(roots);
     };
@@ -305,9 +304,12 @@ mod tests {
     #[test]
     fn a_failed_handshake_says_what_to_do() {
         for (error, expected) in [
-            (rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer), "name the cluster's by --ca-file"),
+            (
+                rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer),
+                "pass the cluster's CA with --ca-file",
+            ),
             (rustls::Error::AlertReceived(AlertDescription::AccessDenied), "it doesn't serve the domain wrong.test"),
-            (rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType), "no TLS is spoken there"),
+            (rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType), "doesn't use TLS"),
             (rustls::Error::InvalidCertificate(CertificateError::Expired), "certificate"),
         ] {
             let told = explain(&io::Error::other(error), "octelium-api.wrong.test");

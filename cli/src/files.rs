@@ -30,7 +30,7 @@ pub fn check_free(path: &Path, overwrite: bool) -> Result<(), exit::Error> {
 }
 
 fn taken(path: &Path) -> exit::Error {
-    exit::Error::new(Exit::Failed, format!("{} is there already; --force replaces it", path.display()))
+    exit::Error::new(Exit::Failed, format!("{} already exists; --force replaces it", path.display()))
 }
 
 impl PrivateFile {

@@ -68,8 +68,7 @@ pub async fn every(cluster: &mut Cluster, kinds: &[Kind], say: impl Fn(Kind)) ->
 }
 
 fn changing() -> anyhow::Error {
-    let message = "the resources changed each time while they were listed, and the server didn't know any more how they had been; try again, if \
-                   a balancer spreads single calls over several nodes with `--address` of one node";
+    let message = "the resources kept changing while they were listed; try again, and behind a load balancer pass one node's `--address`";
     exit::Error::new(Exit::Conflict, message).into()
 }
 

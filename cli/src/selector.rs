@@ -62,12 +62,12 @@ fn term(text: &str) -> Result<Term, String> {
     if !name::is_plain(key.trim()) {
         let key = key.trim();
         return Err(format!(
-            "`{key}` is no label's key: 2 to 40 lower-case letters, digits and single hyphens, a letter first"
+            "`{key}` isn't a label key: 2 to 40 lower-case letters, digits and single hyphens, a letter first"
         ));
     }
     match &term {
         Term::Is(_, value) | Term::IsNot(_, value) if !is_value(value) => Err(format!(
-            "`{value}` is no label's value: 1 to 32 lower-case letters, digits and hyphens, no hyphen first"
+            "`{value}` isn't a label value: 1 to 32 lower-case letters, digits and hyphens, no hyphen first"
         )),
         _ => Ok(term),
     }

@@ -281,7 +281,7 @@ impl Cluster {
     pub fn needs_own_session(&self) -> Result<(), UsageError> {
         match &self.settings.proxy_socket {
             Some(path) => Err(UsageError(format!(
-                "OCTELIUM_AUTH_PROXY_SOCKET: the Session belongs to who listens at {}; this command can't touch it",
+                "OCTELIUM_AUTH_PROXY_SOCKET: the Session belongs to the process that listens at {}; this command can't change it",
                 path.display()
             ))),
             None => Ok(()),
@@ -632,8 +632,8 @@ fn with_refresh_token<T>(message: T, token: &str) -> Result<Request<T>, Status> 
 
 /// A header value that is marked as sensitive: it isn't logged or kept in HTTP/2's header table.
 fn secret_value(token: &str) -> Result<MetadataValue<Ascii>, Status> {
-    let mut value = MetadataValue::try_from(token)
-        .map_err(|_| Status::unauthenticated("the token has characters that no token has"))?;
+    let mut value =
+        MetadataValue::try_from(token).map_err(|_| Status::unauthenticated("the token has invalid characters"))?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -64,20 +64,20 @@ pub fn check(disk: &Disk, directory: &Path, bytes: usize) -> Result<(), Error> {
     let short = shortage(disk, directory, bytes as u64);
     let Some((free, kept)) = short.or_else(|| disk.space.is_exhausted().then_some((0, 0))) else {
         if is_told.swap(false, Ordering::Relaxed) {
-            tracing::info!("there is room on the disk again: changes are taken");
+            tracing::info!("the disk has room again: changes are accepted");
             reserve(disk, directory);
         }
         return Ok(());
     };
     let reason = format!(
-        "the disk of {} is full ({} KiB are free, and the node keeps {} for itself): make room there, and changes are taken again; nothing was \
+        "the disk of {} is full ({} KiB are free, and the node keeps {} for itself): make room there, and changes are accepted again; nothing was \
          changed",
         directory.display(),
         free >> 10,
         kept >> 10
     );
     if !is_told.swap(true, Ordering::Relaxed) {
-        tracing::error!(reason, "changes are refused; requests are served on");
+        tracing::error!(reason, "changes are refused; requests are still served");
     }
     Err(Error::Full { reason })
 }
@@ -99,7 +99,7 @@ pub fn reserve(disk: &Disk, directory: &Path) {
 /// Gives up what was reserved, if the disk is nearly full: a start writes some small files before anything else.
 pub fn prepare(disk: &Disk, directory: &Path) {
     if disk.free(directory).is_some_and(|(free, _)| free < RESERVE_BYTES) && give_up(directory) {
-        tracing::warn!(directory = %directory.display(), "the disk is nearly full: the room that was reserved for this is used");
+        tracing::warn!(directory = %directory.display(), "the disk is nearly full: using the reserved space");
     }
 }
 
@@ -117,15 +117,14 @@ impl DiskSpace {
             match write() {
                 Err(error) if is_full(&error) => {
                     if give_up(directory) {
-                        tracing::error!("the disk is full: the room that was reserved for this is used");
+                        tracing::error!("the disk is full: using the reserved space");
                     } else if self.is_closing() {
                         return Err(error);
                     } else {
                         if !self.0.is_exhausted.send_replace(true) {
                             tracing::error!(
                                 directory = %directory.display(),
-                                "the disk is full, and the log waits for room: nothing is acknowledged until somebody makes some; requests are \
-                                 served on"
+                                "the disk is full, and the log waits for room: no change is acknowledged until you free some space; requests are still served"
                             );
                         }
                         std::thread::sleep(AGAIN_AFTER);
@@ -134,7 +133,7 @@ impl DiskSpace {
                 result => {
                     if self.is_exhausted() {
                         self.0.is_exhausted.send_replace(false);
-                        tracing::info!("there is room on the disk again: the log goes on");
+                        tracing::info!("the disk has room again: the log continues");
                     }
                     return result;
                 }

@@ -43,7 +43,7 @@ pub enum Error {
     /// The node forgot what it had acknowledged, and maybe how it voted: it must not go on as the one that it was.
     #[error(
         "this node lacks entries of the log that it had acknowledged: its data directory was put back from an older copy, or its disk forgot \
-         what it had confirmed; empty the data directory and let the node join anew, as a new one"
+         what it had confirmed; empty the data directory and let the node join again as a new one"
     )]
     Reverted,
     /// The command can't enter the log; nothing was written.

@@ -537,7 +537,7 @@ impl Replica {
     }
 
     async fn change_members(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), Error> {
-        tracing::info!(change = described(&change), "the members of the cluster change");
+        tracing::info!(change = described(&change), "changing the cluster's members");
         match self.inner.raft.change_membership(change, true).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(error)) => match error {
@@ -611,7 +611,7 @@ pub async fn keep(inner: Weak<Inner>) {
         };
         drop(alone);
         if let Err(error) = result {
-            tracing::debug!(%error, "the members don't change now");
+            tracing::debug!(%error, "the cluster's members can't be changed now");
         }
     }
 }

@@ -335,7 +335,7 @@ impl Replica {
                 tracing::warn!(
                     voters,
                     "this node waits for a quorum of its cluster: start the other nodes. If they run and `octeliumctl cluster status` there doesn't \
-                     list this one, it was removed: give it an empty data directory and let it join anew. Only if they are lost for good, see \
+                     list this one, it was removed: give it an empty data directory and let it join again. Only if they are lost for good, see \
                      `octelium-node recover --help`"
                 );
                 pause = Duration::from_secs(1);

@@ -68,7 +68,7 @@ impl SealingKey {
         let metadata = file.metadata().map_err(Error::io("read", path))?;
         if metadata.mode() & 0o077 != 0 {
             let mode = metadata.mode() & 0o777;
-            return Err(unusable(format!("its mode is {mode:o}, others than its owner may not read it: chmod 600")));
+            return Err(unusable(format!("its mode is {mode:o}, but only its owner may read it: chmod 600")));
         }
         let mut text = Zeroizing::new(String::with_capacity(256));
         Read::take(&mut file, 256).read_to_string(&mut text).map_err(Error::io("read", path))?;

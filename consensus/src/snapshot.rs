@@ -125,7 +125,7 @@ impl Snapshots {
             match machine::blocking(work).await? {
                 Err(error) if disk_space::is_full(&error) && !self.inner.disk.space.is_closing() => {
                     if !std::mem::replace(&mut is_told, true) {
-                        tracing::error!("the disk has no room for a snapshot, which is tried again until it has");
+                        tracing::error!("the disk has no room for a snapshot; trying again until it has");
                     }
                     // A try takes all the room there is from everybody else: the next one waits for more, a minute at most.
                     for _ in 0..60 {

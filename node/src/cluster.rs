@@ -51,7 +51,7 @@ const STEP_DOWN_WITHIN: Duration = Duration::from_secs(8);
 
 /// Why a node stops if another process runs with its id.
 pub const DUPLICATE_NODE: &str = "other nodes hear another process with this node's id, or know a later start of it: a data directory belongs to one machine, \
-     and neither a copy of it nor one from a backup can be used: give this node an empty one and let it join anew";
+     and neither a copy of it nor one from a backup can be used: give this node an empty one and let it join again";
 
 /// What a pod adds to the links between nodes.
 pub struct PodLinks {
@@ -255,7 +255,7 @@ impl ClusterStart {
         if control.gossip_keys().is_empty()
             && let Err(error) = control.renew_gossip_keys().await
         {
-            tracing::warn!(%error, "the keys of gossip can't be made now");
+            tracing::warn!(%error, "the gossip keys can't be created now");
         }
         let join_token_issuer = JoinTokenIssuer {
             join_handler: JoinHandler { control: control.clone(), key_file: self.data_dir.join(SEALING_KEY) },
@@ -355,7 +355,7 @@ pub async fn step_down(replica: &Replica) {
     }
     match tokio::time::timeout(STEP_DOWN_WITHIN, replica.step_down()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "no other node takes over before this one stops"),
-        Err(_) => tracing::warn!("no other node takes over in time"),
+        Ok(Err(error)) => tracing::warn!(%error, "no other node took over before this one stopped"),
+        Err(_) => tracing::warn!("no other node took over in time"),
     }
 }

@@ -148,7 +148,7 @@ impl Settings {
         let bytes = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
         let text = text::decode_yaml(bytes).with_context(|| format!("reading {}", path.display()))?;
         serde_saphyr::from_str(&text).map_err(|error| match text::invisible_in_yaml(&text).next() {
-            Some(unseen) => anyhow!("{}:{unseen} stands where nobody sees it: delete it", path.display()),
+            Some(unseen) => anyhow!("{}:{unseen} is invisible: delete it", path.display()),
             None => anyhow!(mistakes::explain(&path.display().to_string(), &text, &error)),
         })
     }
@@ -201,7 +201,7 @@ impl Settings {
         let mut view_age_max = Duration::from_secs(15);
         set_duration(&mut view_age_max, "viewAgeMax", self.view_age_max)?;
         if view_age_max < VIEW_AGE_LEAST {
-            bail!("viewAgeMax: must be at least 2s, since a leader is heard each half second");
+            bail!("viewAgeMax: must be at least 2s, since the leader is contacted every 500 ms");
         }
         let mut drain_timeout = Duration::from_secs(30);
         set_duration(&mut drain_timeout, "drainTimeout", self.drain_timeout)?;
@@ -330,7 +330,7 @@ mod tests {
             ("domain: example.com\nrequestsMax: 0", "requestsMax: 0 is not between"),
             ("domain: example.com\njoin: a@b:1", "join: it needs clusterListen"),
             ("domain: example.com\nclusterListen: ':1'", "clusterListen: `:1` must be ADDRESS:PORT"),
-            ("domain: example.com\nclusterListen: 0.0.0.0:1", "clusterAddress: say where"),
+            ("domain: example.com\nclusterListen: 0.0.0.0:1", "clusterAddress: set the address"),
             ("domain: example.com\nclusterListen: 127.0.0.1:1\nclusterAddress: a", "clusterAddress: `a` must be"),
             ("domain: example.com\nclusterListen: 127.0.0.1:1\ngossipSeeds: [a]", "gossipSeeds: `a` must be HOST:PORT"),
             ("domain: example.com\ngossipSeeds: ['a:1']", "gossipSeeds: it needs clusterListen"),
@@ -346,11 +346,11 @@ mod tests {
             ("domain: example.com\nheadTimeout: 10", "headTimeout"),
             ("domain: example.com\nheadTimeout: 10 S", "headTimeout: `10 S` is not a duration"),
             ("domain: example.com\nresolve: ['a']", "resolve: `a` must be"),
-            ("domain: example.com\ntlsKey: k.pem", "belong together"),
+            ("domain: example.com\ntlsKey: k.pem", "must be set together"),
             ("domain: example.com\npublicUrl: 'https://x/y'", "publicUrl:"),
-            ("domain: example.com\npublicUrl: 'https://u:p@x'", "publicUrl: a user"),
+            ("domain: example.com\npublicUrl: 'https://u:p@x'", "publicUrl: it contains a user"),
             ("domain: example.com\npublicUrl: 'https://x/#y'", "publicUrl:"),
-            ("domain: example.com\nlog: verbose", "log: `verbose` is no level: choose off, error, warn"),
+            ("domain: example.com\nlog: verbose", "log: `verbose` isn't a log level: choose off, error, warn"),
             ("domain: example.com\ntlsCertificates: [a.pem]", "tlsCertificates: `a.pem` must be CHAIN=KEY"),
             ("domain: example.com\nlisten: ['https://[::]:443?redirect=true']", "needs http://"),
             ("domain: example.com\nacmeEmail: ops@example.com", "acmeAgree: read the CA's terms"),
@@ -373,7 +373,7 @@ mod tests {
             ("domain: a.com\nworkers: 2\nworkers: 3", "3:1: workers: is given twice, first in line 2"),
             (
                 "domain: a.com\n---\nworkers: 3",
-                "3:1: a second document begins here: settings are one, without `---` within",
+                "3:1: a second document begins here: settings must be one document, without `---`",
             ),
             ("newCluster: maybe", "1:13: newCluster: expected `true` or `false`, found `maybe`"),
             ("domain: [a]", "1:9: domain: expected text"),

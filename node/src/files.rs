@@ -25,7 +25,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
     {
         let whole = std::path::absolute(path).unwrap_or_else(|_| path.clone());
         warnings
-            .push(format!("accessLog: records go into the file {}; `off` and `stdout` are the words", whole.display()));
+            .push(format!("accessLog: records go into the file {}; did you mean `off` or `stdout`?", whole.display()));
     }
     warnings
 }
@@ -67,7 +67,7 @@ fn check_paths(config: &Config) -> Result<()> {
 
 fn directory(setting: &str, path: &Path) -> Result<()> {
     if !path.exists() {
-        bail!("{setting}: there is no directory {}; make it", path.display());
+        bail!("{setting}: there is no directory {}; create it", path.display());
     }
     if !path.is_dir() {
         bail!("{setting}: {} is not a directory", path.display());

@@ -322,16 +322,16 @@ fn rescue(Rescue { detach_policies, file }: Rescue) -> Result<()> {
         note!("Changed: {change}");
     }
     if !detached.is_empty() {
-        note!("This was taken off; keep it if you want it back:\n\n{detached}");
+        note!("These policies were detached. Save them if you want them back:\n\n{detached}");
     }
     if !governing.is_empty() {
         note!(
-            "Policies of {} decide about root's calls too. If they refuse them: octelium-node rescue --detach-policies",
+            "The policies of {} also apply to root. If they deny its calls, run: octelium-node rescue --detach-policies",
             governing.join(" and ")
         );
     }
     note!(
-        "A new authentication token of the User root, by its Credential {credential}: octeliumctl login --auth-token -"
+        "Created an authentication token for the User root (Credential {credential}). Log in with: octeliumctl login --auth-token -"
     );
     say!("{}", *token);
     Ok(())
@@ -343,7 +343,7 @@ fn create_token(create: CreateToken) -> Result<()> {
     let data_dir = create.file.data_dir()?;
     let Created { token, address } = asking(socket::create_token(&data_dir, ttl))?;
     say!("{}@{address}", *token);
-    note!("Good for {} and for one node: octelium-node start --join TOKEN@{address} …", create.ttl);
+    note!("Valid for {} and for one node: octelium-node start --join TOKEN@{address} …", create.ttl);
     Ok(())
 }
 
@@ -352,7 +352,7 @@ fn found(options: Found) -> Result<()> {
     for warning in asking(repair::found(&options.file.data_dir()?, backup))? {
         note!("Warning: {warning}");
     }
-    say!("The cluster is founded anew, and the other pods join it. `octelium-node rescue` makes a token of root.");
+    say!("Created the cluster again. The other pods will join it. For a token of root, run `octelium-node rescue`.");
     Ok(())
 }
 
@@ -363,14 +363,14 @@ fn recover(options: Recover) -> Result<()> {
     if !options.others_are_gone {
         bail!(
             "recover makes {} a cluster of its own, and what other nodes had beyond it is lost: as long as most of them can come \
-             back, start them instead. If they can't: stop all of them, copy this directory, and say --others-are-gone",
+             back, start them instead. If they can't: stop all of them, copy this directory, and pass --others-are-gone",
             data_dir.display()
         );
     }
     if is_pod {
         note!("Making sure that the cluster has no majority…");
         asking(repair::recover(&data_dir))?;
-        say!("The cluster goes on with this pod's data, and the other pods join it as new nodes.");
+        say!("The cluster continues with this pod's data. The other pods will join it as new nodes.");
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -382,9 +382,9 @@ fn recover(options: Recover) -> Result<()> {
         found.members
     );
     if found.undecided > 0 {
-        say!("The last {} of them may not have been decided by the old cluster. They are kept.", found.undecided);
+        say!("The last {} of them may not have been committed by the old cluster. They are kept.", found.undecided);
     }
-    say!("Start it as usual, and let new nodes join: each with an empty data directory.");
+    say!("Start it as usual, then let new nodes join, each with an empty data directory.");
     Ok(())
 }
 

@@ -92,7 +92,7 @@ impl Operator {
             while replica.is_leader() {
                 tick.tick().await;
                 if controllers.try_join_next().is_some() {
-                    tracing::error!("a controller of the operator has ended; all are started again");
+                    tracing::error!("one of the operator's controllers has stopped; restarting all of them");
                     tick.reset_after(Duration::from_secs(5));
                     break;
                 }

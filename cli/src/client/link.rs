@@ -83,7 +83,9 @@ pub async fn run(
     let mut call = Request::new(ReceiverStream::new(queued));
     call.metadata_mut().insert(MOVES, MetadataValue::from_static("true"));
     let mut responses = user.connect(call).await.map_err(rpc::Error::from)?.into_inner();
-    let Some(Event::State(state)) = next(&mut responses).await? else { bail!("the node's first message is no state") };
+    let Some(Event::State(state)) = next(&mut responses).await? else {
+        bail!("the node's first message isn't the tunnel's state")
+    };
     let (tunnel, host, udp) = open(&state, arguments)?;
     output::result(&format!("Connected to {domain}\n"))?;
     for service in state.service_options.into_iter().flat_map(|options| options.services) {

@@ -148,7 +148,7 @@ pub fn changes(documents: &[Document], pruned: &[Object]) -> anyhow::Result<(Vec
     let changes: Vec<_> = documents.iter().map(put).chain(pruned.iter().map(prune::change)).collect();
     let bytes = changes.iter().map(Message::encoded_len).sum::<usize>();
     if bytes > CHANGES_BYTES_MAX {
-        bail!("{} MiB are too much: the limit is {} MiB; nothing was sent", bytes >> 20, CHANGES_BYTES_MAX >> 20);
+        bail!("{} MiB is too large: the limit is {} MiB; nothing was sent", bytes >> 20, CHANGES_BYTES_MAX >> 20);
     }
     Ok((changes, targets))
 }

@@ -146,7 +146,7 @@ impl Decision {
             (false, true) => Some(rejected),
             // Scripts may count on this being no failure.
             (false, false) => {
-                output::note("nothing was asked for: give --approve or --reject");
+                output::note("nothing to change: pass --approve or --reject");
                 None
             }
         }
@@ -159,8 +159,8 @@ async fn get<T: TryFrom<Object>>(cluster: &mut Cluster, kind: Kind, name: &str) 
         Err(error) => return Err(names::with_hint(cluster, kind, name, error).await),
     };
     let read = Read { kind, name: object.name().to_owned(), version: object.resource_version().to_owned() };
-    let object =
-        T::try_from(object).map_err(|_| rpc::Error::from(Status::internal("the answer is of another kind")))?;
+    let object = T::try_from(object)
+        .map_err(|_| rpc::Error::from(Status::internal("the server returned another kind of resource")))?;
     Ok((object, read))
 }
 

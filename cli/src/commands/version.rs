@@ -35,8 +35,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
     output::result(&output::document(&version, arguments.out)?)?;
     if arguments.check {
-        let text = "whether there is a newer release is not known: this program knows no place to ask and calls nobody \
-                    but the cluster; compare with where it came from";
+        let text = "this program doesn't check for newer releases, since it contacts only the cluster; look where you downloaded it";
         return Err(exit::Error::new(Exit::Failed, text).into());
     }
     Ok(())

@@ -105,7 +105,7 @@ fn read_file(path: &Path) -> anyhow::Result<String> {
 async fn ask_github(audience: &str) -> anyhow::Result<String> {
     let given =
         config::variable("ACTIONS_ID_TOKEN_REQUEST_URL").zip(config::variable("ACTIONS_ID_TOKEN_REQUEST_TOKEN"));
-    let missing = || UsageError("this is no job with `permissions: {id-token: write}`".to_owned());
+    let missing = || UsageError("this isn't a job with `permissions: {id-token: write}`".to_owned());
     let (url, secret) = given.ok_or_else(missing)?;
     let escaped: String = audience.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let url: Uri = format!("{url}{}audience={escaped}", if url.contains('?') { '&' } else { '?' }).parse()?;

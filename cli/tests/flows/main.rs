@@ -420,7 +420,7 @@ fn an_untrusted_server_gets_no_token() {
     let run = server.run(&["login", "--auth-token", TOKEN]);
     assert_eq!(run.code, 1);
     assert!(run.err.contains("no trusted connection to octelium-api.test.example"), "{}", run.err);
-    assert!(run.err.contains("name the cluster's by --ca-file"), "{}", run.err);
+    assert!(run.err.contains("pass the cluster's CA with --ca-file"), "{}", run.err);
     let run = server.run_with(&["login", "--auth-token", TOKEN], &[("OCTELIUM_INSECURE_TLS", "true")], b"");
     assert_eq!(run.code, 0, "{}", run.err);
     assert!(run.err.contains("warning: OCTELIUM_INSECURE_TLS"), "{}", run.err);
@@ -619,7 +619,7 @@ fn some_commands_need_no_cluster() {
     assert_eq!(value["releaseVersion"], json!(env!("CARGO_PKG_VERSION")));
     assert!(server.run(&["version"]).out.contains("apiVersion: core/v1\n"));
     let run = server.run(&["version", "--check"]);
-    assert_eq!((run.code, run.err.contains("is not known")), (1, true), "{}", run.err);
+    assert_eq!((run.code, run.err.contains("newer releases")), (1, true), "{}", run.err);
     assert!(server.run(&["completion", "bash"]).out.contains("octeliumctl"));
     let run = server.run(&["get", "svc"]);
     assert_eq!(run.code, 2);

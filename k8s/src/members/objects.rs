@@ -156,7 +156,7 @@ pub(super) async fn list<T>(
 ) -> Result<BTreeMap<String, T>, Error> {
     let path = format!("{}?labelSelector={}", release.path(resource, ""), labels(release));
     let list = release.call(Method::GET, path, "json", None).await?;
-    let items = list["items"].as_array().ok_or_else(|| Error::unreachable("its answer is no list"))?;
+    let items = list["items"].as_array().ok_or_else(|| Error::unreachable("its response isn't a list"))?;
     Ok(items.iter().map(|object| (text(&object["metadata"]["name"]), read(object))).collect())
 }
 

@@ -175,7 +175,7 @@ impl Reconciler {
                 (None, Ok(_)) => drop(self.undeleted.remove(&key)),
                 (None, Err(refusal)) => {
                     if !self.undeleted.contains_key(&key) {
-                        tracing::warn!(kind = %key.0, name = key.1, %refusal, "a resource outlasts its Kubernetes object");
+                        tracing::warn!(kind = %key.0, name = key.1, %refusal, "a resource can't be deleted, although its Kubernetes object is gone");
                     }
                     self.undeleted.insert(key, refusal);
                 }
@@ -190,11 +190,11 @@ impl Reconciler {
     /// What the object's status should say; `None` if that isn't known.
     pub fn report(&self, item: &Item, state: &State, of_services: &HashMap<&str, Vec<String>>) -> Option<Report> {
         if item.is_terminating {
-            return Some(Report::new(
-                Health::Waiting,
-                TERMINATING,
-                "it counts as deleted, and only waits for a finalizer",
-            ));
+            let message = match self.undeleted.get(&item.key) {
+                Some(refusal) => format!("it stays in effect until its resource can be deleted: {refusal}"),
+                None => "it counts as deleted, and only waits for a finalizer".to_owned(),
+            };
+            return Some(Report::new(Health::Waiting, TERMINATING, &message));
         }
         let (entry, (kind, name)) = (self.entries.get(&item.key)?, &item.key);
         if entry.name != item.name {

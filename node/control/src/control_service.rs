@@ -300,7 +300,7 @@ serve!(impl ControlService for ControlApi {
             let send = |part| runtime.block_on(sender.send_timeout(part, PART_WITHIN)).is_ok();
             let made = backup::create(&inner, &passphrase, |data| match send(Ok(BackupPart { data })) {
                 true => Ok(()),
-                false => Err(Rejection::new(Code::DeadlineExceeded, "the caller doesn't take the backup")),
+                false => Err(Rejection::new(Code::DeadlineExceeded, "the caller isn't reading the backup")),
             });
             if let Err(rejection) = made {
                 send(Err(rejection.into())); // the caller may have gone

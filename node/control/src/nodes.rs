@@ -89,7 +89,7 @@ impl Control {
             if waiting >= TOKENS_MAX {
                 return Err(Rejection::new(
                     Code::ResourceExhausted,
-                    format!("{TOKENS_MAX} join tokens wait to be used"),
+                    format!("{TOKENS_MAX} join tokens are still unused: wait until one is used or expires"),
                 ));
             }
             let until = now.saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
@@ -115,7 +115,7 @@ impl Control {
                 return refuse("the join token is unknown here or was used before: make a new one");
             };
             if !bool::from(expected.ct_eq(digest)) {
-                return refuse("the join token is not the one that was made: copy it as a whole");
+                return refuse("the join token is wrong: copy all of it");
             }
             if plan.now().unix() >= until {
                 return refuse("the join token has expired: make a new one");
@@ -196,7 +196,7 @@ fn warning(nodes: &[Node]) -> String {
         // cluster beside them.
         if nodes.iter().any(|node| node.unreachable_reason.contains("is no member of this cluster")) {
             return "the other nodes say that this one is no member of their cluster: it was removed, or is yet to join. If it was removed, stop it, \
-                    empty its data directory and let it join anew"
+                    empty its data directory and let it join again"
                 .to_owned();
         }
         let missing = nodes.iter().filter(|node| node.role() != Role::Learner && !node.is_reachable);
@@ -209,7 +209,7 @@ fn warning(nodes: &[Node]) -> String {
     }
     if all > 0 && !nodes.iter().any(|node| node.role() == Role::Leader) {
         return format!(
-            "no leader: {answering} of the {all} nodes that vote can be reached from here, and choose one; ask again in a few seconds"
+            "no leader: {answering} of the {all} nodes that vote can be reached from here, and are electing one; try again in a few seconds"
         );
     }
     String::new()
@@ -297,7 +297,7 @@ pub(crate) async fn remove(inner: &Inner, actor: &Actor, id: &str) -> Result<(),
         Ok::<_, Rejection>(())
     });
     if let Err(rejection) = done.await {
-        tracing::debug!(refusal = ?rejection, "the mark of a removed node stays");
+        tracing::debug!(refusal = ?rejection, "the marks of a removed node can't be deleted now");
     }
     Ok(())
 }

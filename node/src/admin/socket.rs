@@ -199,9 +199,9 @@ async fn serve(stream: UnixStream, served: &Served, pod: Option<&Pod>) -> Result
         Ok(request) => match timeout(request.timeout(), Box::pin(answer(served, pod, request, &by))).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => Response::Refused(format!("{error:#}")),
-            Err(_) => {
-                Response::Refused("it takes too long, and may be done or not: see `octelium-node status`".to_owned())
-            }
+            Err(_) => Response::Refused(
+                "the request timed out and may or may not have taken effect: see `octelium-node status`".to_owned(),
+            ),
         },
     };
     let mut answer = Zeroizing::new(serde_json::to_vec(&response)?);
@@ -215,10 +215,10 @@ async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) 
         wait_until(STARTED_WITHIN, || served.control.get().is_some()).await;
         served.control.get().with_context(|| format!("this node can't change anything yet: {}", served.startup.text()))
     };
-    let pod = || pod.context("this node is no pod of a StatefulSet: it has no kubernetesPod");
+    let pod = || pod.context("this node isn't a pod of a StatefulSet: kubernetesPod is not set");
     match request {
         Request::Found { passphrase } => {
-            tracing::warn!(by, "this pod is asked to found its cluster anew");
+            tracing::warn!(by, "this pod is asked to create its cluster again");
             Ok(Response::Founded { warnings: pod()?.found(passphrase.map(|passphrase| passphrase.0)).await? })
         }
         Request::Recover => {
@@ -290,7 +290,7 @@ async fn call(data_dir: &Path, request: &Request) -> Result<Response> {
 }
 
 fn unexpected<T>() -> Result<T> {
-    bail!("the node answers something else: it is of another version")
+    bail!("unexpected response: the node runs another version")
 }
 
 /// Asks the node whose data directory this is for a join token.

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 /// PEM sections that can't be used: their label, what they are, and the command that converts them; `{}` is the file.
 const OTHERS: [(&str, &str, &str); 5] = [
-    ("ENCRYPTED", "a key under a passphrase, for which a node can't ask", "openssl pkey -in {} -out {}.plain"),
+    ("ENCRYPTED", "a key under a passphrase, which a node can't prompt for", "openssl pkey -in {} -out {}.plain"),
     ("OPENSSH PRIVATE KEY", "a key in the form of OpenSSH", "ssh-keygen -p -m PEM -f {}"),
     ("PKCS7", "certificates as PKCS #7", "openssl pkcs7 -print_certs -in {} -out {}.pem"),
     ("CERTIFICATE REQUEST", "a request for a certificate: take what the CA made of it", ""),
@@ -54,7 +54,7 @@ fn certificates(file: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>
     let found = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| damaged(file, &error))?;
     if let Some(number) = found.iter().position(|der| X509Certificate::from_der(der).is_err()) {
-        bail!("{shown}: certificate {} in it is damaged: copy the file anew", number + 1);
+        bail!("{shown}: certificate {} in it is damaged: copy the file again", number + 1);
     }
     if found.is_empty() {
         if text.contains("PRIVATE KEY-----") {
@@ -77,7 +77,10 @@ fn private_key(file: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>> {
         bail!(other);
     }
     if text.contains("BEGIN CERTIFICATE-----") {
-        bail!("{} holds a certificate and no key: the key lies where the certificate was asked for", file.display());
+        bail!(
+            "{} holds a certificate and no key: look for the key where the certificate was requested",
+            file.display()
+        );
     }
     bail!("{} holds no key in PEM", file.display())
 }
@@ -104,7 +107,7 @@ fn damaged(file: &Path, error: &rustls::pki_types::pem::Error) -> anyhow::Error 
         rustls::pki_types::pem::Error::MissingSectionEnd { .. } => "its end is missing",
         _ => "a line is missing or changed",
     };
-    anyhow!("{} is damaged, {what}: copy the file anew", file.display())
+    anyhow!("{} is damaged, {what}: copy the file again", file.display())
 }
 
 fn other(file: &Path, text: &str) -> Option<String> {
@@ -246,7 +249,7 @@ mod tests {
             (
                 leaf.as_bytes(),
                 encrypted.as_bytes(),
-                "a.key holds a key under a passphrase, for which a node can't ask; `openssl",
+                "a.key holds a key under a passphrase, which a node can't prompt for; `openssl",
             ),
             (leaf.as_bytes(), older.as_bytes(), "`openssl pkey -in a.key -out a.key.plain`"),
             (leaf.as_bytes(), &key_der, "`openssl pkey -inform der -in a.key -out a.key.pem`"),

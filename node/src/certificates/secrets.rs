@@ -124,7 +124,7 @@ impl Follower {
 }
 
 pub(super) fn open_stored(control: &Control, stored: &Stored) -> Result<Certificate> {
-    let Object::Secret(secret) = &stored.object else { anyhow::bail!("it is no Secret") };
+    let Object::Secret(secret) = &stored.object else { anyhow::bail!("it isn't a Secret") };
     open(stored.object.name(), secret, &control.open_data(stored).context("its data can't be unsealed")?)
 }
 

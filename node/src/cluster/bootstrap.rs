@@ -60,7 +60,7 @@ pub async fn permit(config: &Config, startup: &StartupStage) -> Result<bool> {
     tracing::error!("this node waits: {reason}");
     startup.set(reason);
     wait_for_data(&config.data_dir).await?;
-    tracing::info!("there is data in {directory} now: the start goes on");
+    tracing::info!("{directory} has data now: the start continues");
     startup.set(StartupStage::LOADING);
     Ok(true)
 }

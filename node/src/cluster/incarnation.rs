@@ -57,7 +57,7 @@ impl Incarnation {
     /// again would be taken for the original's successor, once the original stops.
     pub fn mark_refused(&self, data_dir: &Path) {
         if let Err(error) = write(&data_dir.join(REFUSED), self.number.to_string().as_bytes(), 0o600) {
-            tracing::error!(%error, "it can't be noted that this data directory was refused");
+            tracing::error!(%error, "this data directory can't be marked as refused");
         }
     }
 

@@ -120,7 +120,7 @@ impl JoinHandler {
             ca_certificate: text(open(CA_CERTIFICATE)?)?.to_string(),
         };
         replica.add_member(node, address).await?;
-        tracing::info!(node = %format!("{node:016x}"), address, "a node was taken in");
+        tracing::info!(node = %format!("{node:016x}"), address, "a node has joined");
         Ok(serde_json::to_vec(&given)?)
     }
 }
@@ -140,7 +140,7 @@ impl Joined {
         let (key, certificate) = (given.ca_key.as_bytes(), given.ca_certificate.as_bytes());
         let identity = Identity::issue(cluster.to_string().as_bytes(), key, certificate, node, None)?;
         if tls::digest_of(&identity.ca) != ca_digest {
-            bail!("the cluster gave another authority than the one that it was known by");
+            bail!("the cluster's CA differs from the expected one");
         }
         Ok(Self { identity: Identity { has_joined: true, ..identity }, sealing_key: given.sealing_key })
     }

@@ -202,7 +202,7 @@ impl Inner {
         let id = format!("{node:016x}");
         let Some(reason) = failure else {
             if lost.remove(&node).is_some_and(|lost| lost.is_told) {
-                tracing::info!(node = id, address, "the node is reached again");
+                tracing::info!(node = id, address, "the node is reachable again");
             }
             return;
         };
@@ -217,7 +217,7 @@ impl Inner {
     /// Why a node isn't reached yet.
     fn reason(&self, node: u64) -> String {
         let lost = self.lost.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        lost.get(&node).map_or_else(|| "it is still being connected to".to_owned(), |lost| lost.reason.clone())
+        lost.get(&node).map_or_else(|| "still connecting".to_owned(), |lost| lost.reason.clone())
     }
 }
 

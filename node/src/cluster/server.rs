@@ -185,7 +185,7 @@ async fn serve(stream: TcpStream, shared: &Arc<Shared>, is_node: &AtomicBool) ->
         .initial_connection_window_size(if is_stranger { 65_535 } else { 4 << 20 })
         .serve_connection(TokioIo::new(stream), service);
     match is_stranger {
-        true => timeout(STRANGER_WITHIN, connection).await.context("a stranger stays too long")??,
+        true => timeout(STRANGER_WITHIN, connection).await.context("a peer without a certificate timed out")??,
         false => connection.await?,
     }
     Ok(())
@@ -210,7 +210,7 @@ async fn answer(shared: &Shared, certificate: Option<&CertificateDer<'static>>, 
     let incarnation =
         request.headers().get(INCARNATION).and_then(|text| text.to_str().ok()?.parse::<Incarnation>().ok());
     let Some(incarnation) = incarnation else {
-        return refuse(StatusCode::BAD_REQUEST, "the request doesn't say of which start it is");
+        return refuse(StatusCode::BAD_REQUEST, "the request doesn't identify the node's start");
     };
     if !shared.incarnations.may_speak(node, incarnation, std::time::Instant::now()) {
         return refuse(StatusCode::CONFLICT, "another process with this node's id is heard");
@@ -233,8 +233,8 @@ async fn answer(shared: &Shared, certificate: Option<&CertificateDer<'static>>, 
             let (id, method) = (format!("{node:016x}"), method.name());
             // Either may lag: this node may not know yet that the other was admitted, or the other that it was removed.
             match shared.replica.known_members().iter().any(|member| member.id == node) {
-                true => tracing::warn!(node = id, method, %error, "a node sent what makes no sense"),
-                false => tracing::debug!(node = id, method, %error, "a node that is no member is refused"),
+                true => tracing::warn!(node = id, method, %error, "a node sent an invalid message"),
+                false => tracing::debug!(node = id, method, %error, "refused a node that isn't a member"),
             }
             refuse(StatusCode::BAD_REQUEST, &error.to_string())
         }
@@ -259,7 +259,7 @@ async fn join(shared: &Shared, request: Request<Incoming>) -> Answer {
     match answer {
         Ok(answer) => Response::new(Full::new(answer.into())),
         Err(error) => {
-            tracing::warn!(error = %format!("{error:#}"), "a node was not taken in");
+            tracing::warn!(error = %format!("{error:#}"), "a node was refused and hasn't joined");
             refuse(StatusCode::FORBIDDEN, &format!("{error:#}"))
         }
     }

@@ -48,12 +48,14 @@ pub(super) fn check(settings: &Settings) -> Result<Option<Clustered>> {
             bail!("clusterAddress: `{address}` must be HOST:PORT, like node-1.example.com:7443");
         }
     } else if listen.ip().is_unspecified() {
-        bail!("clusterAddress: say where other nodes reach this one, since clusterListen is any address");
+        bail!(
+            "clusterAddress: set the address at which other nodes reach this one, since clusterListen is a wildcard address"
+        );
     }
     let mut voters_max = 5;
     set_number(&mut voters_max, "votersMax", settings.voters_max, 1..=9)?;
     if voters_max % 2 == 0 {
-        bail!("votersMax: {voters_max} is even: one voter less survives as many failures");
+        bail!("votersMax: {voters_max} is even: a cluster with one voter fewer survives as many failures");
     }
     let mut voter_grace = Duration::from_secs(60);
     set_duration(&mut voter_grace, "voterGrace", settings.voter_grace.clone())?;

@@ -18,7 +18,7 @@ pub fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<String> {
         |name: &String| name.starts_with(PREFIX) && !known.contains(&name.as_str()) && !is_of_kubernetes(name);
     let mut unknown: Vec<_> = names.filter(is_unknown).collect();
     unknown.sort_unstable();
-    let told = |name: String| format!("{name} is no setting{}", did_you_mean(&name, known.iter().copied()));
+    let told = |name: String| format!("{name} isn't a setting{}", did_you_mean(&name, known.iter().copied()));
     unknown.into_iter().map(told).collect()
 }
 
@@ -48,6 +48,6 @@ mod tests {
             "OCTELIUM_DOMAIN",
         ];
         let told = unknown_variables(names.into_iter().map(str::to_owned));
-        assert_eq!(told, ["OCTELIUM_NODE_ACCESSLOG is no setting; did you mean `OCTELIUM_NODE_ACCESS_LOG`?"]);
+        assert_eq!(told, ["OCTELIUM_NODE_ACCESSLOG isn't a setting; did you mean `OCTELIUM_NODE_ACCESS_LOG`?"]);
     }
 }

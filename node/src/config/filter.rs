@@ -24,7 +24,7 @@ pub fn parse_filter(text: &str) -> Result<String> {
         let wrong = directives.iter().find(|one| !one.is_empty() && !of_all(one) && !is_part(one));
         if let Some(wrong) = wrong.filter(|_| !directives.iter().any(of_all)) {
             bail!(
-                "log: `{wrong}` is no level: choose {}, or a filter like `info,octelium_node=debug`",
+                "log: `{wrong}` isn't a log level: choose {}, or a filter like `info,octelium_node=debug`",
                 LEVELS.join(", ")
             );
         }
@@ -102,7 +102,10 @@ mod tests {
     fn a_word_that_is_no_level_is_refused_with_those_that_are() {
         for text in ["verbose", "true", "verbose,h2=error"] {
             let error = parse_filter(text).unwrap_err().to_string();
-            assert!(error.contains("is no level: choose off, error, warn, info, debug, trace"), "{text}: {error}");
+            assert!(
+                error.contains("isn't a log level: choose off, error, warn, info, debug, trace"),
+                "{text}: {error}"
+            );
         }
         assert!(parse_filter("octelium_node=verbose").unwrap_err().to_string().contains("is not a filter"));
     }

@@ -29,7 +29,7 @@ pub(super) fn public_url(settings: &Settings, domain: &str) -> Result<String> {
     let parsed =
         url::Url::parse(&public_url).map_err(|error| anyhow!("publicUrl: `{public_url}` is not a URL: {error}"))?;
     if !parsed.username().is_empty() || parsed.password().is_some() {
-        bail!("publicUrl: a user or a password stands in it; it must be http(s)://HOST[:PORT] and nothing else");
+        bail!("publicUrl: it contains a user or a password; it must be http(s)://HOST[:PORT] and nothing else");
     }
     let has_more = parsed.path() != "/" || parsed.query().is_some() || parsed.fragment().is_some();
     if !matches!(parsed.scheme(), "http" | "https") || has_more {
@@ -42,7 +42,7 @@ pub(super) fn certificates(settings: &Settings) -> Result<Vec<CertificateFiles>>
     let mut certificates = match (settings.tls_certificate.clone(), settings.tls_key.clone()) {
         (None, None) => Vec::new(),
         (Some(certificate), Some(key)) => vec![CertificateFiles { certificate, key }],
-        _ => bail!("tlsCertificate and tlsKey belong together"),
+        _ => bail!("tlsCertificate and tlsKey must be set together"),
     };
     for pair in settings.tls_certificates.iter().flatten() {
         certificates.push(parse_certificate(pair)?);

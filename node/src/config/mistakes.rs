@@ -27,7 +27,7 @@ pub fn explain(source: &str, text: &str, error: &serde_saphyr::Error) -> String 
         return format!("{place}: {key}: is given twice{first}");
     }
     if let serde_saphyr::Error::MultipleDocuments { .. } = error {
-        return format!("{place}: a second document begins here: settings are one, without `---` within");
+        return format!("{place}: a second document begins here: settings must be one document, without `---`");
     }
     // Settings stand at the margin, each with its value or above it.
     let line = usize::try_from(at.line()).unwrap_or(usize::MAX);

@@ -77,7 +77,7 @@ impl Given {
             let (key, value) = pair.split_once('=').filter(|(key, _)| !key.trim().is_empty())?;
             Some((key.trim().to_owned(), percent_decode_str(value.trim()).decode_utf8().ok()?.into_owned()))
         });
-        pairs.collect::<Option<_>>().ok_or_else(|| self.error("expected `key=value`, several by commas"))
+        pairs.collect::<Option<_>>().ok_or_else(|| self.error("expected `key=value` pairs, separated by commas"))
     }
 }
 
@@ -213,7 +213,7 @@ impl Reader<'_> {
         destination.certificate = match (get("CLIENT_CERTIFICATE"), get("CLIENT_KEY")) {
             (Some(chain), Some(key)) => Some(CertificateFiles { certificate: chain.text.into(), key: key.text.into() }),
             (Some(one), None) | (None, Some(one)) => {
-                bail!(one.error("a client certificate and its key belong together"))
+                bail!(one.error("a client certificate and its key must be set together"))
             }
             (None, None) => None,
         };

@@ -50,7 +50,7 @@ pub(super) fn check(settings: &Settings) -> Result<TunnelSettings> {
     }
     let resolvers = settings.tunnel_resolvers.as_ref();
     if resolvers.is_some_and(|resolvers| resolvers.len() > RESOLVERS_MAX) {
-        bail!("tunnelResolvers: at most {RESOLVERS_MAX} are asked");
+        bail!("tunnelResolvers: at most {RESOLVERS_MAX} are allowed");
     }
     let resolvers = resolvers.map(|all| all.iter().map(|text| parse("tunnelResolvers", text, dns::PORT)).collect());
     set_number(&mut 0, "tunnelBufferBytesMax", settings.tunnel_buffer_bytes_max, 1 << 20..=1 << 40)?;
@@ -65,5 +65,5 @@ pub(super) fn check(settings: &Settings) -> Result<TunnelSettings> {
 fn parse(name: &str, text: &str, default_port: u16) -> Result<SocketAddr> {
     let address = text.parse().or_else(|_| text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, default_port)));
     let address = address.ok().filter(|address| !address.ip().is_unspecified());
-    address.ok_or_else(|| anyhow!("{name}: `{text}` must be an IP address, with a port or without, like 203.0.113.7"))
+    address.ok_or_else(|| anyhow!("{name}: `{text}` must be an IP address, with or without a port, like 203.0.113.7"))
 }

@@ -330,7 +330,7 @@ impl Default for Warnings {
             cut_off: ThrottledWarning::new("a connection was cut off"),
             unaccepted: ThrottledWarning::new("a connection can't be accepted"),
             refused: std::array::from_fn(|_| ThrottledWarning::new("a connection was refused")),
-            ended: ThrottledWarning::new("a connection without a request was ended for a new one"),
+            ended: ThrottledWarning::new("an idle connection was closed to make room for a new one"),
         }
     }
 }

@@ -29,7 +29,7 @@ pub async fn sweep(control: Control, membership: Option<Arc<Membership>>, replic
             tracing::warn!(
                 credential = ending.credential,
                 days = left.as_secs() / WARN_EVERY.as_secs(),
-                "a Credential of the User root ends soon, and all Sessions that it made: give it a later spec.expiresAt, then a new token by \
+                "a Credential of the User root expires soon, and its Sessions with it: set a later spec.expiresAt, then create a new token with \
                  `octeliumctl create credential NAME --rotate`"
             );
         }
@@ -39,7 +39,7 @@ pub async fn sweep(control: Control, membership: Option<Arc<Membership>>, replic
             match control.sweep().await {
                 Ok(0) => {}
                 Ok(removed) => tracing::info!(removed, "expired Sessions and Credentials were removed"),
-                Err(error) => tracing::warn!(%error, "what has expired can't be removed now"),
+                Err(error) => tracing::warn!(%error, "expired Sessions and Credentials can't be removed now"),
             }
             // The log's clock advances with requests for leases. Without one, the time until a restart would be
             // missing, and with it the tokens that rate limits get back over time.
@@ -49,11 +49,11 @@ pub async fn sweep(control: Control, membership: Option<Arc<Membership>>, replic
             if membership.is_some()
                 && let Err(error) = control.renew_gossip_keys().await
             {
-                tracing::warn!(%error, "the keys of gossip can't be made anew now");
+                tracing::warn!(%error, "the gossip keys can't be renewed now");
             }
         }
         if let Some(Err(error)) = membership.as_ref().map(|membership| membership.renew(&control, replica.node_id())) {
-            tracing::error!(error = %format!("{error:#}"), "this node's certificate can't be made anew");
+            tracing::error!(error = %format!("{error:#}"), "this node's certificate can't be renewed");
         }
     }
 }
@@ -75,7 +75,7 @@ pub async fn start_gossip(
             Ok(arguments) => break arguments,
             Err(error) if !is_told => {
                 let reason = format!("{error:#}");
-                tracing::warn!(reason, "this node goes on without gossip until its own name is found");
+                tracing::warn!(reason, "this node runs without gossip until its own name resolves");
                 is_told = true;
             }
             Err(_) => {}
@@ -85,7 +85,7 @@ pub async fn start_gossip(
     match supervisor.gossip(arguments).await {
         Ok(()) if is_told => tracing::info!("gossip has started"),
         Ok(()) => {}
-        Err(reason) => tracing::warn!(reason, "gossip doesn't start now, and is tried again"),
+        Err(reason) => tracing::warn!(reason, "gossip can't start now; trying again"),
     }
 }
 

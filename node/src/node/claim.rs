@@ -64,7 +64,7 @@ pub async fn start(config: &Config) -> Result<Claimed> {
         Some(address) => {
             let server = metrics::server::Server::start(address, startup.clone()).await;
             let server = server.with_context(|| format!("metricsListen: listening on {address}"))?;
-            tracing::info!(address = %server.address, "metrics and health are told");
+            tracing::info!(address = %server.address, "serving metrics and health checks");
             Some(server)
         }
     };

@@ -29,7 +29,7 @@ pub async fn watch(served: Arc<Served>, view_age: ViewAge) {
                 continue; // it is over
             }
             let until = view_age.max.as_secs();
-            tracing::error!("{warning}. Requests that need a Session are refused when it has lasted for {until} s");
+            tracing::error!("{warning}. After {until} s of this, requests that need a Session are refused");
         } else {
             tracing::info!("a majority of the cluster answers again");
         }

@@ -56,7 +56,7 @@ pub async fn start(
     let (Replicated { replica, raft_times, views, .. }, ControlPlane { control, membership, .. }) = (replicated, plane);
     let freshness = Freshness::default();
     if let Err(error) = freshness.ask(replica).await {
-        tracing::warn!(%error, "no leader is heard now; whatever needs a Session is refused until one is");
+        tracing::warn!(%error, "no leader is reachable; requests that need a Session are refused until one is");
     }
     let (draining, drained) = watch::channel(false);
     let (leaving, left) = watch::channel(false);

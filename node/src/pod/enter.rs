@@ -82,7 +82,7 @@ impl Pod {
         while let Some(other) = record.as_ref().filter(|record| record.names_other_than(own)) {
             // The record alone is not enough to give up data for.
             if other.replaces.contains(own) && self.is_at_work(other).await.unwrap_or(false) {
-                return Err(self.start_over("the cluster was recovered or founded anew without this node").await);
+                return Err(self.start_over("the cluster was recovered or created again without this node").await);
             }
             let (pod, name) = (&self.settings.name, record::name(&self.release));
             self.wait_for(format!(
@@ -145,7 +145,7 @@ impl Pod {
         let own = claims.remove(&format!("data-{pod}"));
         let found = self.kubectl(&format!("exec -i {pod} -- octelium-node found --from-backup"));
         let found =
-            format!("found the cluster anew: `cat PASSPHRASE BACKUP | {found}`, or without a backup `found --empty`");
+            format!("create the cluster again: `cat PASSPHRASE BACKUP | {found}`, or without a backup `found --empty`");
         if !claims.is_empty() {
             let names = claims.into_keys().collect::<Vec<_>>().join(", ");
             bail!(

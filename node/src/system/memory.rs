@@ -10,7 +10,7 @@ pub fn for_bodies() -> usize {
     let quarter = limit().map(|limit| usize::try_from(limit / 4).unwrap_or(MOST));
     match quarter {
         Some(quarter) if quarter < MOST => {
-            tracing::info!(bytes = quarter, "buffered bodies take no more than a quarter of the container's memory");
+            tracing::info!(bytes = quarter, "buffered bodies are limited to a quarter of the container's memory");
             quarter
         }
         _ => MOST,

@@ -14,6 +14,6 @@ pub fn prefer_newer() {
     if let Some(version) = version
         && zones::prefer(version.trim(), |name| fs::read(directory.join(name)).ok())
     {
-        tracing::info!(version, "time zones are those of the system");
+        tracing::info!(version, "using the system's time zone database");
     }
 }

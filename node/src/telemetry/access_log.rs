@@ -141,11 +141,11 @@ impl Reopen {
         match open(&self.output, &self.reserve) {
             Ok(new) => {
                 *sink = new;
-                tracing::info!("the access log was opened anew");
+                tracing::info!("the access log was reopened");
                 true
             }
             Err(error) => {
-                tracing::error!(%error, "the access log can't be opened anew; records go on into the file that was open");
+                tracing::error!(%error, "the access log can't be reopened; records still go to the old file");
                 false
             }
         }

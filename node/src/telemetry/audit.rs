@@ -47,7 +47,7 @@ pub async fn send(control: Control, sources: Sources) {
         let chunks: Vec<_> = unsent.has_gap().then(gap).into_iter().chain(changes).collect();
         if deliver(&sources, &chunks).await {
             while let Err(refusal) = control.mark_sent(&unsent).await {
-                tracing::debug!(%refusal, "what the audit trail has sent can't be noted now");
+                tracing::debug!(%refusal, "the audit trail's position can't be saved now");
                 sleep(AGAIN_AFTER).await;
             }
         }

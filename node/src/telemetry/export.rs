@@ -204,7 +204,7 @@ impl Exports {
             }
             if let lost @ 1.. = queue.items() {
                 let (receiver, signal) = (&queue.receiver, queue.signal.name());
-                tracing::warn!(receiver, signal, lost, "telemetry is lost, as the node stops before it is exported");
+                tracing::warn!(receiver, signal, lost, "telemetry is lost: the node stopped before it was exported");
             }
         }
     }

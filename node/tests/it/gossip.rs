@@ -98,7 +98,7 @@ async fn a_node_that_is_named_late_gossips_all_the_same() {
         until(what, async || fs::read_to_string(directory.path().join("errors")).unwrap().contains(what).then_some(()))
             .await;
     };
-    says("goes on without gossip until its own name is found").await;
+    says("runs without gossip until its own name resolves").await;
     fs::OpenOptions::new().append(true).open(&names).unwrap().write_all(b"127.0.0.1 late.invalid\n").unwrap();
     says("gossip has started").await;
     assert_eq!(node.signal("TERM").await.code, Some(0));

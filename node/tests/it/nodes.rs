@@ -403,7 +403,7 @@ async fn nobody_is_taken_in_without_a_good_token() {
     let mut forged = token.to_owned();
     let at = forged.len() - 2;
     forged.replace_range(at..=at, if token.as_bytes()[at] == b'A' { "B" } else { "A" });
-    refused(&["--join", &format!("{forged}@{address}")], "is not the one that was made").await;
+    refused(&["--join", &format!("{forged}@{address}")], "the join token is wrong").await;
     until("the end of the short token", async || (made.elapsed().as_secs() >= 2).then_some(())).await;
     refused(&["--join", &short], "has expired").await;
 

@@ -36,7 +36,7 @@ async fn check_tells_what_is_wrong_and_exits_with_1() {
         (&["check", "--domain", "a.com", "--workers", "0"], "workers: 0 is not between 1 and 1024"),
         (&["check", "--domain", "a.com", "--head-timeout", "10"], "headTimeout: `10` is not a duration"),
         (&["check", "--domain", "a.com", "--resolve", "x"], "resolve: `x` must be"),
-        (&["check", "--domain", "a.com", "--tls-key", "x"], "tlsCertificate and tlsKey belong together"),
+        (&["check", "--domain", "a.com", "--tls-key", "x"], "tlsCertificate and tlsKey must be set together"),
         (&["check", "--config", "/no/such/file"], "reading /no/such/file"),
     ] {
         let exit = run(arguments).await;
@@ -66,15 +66,15 @@ async fn other_words_for_a_setting_are_understood_or_told() {
         (b"domain: a.com\naccessLog: False\nheadTimeout: 1m30s", ""),
         (&wide, ""),
         (b"domain: a.com\naccessLog: audit", &whole),
-        (b"domain: a.com\nlog: verbose", "log: `verbose` is no level: choose off, error, warn, info, debug, trace"),
-        (b"domain: a.com\nlog:\xc2\xa0info", "node.yaml:2:5: U+00A0 (no-break space) stands where nobody sees it"),
+        (b"domain: a.com\nlog: verbose", "log: `verbose` isn't a log level: choose off, error, warn, info, debug, trace"),
+        (b"domain: a.com\nlog:\xc2\xa0info", "node.yaml:2:5: U+00A0 (no-break space) is invisible"),
         (b"domain: a.com\nlog: \xe9", "line 2 is not UTF-8"),
     ] {
         let errors = check(text, "X").await;
         assert!(errors.contains(expected) && errors.is_empty() == expected.is_empty(), "{expected}: {errors}");
     }
     let errors = check(b"domain: a.com", "OCTELIUM_NODE_ACCESSLOG").await;
-    assert!(errors.contains("OCTELIUM_NODE_ACCESSLOG is no setting; did you mean"), "{errors}");
+    assert!(errors.contains("OCTELIUM_NODE_ACCESSLOG isn't a setting; did you mean"), "{errors}");
     assert!(!directory.path().join("audit").exists());
 
     let node = Process::start(directory.path(), &["--log", "WARNING,octelium_node=info"], &[]).await.unwrap();
@@ -344,7 +344,7 @@ async fn the_access_log_is_rotated_under_load() {
     node.send("HUP").await;
     let errors = directory.path().join("errors");
     until("the complaint", async || {
-        fs::read_to_string(&errors).unwrap().contains("the access log can't be opened anew").then_some(())
+        fs::read_to_string(&errors).unwrap().contains("the access log can't be reopened").then_some(())
     })
     .await;
     stop.send(()).unwrap();

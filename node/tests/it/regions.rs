@@ -71,7 +71,7 @@ async fn nodes_far_from_each_other_elect_take_changes_and_survive_the_loss_of_th
     let log = members[(lost + 1) % 3].process().data_dir.with_file_name("errors");
     let says = |what: &str| fs::read_to_string(&log).unwrap().matches(what).count();
     // On a slow machine one that joined may have been late.
-    let (warning, word) = ("a node of the cluster can't be reached", "the node is reached again");
+    let (warning, word) = ("a node of the cluster can't be reached", "the node is reachable again");
     let (warnings, words) = (says(warning), says(word));
     members[lost].process.take().unwrap().kill().await;
     until("a change without it", async || other.try_apply(&workload("without-it").to_string()).await.ok()).await;

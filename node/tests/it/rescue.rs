@@ -59,7 +59,7 @@ async fn policies_that_refuse_root_are_taken_off_and_told() {
         assert_eq!(may_list(&root).await, Err(Code::PermissionDenied), "{expected}");
 
         let first = rescue(&node.data_dir, &[]).await;
-        assert!(first.errors.contains("Policies of the ClusterConfig ("), "{first:?}");
+        assert!(first.errors.contains("policies of the ClusterConfig ("), "{first:?}");
         assert!(first.errors.contains("octelium-node rescue --detach-policies"), "{first:?}");
         assert_eq!(may_list(&caller(&node, &first.out).await).await, Err(Code::PermissionDenied), "{expected}");
 
@@ -114,7 +114,7 @@ async fn a_root_that_is_disabled_denied_and_without_sessions_gets_in() {
     assert_eq!(user.spec.unwrap().groups, ["plain"]);
     // The next one has nothing to mend but the Session that is there.
     let again = rescue(&node.data_dir, &[]).await;
-    assert!(!again.errors.contains("disabled") && !again.errors.contains("Policies of"), "{again:?}");
+    assert!(!again.errors.contains("disabled") && !again.errors.contains("also apply to root"), "{again:?}");
     assert_eq!(may_list(&caller(&node, &again.out).await).await, Ok(()));
 
     // Even a root that somebody deleted.

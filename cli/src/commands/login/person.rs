@@ -28,7 +28,7 @@ const EXPIRED: &str = "the code has expired; try again";
 /// Logs in through the browser. Only this process can redeem the token that comes back (PKCE).
 pub async fn by_browser(cluster: &mut Cluster, portal: &str, scopes: Vec<String>) -> anyhow::Result<()> {
     let mut verifier = vec![0; 32];
-    rand::fill(&mut verifier).map_err(|_| anyhow!("the system gives no random numbers"))?;
+    rand::fill(&mut verifier).map_err(|_| anyhow!("the system's random number generator failed"))?;
     let callback = Callback::listen().await?;
     let request = ClientLoginRequest {
         api_version: ApiVersion::V1.into(),

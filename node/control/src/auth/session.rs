@@ -237,7 +237,7 @@ pub fn end_unused(plan: &mut Plan, user: &User, credential: &Credential) -> bool
         .min_by_key(|(end, _)| *end)
         .map(|(_, stored)| stored.clone());
     let Some(stored) = unused.filter(|_| is_workload) else { return false };
-    tracing::info!(session = stored.object.name(), "an unused Session ends, as its User may have no more of them");
+    tracing::info!(session = stored.object.name(), "ended an unused Session, because its User has reached the limit");
     plan.drop(&stored);
     true
 }

@@ -59,7 +59,7 @@ impl Control {
                 let skew_seconds = skew / 1_000;
                 if skew.unsigned_abs() < WARN_FROM_MILLIS {
                     if warned.remove(&whose).is_some() {
-                        tracing::info!(node, "the clock skew is over");
+                        tracing::info!(node, "the clock is right again");
                     }
                 } else if let Entry::Vacant(first) = warned.entry(whose) {
                     first.insert(Instant::now());

@@ -199,7 +199,7 @@ fn closed(session: &SessionEntry, id: ConnectionId) -> Option<Ending> {
     }
     Some(match status.last_connections.first().map(|last| last.reason()) {
         Some(Reason::Disconnected) => Ending::Dismissed(""),
-        _ => Ending::Lost("the cluster has taken this node for gone".to_owned()),
+        _ => Ending::Lost("the cluster considers this node gone".to_owned()),
     })
 }
 

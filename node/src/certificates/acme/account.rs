@@ -41,7 +41,9 @@ pub async fn connect(context: &Context) -> Result<Account, Failure> {
                     stored.email.clone_from(&acme.email);
                     context.save(&key, &stored).await;
                 }
-                Err(error) => tracing::warn!(reason = %Failure::from(error), "the CA can't be told the new address"),
+                Err(error) => {
+                    tracing::warn!(reason = %Failure::from(error), "the CA's account can't be updated with the new email address")
+                }
             }
         }
         return Ok(account);

@@ -28,18 +28,18 @@ impl Sources {
         let program = [("version", env!("CARGO_PKG_VERSION")), ("time_zones", octelium_policy::zones::version())];
         out.gauges(
             "octelium.build_info",
-            "The program, and the IANA database that policies tell local time by",
+            "The versions of the program and of the IANA time zone database",
             &[(program, 1.0)],
         );
         out.gauge(
             "octelium.ready",
-            "1 if callers may be sent here, as /readyz says",
+            "1 if the node is ready, as in /readyz",
             f64::from(u8::from(self.unready().is_none())),
         );
         if let Some(end) = self.certificates.end() {
             out.gauge(
                 "octelium.certificate_end_timestamp_seconds",
-                "When the first tlsCertificate ends, since 1970",
+                "When the first tlsCertificate expires, in Unix time",
                 end as f64,
             );
         }
@@ -51,7 +51,7 @@ impl Sources {
         if let Some(end) = acme.end {
             out.gauge(
                 "octelium.acme_certificate_end_timestamp_seconds",
-                "When the first certificate from ACME ends, since 1970",
+                "When the first certificate from ACME expires, in Unix time",
                 end as f64,
             );
         }
@@ -78,7 +78,7 @@ impl Sources {
         if let Some(ending) = octelium_control::expiry::of_root(&self.replica.state()) {
             out.gauge(
                 "octelium.root_credential_expiry_timestamp_seconds",
-                "When the first of root's Credentials that end does, in Unix time",
+                "When the first of root's Credentials expires, in Unix time",
                 ending.at_unix as f64,
             );
         }
@@ -86,7 +86,7 @@ impl Sources {
         let refused = AdmissionError::ALL.map(|why| ([("setting", why.setting())], self.connections.refused(why)));
         out.counters(
             "octelium.connections_refused",
-            "Connections that were closed at once, by the setting that says so",
+            "Connections that were refused, by the setting that caused it",
             &refused,
         );
         out.counter(
@@ -94,11 +94,7 @@ impl Sources {
             "How often a caller's connection reached http2StreamsMax",
             self.totals.stream_limits(),
         );
-        out.gauge(
-            "octelium.requests_under_way",
-            "Requests of callers whose answers aren't complete",
-            whole(self.connections.requests_in_flight()),
-        );
+        out.gauge("octelium.requests_under_way", "Requests in flight", whole(self.connections.requests_in_flight()));
         out.counter(
             "octelium.access_log_lost_records",
             "Records of the access log that were dropped or not written",
@@ -179,22 +175,22 @@ impl Sources {
         let [commit, lease_request] = self.raft_times.0.lock().clone().map(Value::Histogram);
         out.single(
             "octelium.raft_commit_seconds",
-            "From a proposal on this node to its answer: committed by the cluster and applied",
+            "Time from a proposal on this node until it is committed and applied",
             commit,
         );
-        out.single("octelium.rate_limit_ask_seconds", "From an ask for leases to its answer", lease_request);
+        out.single("octelium.rate_limit_ask_seconds", "Duration of requests for leases", lease_request);
         let status = self.replica.group_status();
         out.gauge("octelium.raft_term", "The term", status.term as f64);
         out.gauge("octelium.raft_is_leader", "1 on the node that leads", f64::from(u8::from(status.is_leader)));
         out.gauge("octelium.raft_has_leader", "1 if this node knows a leader", f64::from(u8::from(status.has_leader)));
         out.counter(
             "octelium.raft_leader_changes",
-            "How often this node applied an entry of another leader than that of the entry before",
+            "Changes of the leader that this node has seen in its log",
             self.replica.metrics().leader_changes(),
         );
         out.gauge(
             "octelium.disk_full",
-            "1 if the data directory's disk has no room for changes, which are refused; requests go on",
+            "1 if the data directory's disk has no room for changes, which are refused; requests are still served",
             f64::from(u8::from(self.replica.check_disk_space(0).is_err())),
         );
         out.gauge(
@@ -204,12 +200,12 @@ impl Sources {
         );
         out.gauge("octelium.raft_log_index", "The last entry of this node's log", status.last_log as f64);
         out.gauge("octelium.raft_applied_index", "The last entry that this node applied", status.applied as f64);
-        out.gauge("octelium.view_index", "The entry whose state requests are decided by", self.views.index() as f64);
+        out.gauge("octelium.view_index", "The log entry whose state decides requests", self.views.index() as f64);
         let age = self.view_age.freshness.age();
         let age = if age == Duration::MAX { f64::INFINITY } else { age.as_secs_f64() };
         out.gauge(
             "octelium.view_age_seconds",
-            "How long no leader with a quorum was heard; viewAgeMax is its bound",
+            "Time since the last contact with a leader that has a quorum; limited by viewAgeMax",
             age,
         );
         let members = [([("role", "voter")], whole(status.voters)), ([("role", "learner")], whole(status.learners))];
@@ -221,7 +217,7 @@ impl Sources {
                 named.iter().map(|(node, member)| ([("node", node.as_str())], member.lag as f64)).collect();
             out.gauges(
                 "octelium.raft_member_lag_entries",
-                "Entries that a member is known to lack; told by the leader",
+                "Entries that a member is known to lack; reported by the leader",
                 &lags,
             );
             let silent = named.iter().filter_map(|(node, member)| {
@@ -230,7 +226,7 @@ impl Sources {
             let silent: Vec<_> = silent.collect();
             out.gauges(
                 "octelium.raft_member_silent_seconds",
-                "How long a member did not answer; told by the leader",
+                "How long a member did not answer; reported by the leader",
                 &silent,
             );
         }
@@ -256,21 +252,21 @@ impl Sources {
         let metrics = counters.metrics();
         out.gauge(
             "octelium.rate_limit_granted_counters",
-            "Counters of which something is used, in the whole cluster",
+            "Counters in use in the whole cluster",
             whole(self.replica.state().grants().len()),
         );
         out.gauge("octelium.rate_limit_counters", "Counters that this node knows", whole(counters.len()));
         out.gauge("octelium.rate_limit_leases", "Leases that this node holds", metrics.leases() as f64);
         out.counter(
             "octelium.rate_limit_asks",
-            "Asks for leases that this node sent, one for all counters at a time",
+            "Requests for leases that this node sent, each for any number of counters",
             metrics.requests(),
         );
         let waits = WaitOutcome::ALL.map(|waited| ([("result", result(waited))], metrics.waits(waited)));
-        out.counters("octelium.rate_limit_waits", "Requests that waited at the edge of a limit", &waits);
+        out.counters("octelium.rate_limit_waits", "Requests that waited for the cluster at a limit", &waits);
         out.single(
             "octelium.rate_limit_wait_seconds",
-            "All the time that they waited",
+            "Total time that requests waited at a limit",
             Value::Sum(metrics.waited().as_secs_f64()),
         );
         out.counter(

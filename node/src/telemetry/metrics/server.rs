@@ -115,7 +115,7 @@ fn answer(
     match (request.uri().path(), metrics) {
         ("/livez", _) => text(StatusCode::OK, "ok\n".to_owned()),
         ("/startupz", _) => match startup.text() == StartupStage::LOADING {
-            true => text(StatusCode::SERVICE_UNAVAILABLE, "starting: it reads its log\n".to_owned()),
+            true => text(StatusCode::SERVICE_UNAVAILABLE, "starting: it is reading its log\n".to_owned()),
             false => text(StatusCode::OK, "ok\n".to_owned()),
         },
         ("/metrics" | "/readyz", None) => {

@@ -71,7 +71,8 @@ async fn the_node_whose_clock_is_wrong_is_named() {
     let _third = Member::start(&["--join", &leader.invitation("10m").await]).await;
     let api = other.api(&leader).await;
     voters(&api, 3).await;
-    for (offset, days, text) in [("+100d", 100.0, "differs from those of the other nodes"), ("+0", 0.0, "skew is over")]
+    for (offset, days, text) in
+        [("+100d", 100.0, "differs from those of the other nodes"), ("+0", 0.0, "the clock is right again")]
     {
         leader.set_clock(offset);
         leader.measures_skew(days).await;

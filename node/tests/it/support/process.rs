@@ -16,7 +16,7 @@ pub struct Process {
     child: Child,
     pub http: SocketAddr,
     pub https: SocketAddr,
-    /// Where metrics and health are told, if they are.
+    /// Where metrics and health checks are served, if they are.
     pub metrics: Option<SocketAddr>,
     pub data_dir: PathBuf,
     errors: PathBuf,
@@ -103,7 +103,7 @@ impl Process {
         let started = until("the node to serve", async || {
             let text = fs::read_to_string(&errors).unwrap();
             if let Some(line) = text.lines().find(|line| line.contains(" ready ")) {
-                let metrics = text.lines().find(|line| line.contains("metrics and health are told"));
+                let metrics = text.lines().find(|line| line.contains("metrics and health"));
                 let metrics = metrics.map(last_address);
                 return Some(Ok((address(line, "http://"), address(line, "https://"), metrics)));
             }

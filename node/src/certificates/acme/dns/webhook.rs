@@ -25,7 +25,7 @@ pub(super) async fn call(context: &Context, settings: &Webhook, change: Change, 
     if let Some(auth) = settings.auth.as_ref().and_then(|auth| auth.r#type.as_ref()) {
         let (name, value) = credential(context, auth)?;
         if !headers.try_append(&name, value.as_bytes()) {
-            return Err(Failure::local("the webhook's Secret can't stand in a header"));
+            return Err(Failure::local("the webhook's Secret isn't a valid header value"));
         }
     }
     let body = serde_json::to_vec(txt).map_err(Failure::local)?.into();
