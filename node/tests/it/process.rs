@@ -66,7 +66,10 @@ async fn other_words_for_a_setting_are_understood_or_told() {
         (b"domain: a.com\naccessLog: False\nheadTimeout: 1m30s", ""),
         (&wide, ""),
         (b"domain: a.com\naccessLog: audit", &whole),
-        (b"domain: a.com\nlog: verbose", "log: `verbose` isn't a log level: choose off, error, warn, info, debug, trace"),
+        (
+            b"domain: a.com\nlog: verbose",
+            "log: `verbose` isn't a log level: choose off, error, warn, info, debug, trace",
+        ),
         (b"domain: a.com\nlog:\xc2\xa0info", "node.yaml:2:5: U+00A0 (no-break space) is invisible"),
         (b"domain: a.com\nlog: \xe9", "line 2 is not UTF-8"),
     ] {
@@ -90,7 +93,7 @@ async fn check_tries_the_files_that_the_settings_name() {
     let base = ["--domain", "a.com", "--data-dir", &path("data"), "--listen", "https://127.0.0.1:0"];
     for (more, expected) in [
         (vec!["--tls-certificate", "/no/chain", "--tls-key", "/no/key"], "tlsCertificate: reading /no/chain"),
-        (vec!["--access-log", "/no/such/access.log"], "accessLog: there is no directory /no/such; make it"),
+        (vec!["--access-log", "/no/such/access.log"], "accessLog: there is no directory /no/such; create it"),
         (vec!["--access-log", directory.path().to_str().unwrap()], "is a directory; name a file"),
     ] {
         let exit = run(&[&["check"], &base[..], &more].concat()).await;
@@ -217,6 +220,7 @@ async fn a_quickstart_goes_on_with_the_nodes_that_are_there() {
     let data = directory.path().join("data");
     let first = Quickstart::start(&data, None, &["--nodes", "3"]).await;
     let port = first.port;
+    assert!(!first.text.contains("One node"), "{}", first.text);
     first.stop().await;
     // The nodes know each other by their ports.
     let second = Quickstart::start(&data, Some(port), &[]).await;
