@@ -148,6 +148,24 @@ pub enum Write {
         /// At most [`RESETS_MAX`].
         counters: Vec<CounterDigest>,
     },
+    /// Replaces sealed data with the same under another key, unless it was changed or deleted meanwhile. No version changes.
+    Reseal {
+        /// Where it is.
+        place: Place,
+        /// The [`crate::seal::head`] of what is replaced.
+        was: Vec<u8>,
+        /// What takes its place.
+        sealed: Vec<u8>,
+    },
+}
+
+/// Where sealed data is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Place {
+    /// The cluster's key with this name.
+    Key(String),
+    /// The resource with this kind and uid.
+    Resource(Kind, String),
 }
 
 /// What a write expects to find.
@@ -196,6 +214,8 @@ impl Command {
 
     /// The version of commands of budgets and usage.
     pub const VERSION_OF_ACCOUNTING: u32 = 3;
+    /// What a node says of itself if it knows [`Write::Reseal`] and [`crate::state::SEALED_BY`]. No command has it.
+    pub(crate) const VERSION_OF_ROTATION: u32 = 4;
 
     /// A command of the present version.
     pub fn new(at_unix_nanos: i64, writes: Vec<Write>) -> Self {
@@ -370,6 +390,13 @@ impl From<&Write> for form::Write {
                 let counters = counters.iter().map(|counter| counter.to_vec()).collect();
                 form::Operation::ResetCounters(form::Counters { counters })
             }
+            Write::Reseal { place, was, sealed } => {
+                let (kind, name) = match place {
+                    Place::Key(name) => (None, name.clone()),
+                    Place::Resource(kind, uid) => (Some(number(*kind)), uid.clone()),
+                };
+                form::Operation::Reseal(form::Reseal { kind, name, was: was.clone(), sealed: sealed.clone() })
+            }
         };
         Self { operation: Some(operation) }
     }
@@ -452,6 +479,13 @@ fn write(stored: form::Write) -> Result<Write, String> {
         form::Operation::PutKey(key) => Write::PutKey { name: key.name, sealed: key.sealed },
         form::Operation::DeleteKey(key) => Write::DeleteKey { name: key.name },
         form::Operation::TakeKey(key) => Write::TakeKey { name: key.name },
+        form::Operation::Reseal(form::Reseal { kind: of, name, was, sealed }) => {
+            let place = match of {
+                None => Place::Key(name),
+                Some(number) => Place::Resource(kind(number)?, name),
+            };
+            Write::Reseal { place, was, sealed }
+        }
         form::Operation::ResetCounters(reset) => Write::ResetCounters {
             counters: reset.counters.iter().map(|bytes| counter(bytes)).collect::<Result<_, _>>()?,
         },
@@ -481,6 +515,8 @@ mod tests {
                 Write::DeleteKey { name: "l".to_owned() },
                 Write::TakeKey { name: "m".to_owned() },
                 Write::ResetCounters { counters: vec![[1; 16], [2; 16]] },
+                Write::Reseal { place: Place::Key("k".into()), was: vec![1], sealed: vec![2] },
+                Write::Reseal { place: Place::Resource(Kind::Secret, "u2".into()), was: vec![1], sealed: vec![2] },
             ],
             requires: vec![Requirement { kind: Kind::Group, uid: "g".to_owned() }],
             lease_request: None,

@@ -69,7 +69,7 @@ pub struct Return {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Write {
-    #[prost(oneof = "Operation", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Operation", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub operation: Option<Operation>,
 }
 
@@ -87,6 +87,22 @@ pub enum Operation {
     TakeKey(Key),
     #[prost(message, tag = "6")]
     ResetCounters(Counters),
+    #[prost(message, tag = "7")]
+    Reseal(Reseal),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Reseal {
+    /// Absent for a key.
+    #[prost(uint32, optional, tag = "1")]
+    pub kind: Option<u32>,
+    /// The name of the key, or the uid of the resource.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    #[prost(bytes = "vec", tag = "3")]
+    pub was: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    pub sealed: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

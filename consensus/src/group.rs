@@ -178,7 +178,7 @@ impl Replica {
             last_index: last.map_or(0, |last| last.index),
             unix_millis: self.inner.wall_clock.unix_millis(),
             is_disk_full: self.check_disk_space(0).is_err(),
-            command_version: Command::VERSION_OF_ACCOUNTING,
+            command_version: Command::VERSION_OF_ROTATION,
         }
     }
 
@@ -215,18 +215,28 @@ impl Replica {
     /// Asks all members the same, but for those in `silent`; who doesn't answer at once is left out, and is there from then on.
     pub async fn inspect(&self, question: &[u8], silent: &mut BTreeSet<u64>) -> Vec<bytes::Bytes> {
         let members = self.known_members().into_iter().filter(|member| !silent.contains(&member.id));
-        let asking = members.map(async |member| match member.id == self.inner.node_id {
-            true => (member.id, Some(self.inspect_here(question).await.into())),
-            false => {
-                let target = Some((member.id, BasicNode::new(&member.address)));
-                let deadline = Instant::now() + STATUS_WITHIN;
-                let answer = self.send(target, Method::Inspect, question.to_vec(), deadline).await;
-                (member.id, answer.and_then(Result::ok))
-            }
-        });
+        let asking = members.map(async |member| (member.id, self.inspect_one(&member, question).await.ok()));
         let answers = futures_util::future::join_all(asking).await;
         silent.extend(answers.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id));
         answers.into_iter().filter_map(|(_, answer)| answer).collect()
+    }
+
+    /// Asks one member, at the address that the group has for it.
+    ///
+    /// # Errors
+    /// Why it doesn't answer at once.
+    pub async fn inspect_one(&self, member: &Member, question: &[u8]) -> Result<bytes::Bytes, String> {
+        if member.id == self.inner.node_id {
+            return Ok(self.inspect_here(question).await.into());
+        }
+        let target = Some((member.id, BasicNode::new(&member.address)));
+        let answer = self.send(target, Method::Inspect, question.to_vec(), Instant::now() + STATUS_WITHIN).await;
+        answer.ok_or("this node has no cluster address")?.map_err(LinkError::into_reason)
+    }
+
+    /// Whether the member answers, and runs a version that can't replace its keys.
+    pub async fn predates_rotation(&self, member: &Member) -> bool {
+        self.ask_status(member).await.is_ok_and(|status| status.command_version < Command::VERSION_OF_ROTATION)
     }
 
     /// About what the time in the log is now, for showing it.

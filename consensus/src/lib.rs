@@ -39,7 +39,8 @@ mod voters;
 mod wall_clocks;
 
 pub use command::{
-    Accounting, Command, Expected, LeaseDemand, LeaseReport, LeaseRequest, Outcome, RESETS_MAX, Requirement, Write,
+    Accounting, Command, Expected, LeaseDemand, LeaseReport, LeaseRequest, Outcome, Place, RESETS_MAX, Requirement,
+    Write,
 };
 pub use directory::{has_begun, peek};
 pub use error::Error;

@@ -402,6 +402,25 @@ impl Replica {
         self.inner.disk.space.is_exhausted() && self.known_members().len() > 1
     }
 
+    /// Returns once a snapshot on the disk includes this applied log entry, so that no start reads an earlier one.
+    ///
+    /// # Errors
+    /// If the disk has no room for it, or the replica stops.
+    pub async fn snapshot(&self, index: u64) -> Result<(), Error> {
+        let snapshots = &self.inner.snapshots;
+        snapshots.want(index);
+        while snapshots.is_wanted() {
+            if !snapshots.fits() {
+                return Err(Error::Failed { reason: "the disk has no room for a snapshot".to_owned() });
+            }
+            // Ignored while another one is being made.
+            self.inner.raft.trigger().snapshot().await.map_err(fatal)?;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            snapshots.settled().await;
+        }
+        Ok(())
+    }
+
     /// The id of this node, which is as old as its data directory.
     pub fn node_id(&self) -> u64 {
         self.inner.node_id

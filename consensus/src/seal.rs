@@ -4,18 +4,19 @@
 //! caller's data are authenticated. Random 96-bit nonces allow 2^32 seals with one key (NIST SP 800-38D §8.3), which a
 //! control plane never reaches.
 
+mod file;
+
 use std::{
     fmt,
-    fs::{self, File},
-    io::{self, Read, Write},
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     digest, rand,
 };
+use parking_lot::{Mutex, RwLock};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
@@ -25,19 +26,46 @@ const KEY_BYTES: usize = 32;
 const KEY_ID_BYTES: usize = 8;
 const TAG_BYTES: usize = 16;
 const HEAD_BYTES: usize = 1 + KEY_ID_BYTES + NONCE_LEN;
-/// What a key file begins with; the key follows as hexadecimal digits.
-const FILE_PREFIX: &str = "octelium-sealing-key-v1 ";
+/// The most keys in a file, and the most retired ones in memory.
+const KEYS_MAX: usize = 64;
 
-/// The key that seals and opens secret data.
+/// Names a key, and says nothing about it.
+pub type KeyId = [u8; KEY_ID_BYTES];
+
+/// The key with which something was sealed.
+pub fn sealed_by(sealed: &[u8]) -> Option<KeyId> {
+    sealed.get(1..)?.first_chunk().copied()
+}
+
+/// The part of an envelope that tells it from all others.
+pub fn head(sealed: &[u8]) -> &[u8] {
+    sealed.get(..HEAD_BYTES).unwrap_or(sealed)
+}
+
+/// The key that seals and opens secret data. During a rotation it also opens what its predecessor or successor has sealed.
 pub struct SealingKey {
+    ring: RwLock<Ring>,
+    /// Locked while the file is replaced, so that no reader of `ring` waits for the disk.
+    path: Mutex<Option<PathBuf>>,
+}
+
+struct Ring {
+    /// As in the file. The first one seals.
+    kept: Vec<Arc<Key>>,
+    /// Requests that began before a rotation may still hold what these have sealed.
+    retired: Vec<Arc<Key>>,
+}
+
+struct Key {
+    bytes: Zeroizing<[u8; KEY_BYTES]>,
     key: LessSafeKey,
-    id: [u8; KEY_ID_BYTES],
+    id: KeyId,
 }
 
 impl SealingKey {
-    /// A new random key.
+    /// A new random key, which has no file.
     pub fn generate() -> Self {
-        Self::from_bytes(&random_key())
+        Self::of(vec![Key::random()], None)
     }
 
     /// The key in a file, which is made with mode 0600 if absent.
@@ -45,14 +73,10 @@ impl SealingKey {
     /// # Errors
     /// If others than its owner may read the file, if it isn't a key file, or if it can't be read or made.
     pub fn load_or_create(path: &Path) -> Result<Self, Error> {
-        match File::open(path) {
-            Ok(file) => Self::read(path, file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                create(path).map_err(Error::io("create", path))?;
-                Self::load(path)
-            }
-            Err(error) => Err(Error::io("open", path)(error)),
+        if !path.try_exists().map_err(Error::io("open", path))? {
+            file::create(path, &file::text(&[Key::random()])).map_err(Error::io("create", path))?;
         }
+        Self::load(path)
     }
 
     /// The key in a file that must be there: something was sealed with it.
@@ -60,47 +84,98 @@ impl SealingKey {
     /// # Errors
     /// As those of [`Self::load_or_create`], and if there is no such file.
     pub fn load(path: &Path) -> Result<Self, Error> {
-        Self::read(path, File::open(path).map_err(Error::io("open", path))?)
+        Ok(Self::of(file::read(path)?, Some(path.to_owned())))
     }
 
-    fn read(path: &Path, mut file: File) -> Result<Self, Error> {
-        let unusable = |reason: String| Error::Key { path: path.to_owned(), reason };
-        let metadata = file.metadata().map_err(Error::io("read", path))?;
-        if metadata.mode() & 0o077 != 0 {
-            let mode = metadata.mode() & 0o777;
-            return Err(unusable(format!("its mode is {mode:o}, but only its owner may read it: chmod 600")));
-        }
-        let mut text = Zeroizing::new(String::with_capacity(256));
-        Read::take(&mut file, 256).read_to_string(&mut text).map_err(Error::io("read", path))?;
-        let key = text.trim_end().strip_prefix(FILE_PREFIX).and_then(from_hex);
-        match key {
-            Some(key) => Ok(Self::from_bytes(&key)),
-            None => Err(unusable("it is not a key file".to_owned())),
-        }
+    /// Reads what [`Self::reveal`] gives.
+    pub fn parse(text: &str) -> Option<Self> {
+        Some(Self::of(file::parse(text)?, None))
     }
 
-    fn from_bytes(bytes: &[u8; KEY_BYTES]) -> Self {
-        let key = UnboundKey::new(&AES_256_GCM, bytes).expect("the key has the length of the algorithm");
-        let mut context = digest::Context::new(&digest::SHA256);
-        context.update(b"octelium sealing key id");
-        context.update(bytes);
-        let mut id = [0; KEY_ID_BYTES];
-        id.copy_from_slice(&context.finish().as_ref()[..KEY_ID_BYTES]);
-        Self { key: LessSafeKey::new(key), id }
+    fn of(kept: Vec<Arc<Key>>, path: Option<PathBuf>) -> Self {
+        Self { ring: RwLock::new(Ring { kept, retired: Vec::new() }), path: Mutex::new(path) }
+    }
+
+    /// The text of its file, for another node.
+    pub fn reveal(&self) -> Zeroizing<String> {
+        file::text(&self.ring.read().kept)
+    }
+
+    /// Of the key that seals.
+    pub fn id(&self) -> KeyId {
+        self.current().id
+    }
+
+    fn current(&self) -> Arc<Key> {
+        self.ring.read().kept[0].clone()
+    }
+
+    /// One key of the file by itself.
+    pub fn only(&self, id: KeyId) -> Option<Self> {
+        let key = self.ring.read().kept.iter().find(|key| key.id == id).cloned()?;
+        Some(Self::of(vec![key], None))
+    }
+
+    /// Also opens what `other` seals. Like [`Self::switch_to`], it blocks until the file is durable, and takes effect only then.
+    ///
+    /// # Errors
+    /// If the file can't be replaced.
+    pub fn add(&self, other: &Self) -> Result<(), Error> {
+        let new = other.current();
+        self.change(|kept| {
+            if !kept.iter().any(|key| key.id == new.id) {
+                kept.push(new);
+            }
+            if kept.len() > KEYS_MAX { Err("it has too many keys") } else { Ok(()) }
+        })
+    }
+
+    /// Seals with this key from now on. `is_alone`: and removes all others from the file.
+    ///
+    /// # Errors
+    /// If the key wasn't added, or the file can't be replaced.
+    pub fn switch_to(&self, id: KeyId, is_alone: bool) -> Result<(), Error> {
+        self.change(|kept| {
+            let position = kept.iter().position(|key| key.id == id).ok_or("it lacks the new key")?;
+            kept.swap(0, position);
+            if is_alone {
+                kept.truncate(1);
+            }
+            Ok(())
+        })
+    }
+
+    fn change(&self, edit: impl FnOnce(&mut Vec<Arc<Key>>) -> Result<(), &'static str>) -> Result<(), Error> {
+        let path = self.path.lock();
+        let before = self.ring.read().kept.clone();
+        let mut kept = before.clone();
+        edit(&mut kept)
+            .map_err(|reason| Error::Key { path: path.clone().unwrap_or_default(), reason: reason.to_owned() })?;
+        if kept.iter().map(|key| key.id).eq(before.iter().map(|key| key.id)) {
+            return Ok(());
+        }
+        if let Some(path) = &*path {
+            file::replace(path, &file::text(&kept)).map_err(Error::io("replace", path))?;
+        }
+        let mut ring = self.ring.write();
+        ring.retired.splice(0..0, before.into_iter().filter(|old| !kept.iter().any(|key| key.id == old.id)));
+        ring.retired.truncate(KEYS_MAX);
+        ring.kept = kept;
+        Ok(())
     }
 
     /// Seals `plain` so that it opens only with this key and the same `associated` data.
     pub fn seal(&self, associated: &[u8], plain: &[u8]) -> Vec<u8> {
+        let Key { key, id, .. } = &*self.current();
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).expect("the system has random numbers: the key was made from them");
         let mut sealed = Vec::with_capacity(HEAD_BYTES + plain.len() + TAG_BYTES);
         sealed.push(VERSION);
-        sealed.extend_from_slice(&self.id);
+        sealed.extend_from_slice(id);
         sealed.extend_from_slice(&nonce);
         sealed.extend_from_slice(plain);
         let bound = bound(&sealed, associated);
-        let tag = self
-            .key
+        let tag = key
             .seal_in_place_separate_tag(
                 Nonce::assume_unique_for_key(nonce),
                 Aad::from(bound),
@@ -123,15 +198,17 @@ impl SealingKey {
         if sealed[0] != VERSION {
             return fail("its version is unknown");
         }
-        if sealed[1..=KEY_ID_BYTES] != self.id {
-            return fail("it was sealed with another key");
-        }
+        let found = {
+            let ring = self.ring.read();
+            ring.kept.iter().chain(&ring.retired).find(|key| Some(key.id) == sealed_by(sealed)).cloned()
+        };
+        let Some(found) = found else { return fail("it was sealed with another key") };
         let Ok(nonce) = Nonce::try_assume_unique_for_key(&sealed[1 + KEY_ID_BYTES..HEAD_BYTES]) else {
             return fail("it is too short");
         };
         let mut plain = Zeroizing::new(sealed[HEAD_BYTES..].to_vec());
         let bound = bound(sealed, associated);
-        let Ok(length) = self.key.open_in_place(nonce, Aad::from(bound), &mut plain).map(|opened| opened.len()) else {
+        let Ok(length) = found.key.open_in_place(nonce, Aad::from(bound), &mut plain).map(|opened| opened.len()) else {
             return fail("it was changed or belongs to something else");
         };
         plain.truncate(length);
@@ -142,7 +219,7 @@ impl SealingKey {
 /// Shows which key it is, never the key.
 impl fmt::Debug for SealingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SealingKey({})", to_hex(&self.id))
+        write!(f, "SealingKey({})", file::to_hex(&self.id()))
     }
 }
 
@@ -151,56 +228,27 @@ fn bound(sealed: &[u8], associated: &[u8]) -> Vec<u8> {
     [&sealed[..=KEY_ID_BYTES], associated].concat()
 }
 
-fn random_key() -> Zeroizing<[u8; KEY_BYTES]> {
-    let mut key = Zeroizing::new([0; KEY_BYTES]);
-    rand::fill(&mut *key).expect("the system has random numbers");
-    key
-}
-
-/// Makes a key file, all of it or nothing. Another process that makes one at the same time may win.
-fn create(path: &Path) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut suffix = [0; 8];
-    rand::fill(&mut suffix).map_err(io::Error::other)?;
-    let mut name = path.as_os_str().to_owned();
-    name.push(format!(".{}.tmp", to_hex(&suffix)));
-    let temporary = PathBuf::from(name);
-    let linked = write_new(&temporary).and_then(|()| match fs::hard_link(&temporary, path) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        other => other,
-    });
-    fs::remove_file(&temporary)?;
-    linked?;
-    File::open(directory)?.sync_all()
-}
-
-fn write_new(path: &Path) -> io::Result<()> {
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    let text = Zeroizing::new(format!("{FILE_PREFIX}{}\n", *Zeroizing::new(to_hex(&*random_key()))));
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
-}
-
-fn to_hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from_digit(u32::from(value), 16).unwrap_or('0');
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
-}
-
-fn from_hex(text: &str) -> Option<Zeroizing<[u8; KEY_BYTES]>> {
-    let mut key = Zeroizing::new([0; KEY_BYTES]);
-    if text.len() != 2 * KEY_BYTES {
-        return None;
+impl Key {
+    fn random() -> Arc<Self> {
+        let mut bytes = Zeroizing::new([0; KEY_BYTES]);
+        rand::fill(&mut *bytes).expect("the system has random numbers");
+        Self::from_bytes(bytes)
     }
-    for (byte, pair) in key.iter_mut().zip(text.as_bytes().chunks(2)) {
-        let digit = |character: u8| u8::try_from((character as char).to_digit(16)?).ok();
-        *byte = (digit(pair[0])? << 4) | digit(pair[1])?;
+
+    fn from_bytes(bytes: Zeroizing<[u8; KEY_BYTES]>) -> Arc<Self> {
+        let key = UnboundKey::new(&AES_256_GCM, &*bytes).expect("the key has the length of the algorithm");
+        let mut context = digest::Context::new(&digest::SHA256);
+        context.update(b"octelium sealing key id");
+        context.update(&*bytes);
+        let mut id = [0; KEY_ID_BYTES];
+        id.copy_from_slice(&context.finish().as_ref()[..KEY_ID_BYTES]);
+        Arc::new(Self { bytes, key: LessSafeKey::new(key), id })
     }
-    Some(key)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
+    use std::{fs, os::unix::fs::PermissionsExt};
 
     use super::*;
 
@@ -257,9 +305,58 @@ mod tests {
     }
 
     #[test]
+    fn each_step_of_a_rotation_is_in_the_file_that_a_link_leads_to() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, link) = (directory.path().join("key"), directory.path().join("link"));
+        let old = SealingKey::load_or_create(&path).unwrap().seal(b"a", b"old");
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        // What a crash in the middle of a step leaves.
+        fs::write(directory.path().join("key.new"), "octelium-seal").unwrap();
+        let (key, new) = (SealingKey::load(&link).unwrap(), SealingKey::generate());
+        let stored = || {
+            let key = SealingKey::load(&path).unwrap();
+            (key.id() == new.id(), key.open(b"a", &old).is_ok(), key.open(b"a", &new.seal(b"a", b"new")).is_ok())
+        };
+
+        assert!(key.switch_to(new.id(), true).is_err());
+        assert_eq!(stored(), (false, true, false));
+        key.add(&SealingKey::parse(&new.reveal()).unwrap()).unwrap();
+        assert_eq!(stored(), (false, true, true));
+        key.switch_to(new.id(), false).unwrap();
+        assert_eq!(stored(), (true, true, true));
+        key.switch_to(new.id(), true).unwrap();
+        assert_eq!(stored(), (true, false, true));
+        assert_eq!(fs::read_to_string(&path).unwrap(), *new.reveal());
+        assert!(link.is_symlink() && key.open(b"a", &old).is_ok(), "requests in flight can finish");
+    }
+
+    #[test]
+    fn a_key_that_cannot_be_stored_is_not_used() {
+        let directory = tempfile::tempdir().unwrap();
+        let key = SealingKey::load_or_create(&directory.path().join("key")).unwrap();
+        fs::create_dir(directory.path().join("key.new")).unwrap();
+        let new = SealingKey::generate();
+        assert!(key.add(&new).is_err() && key.only(new.id()).is_none());
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_text_is_read_whole_or_not_at_all(cut in 0_usize..178, byte in 0_u8..128) {
+            let key = SealingKey::generate();
+            key.add(&SealingKey::generate()).unwrap();
+            let mut text = key.reveal().as_bytes().to_vec();
+            text[cut] = byte;
+            let text = String::from_utf8(text).unwrap();
+            if let Some(read) = SealingKey::parse(&text) {
+                assert_eq!(read.reveal().trim_end(), text.trim_end().to_ascii_lowercase());
+            }
+        }
+    }
+
+    #[test]
     fn debug_never_shows_the_key() {
         let bytes = [0xab; KEY_BYTES];
-        let shown = format!("{:?}", SealingKey::from_bytes(&bytes));
+        let shown = format!("{:?}", SealingKey::of(vec![Key::from_bytes(bytes.into())], None));
         assert!(!shown.contains("abab") && shown.starts_with("SealingKey("), "{shown}");
     }
 }

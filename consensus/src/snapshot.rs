@@ -7,7 +7,10 @@ use std::{
     fs::File,
     io::{self, BufReader, BufWriter, Read, Write},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -42,6 +45,8 @@ struct Inner {
     disk: Disk,
     path: PathBuf,
     newest: RwLock<Option<Newest>>,
+    /// A log index that a snapshot has to include, however large it is.
+    wanted: AtomicU64,
     /// One at a time writes. Nobody else may open the directory as long as one does.
     writing: tokio::sync::Mutex<Arc<File>>,
 }
@@ -59,12 +64,31 @@ impl Snapshots {
         let path = directory.join("snapshot");
         let newest = read(&path)?.map(|(meta, state, bytes)| Newest { meta, bytes, state: Some(state) });
         let newest = RwLock::new(newest);
-        Ok(Self { inner: Arc::new(Inner { disk, path, newest, writing: tokio::sync::Mutex::new(lock) }) })
+        Ok(Self {
+            inner: Arc::new(Inner {
+                disk,
+                path,
+                newest,
+                wanted: AtomicU64::new(0),
+                writing: tokio::sync::Mutex::new(lock),
+            }),
+        })
     }
 
     /// What the newest one includes.
     pub fn newest(&self) -> Option<SnapshotMeta> {
         self.inner.newest.read().as_ref().map(|newest| newest.meta.clone())
+    }
+
+    /// Asks for one that includes this log index.
+    pub fn want(&self, index: u64) {
+        self.inner.wanted.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Whether one that was asked for is still missing.
+    pub fn is_wanted(&self) -> bool {
+        let included = self.newest().and_then(|meta| meta.last_log_id).map_or(0, |last| last.index);
+        included < self.inner.wanted.load(Ordering::Relaxed)
     }
 
     /// The size of the newest one; 0 without one.

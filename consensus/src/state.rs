@@ -29,6 +29,9 @@ use usage::Usage;
 
 /// Keys of this prefix sign tokens; what follows is the id of the key.
 pub const TOKEN_KEY_PREFIX: &str = "token-mac/";
+/// While this key is there, only what is sealed with the same key as it is written. So a change that was planned before a
+/// rotation, and arrives after it, leaves nothing behind that only the old key opens.
+pub const SEALED_BY: &str = "nodes/sealed-by";
 
 /// The state after one log entry. A clone shares all its structure and costs a few counters.
 #[derive(Debug, Clone)]

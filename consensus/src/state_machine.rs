@@ -122,7 +122,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let entries = index(self.last_applied).saturating_sub(after);
             entries >= LOG_ENTRIES_MAX || self.log.bytes_after(after) >= bytes
         };
-        match force || self.snapshots.fits() && (bytes <= SNAPSHOT_BYTES_SMALL || is_worth_it()) {
+        match force
+            || self.snapshots.fits() && (bytes <= SNAPSHOT_BYTES_SMALL || self.snapshots.is_wanted() || is_worth_it())
+        {
             true => Some(self.get_snapshot_builder().await),
             false => None,
         }

@@ -2,8 +2,11 @@
 
 use octelium_api::{Kind, Object};
 
-use super::{State, Stored, resources::Order};
-use crate::command::{Accounting, Command, Expected, Outcome, Write};
+use super::{SEALED_BY, State, Stored, resources::Order};
+use crate::{
+    command::{Accounting, Command, Expected, Outcome, Place, Write},
+    seal::{head, sealed_by},
+};
 
 /// Applies the command of the log entry `index`: all of it, or nothing but the index and the memory of its request id.
 pub fn apply(state: &mut State, index: u64, command: &Command) -> Outcome {
@@ -48,7 +51,9 @@ fn change(state: &mut State, index: u64, command: &Command) -> Result<(), Outcom
         None => {}
     }
     for (position, write) in (0..).zip(&command.writes) {
+        check_sealing_key(state, write)?;
         match write {
+            Write::Reseal { place, was, sealed } => reseal(state, place, was, sealed),
             Write::Put { object, expected, sealed } => {
                 put(state, Order { index, position }, object, expected, sealed.as_deref())?;
             }
@@ -74,6 +79,36 @@ fn change(state: &mut State, index: u64, command: &Command) -> Result<(), Outcom
     match command.requires.iter().find(|required| state.get(required.kind, &required.uid).is_none()) {
         Some(missing) => Err(conflict(missing.kind, &missing.uid, "it is required, but does not exist")),
         None => Ok(()),
+    }
+}
+
+fn check_sealing_key(state: &State, write: &Write) -> Result<(), Outcome> {
+    let (kind, name, sealed) = match write {
+        Write::Put { object, sealed: Some(sealed), .. } => (object.kind(), object.name(), sealed),
+        Write::PutKey { name, sealed } => (Kind::ClusterConfig, name.as_str(), sealed),
+        Write::Reseal { sealed, .. } => (Kind::ClusterConfig, "", sealed),
+        _ => return Ok(()),
+    };
+    match state.key(SEALED_BY) {
+        Some(mark) if sealed_by(mark) != sealed_by(sealed) => Err(conflict(kind, name, "its sealing key was replaced")),
+        _ => Ok(()),
+    }
+}
+
+fn reseal(state: &mut State, place: &Place, was: &[u8], sealed: &[u8]) {
+    match place {
+        Place::Key(name) => {
+            if state.key(name).is_some_and(|present| head(present) == was) {
+                state.keys.insert(name.as_str().into(), sealed.into());
+            }
+        }
+        Place::Resource(kind, uid) => {
+            let present = state.get(*kind, uid).filter(|stored| stored.sealed.as_deref().map(head) == Some(was));
+            if let Some(stored) = present.map(|stored| Stored { sealed: Some(sealed.into()), ..Stored::clone(stored) })
+            {
+                state.table_mut(*kind).replace(stored);
+            }
+        }
     }
 }
 

@@ -246,3 +246,23 @@ fn a_host_name_belongs_to_one_service() {
         assert_eq!(state.by_hostname("a.org").map(|stored| stored.object.uid()), owner, "{index}");
     }
 }
+
+#[test]
+fn resealing_loses_no_write_and_nothing_comes_back_under_the_old_key() {
+    let (old, new) = (crate::SealingKey::generate(), crate::SealingKey::generate());
+    let mut state = State::default();
+    let mut write = |write| matches!(apply(&mut state, 1, &Command::new(0, vec![write])), Outcome::Applied { .. });
+    let put = |name: &str, sealed| Write::PutKey { name: name.to_owned(), sealed };
+    let (names, first) = (["kept", "changed", "deleted"], old.seal(b"", b"first"));
+    assert!(names.iter().all(|name| write(put(name, first.clone()))));
+
+    assert!(write(put(SEALED_BY, new.seal(b"", b""))));
+    assert!(!write(put("late", old.seal(b"", b"late"))));
+    assert!(write(put("changed", new.seal(b"", b"second"))) && write(Write::DeleteKey { name: "deleted".into() }));
+    for name in names {
+        let (place, was) = (Place::Key(name.to_owned()), head(&first).to_vec());
+        assert!(write(Write::Reseal { place, was, sealed: new.seal(b"", b"first") }));
+    }
+    let open = |name| state.key(name).map(|sealed| new.open(b"", sealed).unwrap().to_vec());
+    assert_eq!(names.map(open), [Some(b"first".to_vec()), Some(b"second".to_vec()), None]);
+}
