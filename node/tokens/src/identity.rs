@@ -72,7 +72,7 @@ mod tests {
         const MADE: i64 = 1_800_000_000;
         let key =
             |made: i64, byte: u8| ((made.cast_unsigned() * 1000) << 16, hmac::Key::new(hmac::HMAC_SHA256, &[byte; 32]));
-        let keys = TokenKeys { keys: vec![key(MADE - 30 * 86_400, 1), key(MADE, 2)] };
+        let keys = TokenKeys { keys: vec![key(MADE - 30 * 86_400, 1), key(MADE, 2)], announced: Vec::new() };
         let published: JwkSet = serde_json::from_str(&keys.identity_keys(MADE)).unwrap();
         let mut validation = Validation::new(Algorithm::ES256);
         validation.validate_exp = false;

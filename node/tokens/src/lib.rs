@@ -32,6 +32,9 @@ pub const TOKEN_CHARS: usize = (TOKEN_BYTES * 4).div_ceil(3);
 /// Length of a key.
 pub const KEY_BYTES: usize = 32;
 
+/// Ends the name of a key that signs nothing yet, because some node may not know it.
+pub const ANNOUNCED: &str = "-next";
+
 /// What a token is for. One kind is never accepted as another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -97,6 +100,8 @@ pub type KeyId = u64;
 pub struct TokenKeys {
     /// By id, the newest last.
     keys: Vec<(KeyId, hmac::Key)>,
+    /// These only verify.
+    announced: Vec<(KeyId, hmac::Key)>,
 }
 
 impl TokenKeys {
@@ -105,16 +110,17 @@ impl TokenKeys {
     /// # Errors
     /// If a key can't be opened or has another form: without it, its tokens would silently stop working.
     pub fn open(keys: &[(String, Arc<[u8]>)], sealing: &SealingKey) -> Result<Self, KeyError> {
-        let mut opened = Vec::new();
+        let (mut opened, mut announced) = (Vec::new(), Vec::new());
         for (name, sealed) in keys {
             let Some(id) = name.strip_prefix(TOKEN_KEY_PREFIX) else { continue };
             let broken = || KeyError::Unusable { name: name.clone() };
+            let (id, list) = id.strip_suffix(ANNOUNCED).map_or((id, &mut opened), |id| (id, &mut announced));
             let id = parse_id(id).ok_or_else(broken)?;
             let key = seal::open_key(sealing, name, sealed).filter(|key| key.len() == KEY_BYTES).ok_or_else(broken)?;
-            opened.push((id, hmac::Key::new(hmac::HMAC_SHA256, &key)));
+            list.push((id, hmac::Key::new(hmac::HMAC_SHA256, &key)));
         }
         opened.sort_by_key(|(id, _)| *id);
-        Ok(Self { keys: opened })
+        Ok(Self { keys: opened, announced })
     }
 
     /// The text of `token`, signed with the newest key. Empty, which no verifier accepts, if there is no key; the first
@@ -163,7 +169,8 @@ impl TokenKeys {
             _ => return Err(TokenError::Malformed),
         };
         let id = u64::from_be_bytes(part(&bytes, 42));
-        let (_, key) = self.keys.iter().rfind(|(known, _)| *known == id).ok_or(TokenError::UnknownKey)?;
+        let (_, key) =
+            self.announced.iter().chain(&self.keys).rfind(|(known, _)| *known == id).ok_or(TokenError::UnknownKey)?;
         hmac::verify(key, &bytes[..SIGNED_BYTES], &bytes[SIGNED_BYTES..]).map_err(|_| TokenError::BadSignature)?;
         if said != kind {
             return Err(TokenError::WrongKind);

@@ -18,9 +18,14 @@ const PREFIX: &str = "v1.";
 /// A new key seals nothing for so long, in which all nodes learn of it.
 const UNUSED_SECONDS: i64 = 60;
 
-/// The keys for sealed texts, the newest last.
+/// The keys for sealed texts.
 #[derive(Default)]
-pub struct Sealer(Vec<(KeyId, LessSafeKey, hmac::Key)>);
+pub struct Sealer {
+    /// The newest last.
+    keys: Vec<(KeyId, LessSafeKey, hmac::Key)>,
+    /// These only open.
+    announced: Vec<(KeyId, LessSafeKey, hmac::Key)>,
+}
 
 impl Sealer {
     pub fn new(tokens: &TokenKeys) -> Self {
@@ -29,13 +34,14 @@ impl Sealer {
             let nonces = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(key, b"sealed state: nonce").as_ref());
             Some((*id, LessSafeKey::new(cipher), nonces))
         };
-        Self(tokens.keys.iter().filter_map(derive).collect())
+        let [keys, announced] = [&tokens.keys, &tokens.announced].map(|keys| keys.iter().filter_map(derive).collect());
+        Self { keys, announced }
     }
 
     /// Seals `state` so that it opens only with the same `binding`. Without a key, the text opens nowhere.
     pub fn seal(&self, binding: &[u8], state: &[u8], now_unix: i64) -> String {
-        let known = self.0.iter().rfind(|(id, ..)| made_unix(*id) <= now_unix - UNUSED_SECONDS);
-        let Some((id, cipher, nonces)) = known.or(self.0.first()) else { return PREFIX.to_owned() };
+        let known = self.keys.iter().rfind(|(id, ..)| made_unix(*id) <= now_unix - UNUSED_SECONDS);
+        let Some((id, cipher, nonces)) = known.or(self.keys.first()) else { return PREFIX.to_owned() };
         let mut mac = hmac::Context::with_key(nonces);
         [&(binding.len() as u64).to_be_bytes(), binding, state].into_iter().for_each(|part| mac.update(part));
         let nonce: [u8; NONCE_LEN] = crate::part(mac.sign().as_ref(), 0);
@@ -63,7 +69,8 @@ impl Sealer {
     pub fn open(&self, binding: &[u8], text: &[u8]) -> Option<Vec<u8>> {
         let mut bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX.as_bytes())?).ok()?;
         let (id, rest) = bytes.split_first_chunk()?;
-        let (_, cipher, _) = self.0.iter().rfind(|(known, ..)| *known == u64::from_be_bytes(*id))?;
+        let (_, cipher, _) =
+            self.announced.iter().chain(&self.keys).rfind(|(known, ..)| *known == u64::from_be_bytes(*id))?;
         let nonce = Nonce::assume_unique_for_key(*rest.first_chunk()?);
         let length = cipher.open_within(nonce, Aad::from(binding), &mut bytes, 8 + NONCE_LEN..).ok()?.len();
         bytes.truncate(length);
@@ -77,7 +84,7 @@ mod tests {
 
     fn sealer(made_unix: &[u64]) -> Sealer {
         let key = |made: &u64| ((made * 1000) << 16, hmac::Key::new(hmac::HMAC_SHA256, &made.to_be_bytes()));
-        Sealer::new(&TokenKeys { keys: made_unix.iter().map(key).collect() })
+        Sealer::new(&TokenKeys { keys: made_unix.iter().map(key).collect(), announced: Vec::new() })
     }
 
     #[test]
