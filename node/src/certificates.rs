@@ -4,6 +4,7 @@
 //! half of their life. Certificates of the operator's own, and then those from ACME, take precedence for the names that they cover.
 
 pub mod acme;
+pub mod authority;
 mod certificate;
 pub mod client;
 pub mod configured;
@@ -13,33 +14,26 @@ pub mod list;
 pub(crate) mod pem;
 pub mod secrets;
 
-use std::{ops::Range, sync::Arc};
+use std::{ops::Range, path::PathBuf, sync::Arc};
 
 use anyhow::{Context, Result};
 use arc_swap::ArcSwap;
 use imbl::HashMap;
 use octelium_actors::{router::Routes, view::View};
-use octelium_control::Control;
-use rcgen::{
-    BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints,
-};
+use octelium_consensus::State;
+use octelium_control::{Control, callers_ca};
+use parking_lot::Mutex;
+use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
 use rustls::{
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    pki_types::PrivateKeyDer,
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
-use zeroize::Zeroizing;
 
-use self::configured::ConfiguredCertificates;
-
-/// Names of the authority's parts among the cluster's keys.
-pub const CA_KEY: &str = "ca/key";
-/// See [`CA_KEY`].
-pub const CA_CERTIFICATE: &str = "ca/certificate";
+use self::{authority::Signer, configured::ConfiguredCertificates};
+use crate::data_dir::write;
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
-const CA_DAYS: i64 = 3650;
 const LEAF_DAYS: i64 = 30;
 /// Certificates kept at most: one for each Namespace, and one for each of the Services' `hostnames`.
 const LEAVES_MAX: usize = 65_536;
@@ -52,33 +46,6 @@ pub fn is_api_host(host: &str, domain: &str) -> bool {
 /// Whether `host` is a name of the cluster or of a Service.
 pub fn is_served(host: &str, routes: &Routes) -> bool {
     host == &*routes.domain || is_api_host(host, &routes.domain) || routes.route(host).is_some()
-}
-
-/// A new authority, as the keys that are to be sealed. With a `constraint`, it vouches only for servers at or below that name.
-///
-/// # Errors
-/// If the key or certificate can't be made.
-pub fn generate(domain: &str, constraint: Option<&str>) -> Result<Vec<(String, Zeroizing<Vec<u8>>)>> {
-    let key = KeyPair::generate().context("making the key of the cluster's CA")?;
-    let mut params = CertificateParams::new(Vec::new())?;
-    params.distinguished_name = name(&format!("Octelium CA of {domain}"));
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-    if let Some(parent) = constraint {
-        // A constraint holds only for the kinds of names that it mentions (RFC 5280 §4.2.1.10).
-        let all_addresses = [CidrSubnet::V4([0; 4], [0; 4]), CidrSubnet::V6([0; 16], [0; 16])];
-        params.name_constraints = Some(NameConstraints {
-            permitted_subtrees: vec![GeneralSubtree::DnsName(parent.to_owned())],
-            excluded_subtrees: all_addresses.map(GeneralSubtree::IpAddress).into(),
-        });
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    }
-    valid_until(&mut params, now_unix(), CA_DAYS);
-    let certificate = params.self_signed(&key).context("signing the cluster's CA")?;
-    Ok(vec![
-        (CA_KEY.to_owned(), Zeroizing::new(key.serialize_pem().into_bytes())),
-        (CA_CERTIFICATE.to_owned(), Zeroizing::new(certificate.pem().into_bytes())),
-    ])
 }
 
 pub(crate) fn name(common: &str) -> DistinguishedName {
@@ -103,12 +70,24 @@ pub(crate) fn valid_until(params: &mut CertificateParams, from_unix: i64, days: 
 
 /// Makes and finds certificates.
 pub struct Certificates {
-    issuer: Issuer<'static, KeyPair>,
-    ca: CertificateDer<'static>,
+    signing: ArcSwap<Signing>,
+    /// The sealed keys that `signing` was made from.
+    sources: Mutex<Vec<Arc<[u8]>>>,
+    ca_file: PathBuf,
     routes: Arc<View<Routes>>,
     configured: Arc<ConfiguredCertificates>,
     control: Control,
+}
+
+#[derive(Default)]
+struct Signing {
+    /// The oldest first.
+    signers: Vec<Signer>,
     leaves: ArcSwap<HashMap<String, Leaf>>,
+}
+
+fn sources(state: &State) -> impl Iterator<Item = &Arc<[u8]>> {
+    state.keys_with(callers_ca::PREFIX).map(|(_, sealed)| sealed)
 }
 
 #[derive(Clone)]
@@ -125,21 +104,52 @@ impl std::fmt::Debug for Certificates {
 }
 
 impl Certificates {
-    /// From the opened keys of the authority.
+    /// From the authority in the state, whose certificate is written to `ca_file`.
     ///
     /// # Errors
-    /// If the authority's key or certificate can't be read.
+    /// As those of [`Self::reload`].
     pub fn open(
-        key: &[u8],
-        certificate: &[u8],
+        ca_file: PathBuf,
         configured: Arc<ConfiguredCertificates>,
         routes: Arc<View<Routes>>,
         control: Control,
     ) -> Result<Self> {
-        let key = KeyPair::from_pem(std::str::from_utf8(key)?).context("reading the key of the cluster's CA")?;
-        let ca = CertificateDer::from_pem_slice(certificate).context("reading the cluster's CA")?;
-        let issuer = Issuer::from_ca_cert_der(&ca, key).context("reading the cluster's CA")?;
-        Ok(Self { issuer, ca, routes, configured, control, leaves: ArcSwap::default() })
+        let this =
+            Self { signing: ArcSwap::default(), sources: Mutex::default(), ca_file, routes, configured, control };
+        this.reload().map(|()| this)
+    }
+
+    /// Takes the authority that the state has now, if that is another one. It blocks.
+    ///
+    /// # Errors
+    /// If the authority can't be read, or its file can't be written.
+    pub fn reload(&self) -> Result<()> {
+        let mut known = self.sources.lock();
+        let state = self.control.watch().borrow().clone();
+        if sources(&state).eq(known.iter()) {
+            return Ok(());
+        }
+        let signers = authority::signers(&self.control.callers_authorities(&state))?;
+        self.signing.store(Arc::new(Signing { signers, leaves: ArcSwap::default() }));
+        let certificate =
+            self.control.open_key_in(&state, callers_ca::CERTIFICATE).context("the cluster's CA can't be opened")?;
+        write(&self.ca_file, &certificate, 0o644)?;
+        *known = sources(&state).cloned().collect();
+        Ok(())
+    }
+
+    /// Reloads whenever a rotation or a restore changes the authority.
+    pub async fn follow(self: Arc<Self>) {
+        let (mut feed, mut seen) = (self.control.watch(), Vec::<Arc<[u8]>>::new());
+        loop {
+            let changed = feed.wait_for(|state| sources(state).ne(seen.iter()));
+            let Ok(present) = changed.await.map(|state| sources(&state).cloned().collect::<Vec<_>>()) else { return };
+            seen = present;
+            let this = self.clone();
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || this.reload()).await {
+                tracing::error!(error = %format!("{error:#}"), "the cluster's new CA can't be used");
+            }
+        }
     }
 
     /// The settings for a handshake that answers an open challenge of ACME.
@@ -157,15 +167,16 @@ impl Certificates {
         // The neighbours of a name outside the domain aren't ours, so it gets no wildcard.
         let is_wildcard = octelium_api::name::is_within(host, domain);
         let parent = if host == &**domain || !is_wildcard { host } else { host.split_once('.')?.1 };
-        if let Some(leaf) = self.leaves.load().get(parent).filter(|leaf| leaf.fresh.contains(&now_unix())) {
+        let signing = self.signing.load();
+        if let Some(leaf) = signing.leaves.load().get(parent).filter(|leaf| leaf.fresh.contains(&now_unix())) {
             return Some(leaf.key.clone());
         }
-        match self.sign(parent, is_wildcard) {
+        match self.sign(&signing.signers, parent, is_wildcard) {
             Ok(leaf) => {
                 if self.configured.has_own() {
                     tracing::warn!("no valid certificate covers {host}: callers get one from the cluster's own CA");
                 }
-                self.leaves.rcu(|leaves| {
+                signing.leaves.rcu(|leaves| {
                     let mut leaves = HashMap::clone(leaves);
                     if leaves.len() >= LEAVES_MAX {
                         leaves.clear();
@@ -183,7 +194,7 @@ impl Certificates {
     }
 
     /// For `parent`, and if `is_wildcard` for all names one label below it.
-    fn sign(&self, parent: &str, is_wildcard: bool) -> Result<Leaf> {
+    fn sign(&self, signers: &[Signer], parent: &str, is_wildcard: bool) -> Result<Leaf> {
         let key = KeyPair::generate()?;
         let names: Vec<_> = [parent.to_owned()].into_iter().chain(is_wildcard.then(|| format!("*.{parent}"))).collect();
         let mut params = CertificateParams::new(names)?;
@@ -195,11 +206,12 @@ impl Certificates {
         let (now, (earliest, latest)) = (now_unix(), self.control.time_span_unix());
         params.not_before = date(earliest - 60 * 60);
         params.not_after = date(latest + LEAF_DAYS * DAY_SECONDS);
-        let leaf = params.signed_by(&key, &self.issuer)?;
+        let signer = signers.iter().find(|signer| now < signer.until_unix).context("the cluster has no CA")?;
+        let leaf = params.signed_by(&key, &signer.issuer)?;
         let key = PrivateKeyDer::try_from(key.serialize_der()).map_err(anyhow::Error::msg)?;
         let signing = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key)?;
-        let key = Arc::new(CertifiedKey::new(vec![leaf.der().clone(), self.ca.clone()], signing));
-        Ok(Leaf { key, fresh: now - 60..now + LEAF_DAYS * DAY_SECONDS / 2 })
+        let key = Arc::new(CertifiedKey::new([std::slice::from_ref(leaf.der()), &signer.chain].concat(), signing));
+        Ok(Leaf { key, fresh: now - 60..signer.until_unix.min(now + LEAF_DAYS * DAY_SECONDS / 2) })
     }
 }
 

@@ -30,6 +30,7 @@ use octelium_actors::membership;
 use octelium_consensus::{Options, Peers, Recovered, Replica, SealingKey, boot_time_ns};
 use octelium_control::{Control, nodes};
 use parking_lot::Mutex;
+use rustls::pki_types::CertificateDer;
 use uuid::Uuid;
 
 use self::{
@@ -41,7 +42,7 @@ use self::{
 };
 use crate::{
     config::{Clustered, Config},
-    data_dir::{SEALING_KEY, make_directory},
+    data_dir::make_directory,
 };
 
 /// How often this node's certificate is renewed, beside each start. It is valid for a month.
@@ -85,8 +86,8 @@ pub struct Membership {
     server: Server,
     data_dir: PathBuf,
     has_joined: bool,
-    /// When the certificate was made, by [`boot_time_ns`].
-    renewed: Mutex<u64>,
+    /// When the certificate was made, by [`boot_time_ns`], and the authorities that it goes with.
+    renewed: Mutex<(u64, Vec<CertificateDer<'static>>)>,
     incarnation: Incarnation,
     gossip: Gossip,
 }
@@ -207,7 +208,12 @@ impl ClusterStart {
             );
         }
         match join::renew(|name| nodes::open_key(&state, sealing, name), replica.node_id()) {
-            Ok(Some(fresh)) => {
+            // The state may not have reached the rotation that the files are from.
+            Ok(Some(fresh)) if self.identity.as_ref().is_some_and(|known| !known.trusted().contains(&fresh.ca)) => {}
+            Ok(Some(mut fresh)) => {
+                if let Some(known) = &self.identity {
+                    fresh.other_ca = known.trusted().into_iter().find(|ca| *ca != fresh.ca);
+                }
                 let is_one_of_several = || replica.known_members().len() > 1;
                 let has_joined = self.identity.as_ref().map_or_else(is_one_of_several, |known| known.has_joined);
                 let identity = Identity { has_joined, ..fresh };
@@ -258,8 +264,7 @@ impl ClusterStart {
             tracing::warn!(%error, "the gossip keys can't be created now");
         }
         let join_token_issuer = JoinTokenIssuer {
-            join_handler: JoinHandler { control: control.clone(), key_file: self.data_dir.join(SEALING_KEY) },
-            identity: Arc::new(identity),
+            join_handler: JoinHandler { control: control.clone(), cluster },
             address: self.address.clone(),
         };
         self.handlers.join_token_issuer.set(join_token_issuer).ok(); // there is one start
@@ -269,7 +274,7 @@ impl ClusterStart {
             server,
             data_dir: self.data_dir,
             has_joined,
-            renewed: Mutex::new(boot_time_ns()),
+            renewed: Mutex::new((boot_time_ns(), identity.trusted())),
             incarnation: self.incarnation,
             gossip: Gossip { cluster, datagrams: self.datagrams, seeds: self.settings.gossip_seeds },
         })
@@ -302,19 +307,21 @@ impl Membership {
         gossip::arguments(self, control, node, peers, facts).await
     }
 
-    /// Makes the certificate anew if it is time.
+    /// Makes the certificate anew if it is time, or if the authorities have changed.
     ///
     /// # Errors
     /// If it can't be made; the old one goes on.
     pub fn renew(&self, control: &Control, node: u64) -> Result<()> {
-        if Duration::from_nanos(boot_time_ns().saturating_sub(*self.renewed.lock())) < RENEW_EVERY {
+        let mut renewed = self.renewed.lock();
+        let identity = fresh(control, node, self.has_joined)?;
+        let is_young = Duration::from_nanos(boot_time_ns().saturating_sub(renewed.0)) < RENEW_EVERY;
+        if is_young && identity.trusted() == renewed.1 {
             return Ok(());
         }
-        let identity = fresh(control, node, self.has_joined)?;
         files::save(&self.data_dir, &identity)?;
         self.link.open(&identity)?;
         self.server.renew(&identity)?;
-        *self.renewed.lock() = boot_time_ns();
+        *renewed = (boot_time_ns(), identity.trusted());
         Ok(())
     }
 }
@@ -327,7 +334,9 @@ fn of_another(data_dir: &Path) -> anyhow::Error {
 }
 
 fn fresh(control: &Control, node: u64, has_joined: bool) -> Result<Identity> {
-    let identity = join::renew(|name| control.open_key(name), node)?;
+    // From one state: a rotation changes the key and its certificate together.
+    let state = control.watch().borrow().clone();
+    let identity = join::renew(|name| control.open_key_in(&state, name), node)?;
     let identity = identity.context("the keys of the cluster's nodes can't be opened")?;
     Ok(Identity { has_joined, ..identity })
 }

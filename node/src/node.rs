@@ -1,5 +1,6 @@
 //! Start and stop order of a node, in one place.
 
+mod authorities;
 mod background;
 mod claim;
 mod control_plane;

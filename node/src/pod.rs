@@ -121,7 +121,15 @@ impl Pod {
             Box::pin(self.complete_founding(&record, control)).await?;
         }
         let (release, observed) = (self.release.clone(), self.observed.clone());
-        let leader = Leader { release, pod, record, observed, replica: replica.clone(), control: control.clone() };
+        let leader = Leader {
+            release,
+            pod,
+            record,
+            authority: peers::authority,
+            observed,
+            replica: replica.clone(),
+            control: control.clone(),
+        };
         tasks.spawn(Box::pin(leader.run()));
         Ok(())
     }

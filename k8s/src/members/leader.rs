@@ -40,6 +40,8 @@ pub struct Leader {
     pub pod: String,
     /// What the record has to say of this cluster.
     pub record: Record,
+    /// The present [`Record::authority`], which a rotation changes.
+    pub authority: fn(&Control) -> Option<String>,
     /// The release's objects.
     pub observed: watch::Receiver<Observed>,
     /// Raft.
@@ -118,6 +120,10 @@ impl Leader {
         self.control.remove_node(member.id).await.map_err(|error| error.to_string())
     }
 
+    fn authority(&self) -> String {
+        (self.authority)(&self.control).unwrap_or_else(|| self.record.authority.clone())
+    }
+
     async fn keep_record(&self) {
         let (mut since, mut last) = (Instant::now(), self.record.clone());
         loop {
@@ -128,7 +134,7 @@ impl Leader {
             let Some(set) = stateful_set.filter(|set| !set.ordinals.is_empty() && is_own(set)) else { continue };
             if let Some(record) = record.filter(|record| record.cluster == self.record.cluster) {
                 last = record;
-                if last.owner == set.uid && last.authority == self.record.authority && !is_degraded {
+                if last.owner == set.uid && last.authority == self.authority() && !is_degraded {
                     continue;
                 }
             }
@@ -147,7 +153,7 @@ impl Leader {
             Some(found) => found,
             None => Record { version: String::new(), ..last.clone() },
         };
-        let Record { cluster, authority, .. } = self.record.clone();
+        let (cluster, authority) = (self.record.cluster.clone(), self.authority());
         Record { cluster, authority, heartbeat: record.heartbeat.wrapping_add(1), owner: set.uid, ..record }
             .write(&self.release)
             .await

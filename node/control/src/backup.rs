@@ -8,7 +8,7 @@ mod file;
 mod restore;
 
 use octelium_api::{Kind, Object};
-use octelium_consensus::State;
+use octelium_consensus::{State, state::TOKEN_KEY_PREFIX};
 use prost::Message;
 use prost_types::Timestamp;
 use tonic::Code;
@@ -204,4 +204,5 @@ fn is_kept_key(name: &str) -> bool {
         && !name.starts_with(crate::login::KEY_PREFIX)
         && !name.starts_with(crate::user_tokens::KEY_PREFIX)
         && !nodes::is_of_nodes(name)
+        && !(name.starts_with(TOKEN_KEY_PREFIX) && name.ends_with(octelium_tokens::ANNOUNCED))
 }

@@ -19,9 +19,9 @@ use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
 use zeroize::Zeroizing;
 
 use crate::{
-    Inner, access_log, apply, backup, cache, certificates, grpc::actor, history, impact, lock, login::Logins, models,
-    nodes, policy_test, rate_limits, rejection::Rejection, serve::serve, tools, traffic, usage, user_tokens, wait,
-    why::Rights,
+    Inner, access_log, apply, backup, cache, certificates, grpc::actor, history, impact, key_rotation, lock,
+    login::Logins, models, nodes, policy_test, rate_limits, rejection::Rejection, serve::serve, tools, traffic, usage,
+    user_tokens, wait, why::Rights,
 };
 
 const SERVICE: &str = "octelium.control.v1.ControlService";
@@ -160,6 +160,27 @@ serve!(impl ControlService for ControlApi {
         let actor = actor(&request, SERVICE, "RemoveNode")?;
         nodes::remove(&self.0, &actor, &request.get_ref().id).await?;
         Ok(Response::new(RemoveNodeResponse {}))
+    }
+
+    async fn prepare_rotation(
+        &self,
+        request: Request<api::PrepareRotationRequest>,
+    ) -> Result<Response<api::PreparedRotation>, Status> {
+        actor(&request, SERVICE, "PrepareRotation")?;
+        Ok(Response::new(key_rotation::prepare(&self.0, request.get_ref()).await?))
+    }
+
+    async fn start_rotation(
+        &self,
+        request: Request<api::StartRotationRequest>,
+    ) -> Result<Response<api::Rotation>, Status> {
+        let actor = actor(&request, SERVICE, "StartRotation")?;
+        Ok(Response::new(key_rotation::start(&self.0, &actor, &request.get_ref().id).await?))
+    }
+
+    async fn get_rotation(&self, request: Request<api::GetRotationRequest>) -> Result<Response<api::Rotation>, Status> {
+        actor(&request, SERVICE, "GetRotation")?;
+        Ok(Response::new(key_rotation::get(&self.0).await))
     }
 
     async fn list_rate_limits(

@@ -3,11 +3,16 @@
 use std::time::Duration;
 
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
-use octelium_consensus::Write;
+use octelium_consensus::{SealingKey, State, Write};
 use octelium_tokens::KeyError;
 use zeroize::Zeroizing;
 
-use crate::{Control, Error, plan::Actor, rejection::Rejection, seal};
+use crate::{
+    Control, Error,
+    plan::{Actor, Plan},
+    rejection::Rejection,
+    seal,
+};
 
 /// In the state: this, and the number of the key with eight hexadecimal digits.
 const PREFIX: &str = "nodes/gossip/";
@@ -62,19 +67,63 @@ pub fn sealing(keys: &[GossipKey], now_unix: i64) -> Option<u32> {
     known.or(keys.first()).map(|key| key.id)
 }
 
+fn name(id: u32) -> String {
+    format!("{PREFIX}{id:08x}")
+}
+
+fn random() -> Result<Zeroizing<[u8; 32]>, KeyError> {
+    let mut secret = Zeroizing::new([0; 32]);
+    SystemRandom::new().fill(&mut *secret).map_err(|_| KeyError::Random)?;
+    Ok(secret)
+}
+
+fn read(state: &State, sealing: &SealingKey) -> Vec<GossipKey> {
+    let keys = state.keys_with(PREFIX).filter_map(|(name, sealed)| {
+        let opened = seal::open_key(sealing, name, sealed)?;
+        let (made, secret) = opened.split_first_chunk::<8>()?;
+        let secret = Zeroizing::new(<[u8; 32]>::try_from(secret).ok()?);
+        let id = u32::from_str_radix(&name[PREFIX.len()..], 16).ok()?;
+        Some(GossipKey { id, made_unix: i64::from_be_bytes(*made), secret })
+    });
+    keys.collect()
+}
+
+fn write(sealing: &SealingKey, key: &GossipKey) -> Write {
+    let (name, stored) = (name(key.id), Zeroizing::new([&key.made_unix.to_be_bytes()[..], &key.secret[..]].concat()));
+    Write::PutKey { sealed: seal::seal_key(sealing, &name, &stored), name }
+}
+
+fn newest(state: &State) -> Option<u32> {
+    u32::from_str_radix(&state.key_names(PREFIX).last()?[PREFIX.len()..], 16).ok()
+}
+
+/// Adds a key before its time, if the cluster has gossip.
+pub(crate) fn add(plan: &mut Plan, sealing: &SealingKey) -> Result<(), KeyError> {
+    if let Some(last) = newest(plan.state()) {
+        plan.key(write(
+            sealing,
+            &GossipKey { id: last.wrapping_add(1), made_unix: plan.now().unix(), secret: random()? },
+        ));
+    }
+    Ok(())
+}
+
+/// Has nodes seal with the newest key at once: all of them are known to have it.
+pub(crate) fn use_newest(plan: &mut Plan, sealing: &SealingKey) {
+    if let Some(key) = read(plan.state(), sealing).pop() {
+        plan.key(write(sealing, &GossipKey { made_unix: plan.now().unix() - SKEW, ..key }));
+    }
+}
+
+pub(crate) fn drop_older(plan: &mut Plan) {
+    let kept = newest(plan.state()).map(name);
+    plan.delete_keys(PREFIX, |name| Some(name) != kept.as_deref());
+}
+
 impl Control {
     /// The keys of the cluster's gossip, oldest first; what can't be opened is left out.
     pub fn gossip_keys(&self) -> Vec<GossipKey> {
-        let store = &self.inner.store;
-        let state = store.replica.state();
-        let of_gossip = state.keys().filter_map(|(name, sealed)| Some((name, name.strip_prefix(PREFIX)?, sealed)));
-        let keys = of_gossip.filter_map(|(name, id, sealed)| {
-            let opened = seal::open_key(&store.sealing, name, sealed)?;
-            let (made, secret) = opened.split_first_chunk::<8>()?;
-            let secret = Zeroizing::new(<[u8; 32]>::try_from(secret).ok()?);
-            Some(GossipKey { id: u32::from_str_radix(id, 16).ok()?, made_unix: i64::from_be_bytes(*made), secret })
-        });
-        keys.collect()
+        read(&self.inner.store.state(), &self.inner.store.sealing)
     }
 
     /// Makes the first key, or a new one when its time has come, and removes old ones. One node does it.
@@ -88,22 +137,19 @@ impl Control {
         if make.is_none() && remove.is_empty() {
             return Ok(());
         }
-        let mut secret = Zeroizing::new([0; 32]);
-        SystemRandom::new().fill(&mut *secret).map_err(|_| KeyError::Random)?;
+        let secret = random()?;
         let store = &self.inner.store;
         let actor = Actor { operation: "renewGossipKeys".to_owned(), ..Actor::default() };
         let done = store.change(&actor, |plan| {
-            if let Some(id) = make {
-                let name = format!("{PREFIX}{id:08x}");
-                // Two nodes may do this at once; the first one's key counts.
-                if plan.state().key(&name).is_none() {
-                    let made = plan.now().unix().to_be_bytes();
-                    let stored = Zeroizing::new([&made[..], &secret[..]].concat());
-                    plan.key(Write::PutKey { sealed: seal::seal_key(&store.sealing, &name, &stored), name });
-                }
+            // Two nodes may do this at once; the first one's key counts.
+            if let Some(id) = make.filter(|id| plan.state().key(&name(*id)).is_none()) {
+                plan.key(write(
+                    &store.sealing,
+                    &GossipKey { id, made_unix: plan.now().unix(), secret: secret.clone() },
+                ));
             }
             for id in &remove {
-                plan.key(Write::DeleteKey { name: format!("{PREFIX}{id:08x}") });
+                plan.key(Write::DeleteKey { name: name(*id) });
             }
             Ok::<_, Rejection>(())
         });

@@ -27,10 +27,11 @@ pub(crate) enum Subject {
     Node,
     RateLimit,
     Connection,
+    Key,
 }
 
 impl Subject {
-    const ALL: [Self; 3] = [Self::Node, Self::RateLimit, Self::Connection];
+    const ALL: [Self; 4] = [Self::Node, Self::RateLimit, Self::Connection, Self::Key];
 
     /// Its `kind` in a revision, and the method of the `ControlService` that shows it.
     fn names(self) -> (&'static str, &'static str) {
@@ -38,6 +39,7 @@ impl Subject {
             Self::Node => ("Node", "GetCluster"),
             Self::RateLimit => ("RateLimit", "ListRateLimits"),
             Self::Connection => ("Connection", "ListConnections"),
+            Self::Key => ("Key", "GetRotation"),
         }
     }
 

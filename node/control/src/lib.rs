@@ -11,6 +11,7 @@ mod auth;
 mod backup;
 mod bootstrap;
 mod cache;
+pub mod callers_ca;
 pub mod certificates;
 mod clock;
 pub mod connect;
@@ -23,6 +24,7 @@ pub mod gossip_keys;
 mod grpc;
 pub mod history;
 mod impact;
+pub mod key_rotation;
 pub mod lint;
 mod list;
 mod lock;
@@ -139,6 +141,7 @@ pub(crate) struct Inner {
     user_tokens: user_tokens::Memory,
     scim_calls: scim::Calls,
     why: why::Memory,
+    rotation: key_rotation::Memory,
 }
 
 type Answerer = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
@@ -182,7 +185,9 @@ impl Control {
         });
         let recent = Arc::new(OnceLock::<Box<dyn access_log::Source>>::new());
         let for_workers = Arc::new(OnceLock::<Answerer>::new());
+        let rotation = key_rotation::Memory::default();
         replica.inspected_by({
+            let (feed, sealing, progress) = (replica.watch(), sealing.clone(), rotation.progress.clone());
             let for_workers = for_workers.clone();
             let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
             let node = replica.node_id();
@@ -191,6 +196,10 @@ impl Control {
                     .or_else(|| traffic::answer(&views, node, recent.get().map(Box::as_ref), question))
                     .or_else(|| cache::answer(&views, question))
                     .or_else(|| models::answer(&views, question))
+                    .or_else(|| {
+                        let state = feed.borrow().clone();
+                        key_rotation::answer(&state, &sealing, &progress, question)
+                    })
                     .or_else(|| for_workers.get()?(question))
                     .or_else(|| usage::answer(&views, question))
                     .unwrap_or_else(|| rate_limits::answer(&views, question))
@@ -218,6 +227,7 @@ impl Control {
                 user_tokens: user_tokens::Memory::default(),
                 scim_calls: scim::Calls::default(),
                 why: why::Memory::default(),
+                rotation,
             }),
         }
     }
@@ -266,6 +276,11 @@ impl Control {
     /// One of the cluster's keys, opened.
     pub fn open_key(&self, name: &str) -> Option<Zeroizing<Vec<u8>>> {
         nodes::open_key(&self.inner.store.state(), &self.inner.store.sealing, name)
+    }
+
+    /// The same as it is in `state`.
+    pub fn open_key_in(&self, state: &octelium_consensus::State, name: &str) -> Option<Zeroizing<Vec<u8>>> {
+        nodes::open_key(state, &self.inner.store.sealing, name)
     }
 
     /// The keys that sign and verify tokens now. None before [`Self::bootstrap`].

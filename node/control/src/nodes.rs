@@ -19,9 +19,11 @@ use crate::{Control, Error, Inner, history::Subject, plan::Actor, rejection::Rej
 pub const CA_KEY: &str = "nodes/ca-key";
 /// See [`CA_KEY`].
 pub const CA_CERTIFICATE: &str = "nodes/ca-certificate";
+/// During a rotation: the certificate of the next CA, and then of the last one. Nodes trust it too.
+pub const CA_OTHER: &str = "nodes/ca-other";
 /// The id of the cluster, a UUID.
 pub const CLUSTER_ID: &str = "nodes/cluster-id";
-const JOIN_PREFIX: &str = "join/";
+pub(crate) const JOIN_PREFIX: &str = "join/";
 /// Tokens that wait to be used, at most.
 const TOKENS_MAX: usize = 256;
 
@@ -151,6 +153,11 @@ impl Control {
     /// If there is no such node, it is the last one, or too few others could decide it.
     pub async fn remove_node(&self, node: u64) -> Result<(), Error> {
         remove(&self.inner, &actor("removeNode"), &format!("{node:016x}")).await.map_err(rejected)
+    }
+
+    /// The text of the file with the sealing key, for a node that joins.
+    pub fn reveal_sealing_key(&self) -> Zeroizing<String> {
+        self.inner.store.sealing.reveal()
     }
 
     /// The cluster's domain.

@@ -395,6 +395,12 @@ impl Plan {
         self.keys.push(write);
     }
 
+    /// Deletes those of the cluster's keys that begin with `prefix` and are `chosen`.
+    pub fn delete_keys(&mut self, prefix: &str, chosen: impl Fn(&str) -> bool) {
+        let names = self.state.key_names(prefix).filter(|name| chosen(name));
+        self.keys.extend(names.map(|name| Write::DeleteKey { name: name.to_owned() }));
+    }
+
     /// Tells the history what the keys of this change stand for.
     pub fn record(&mut self, act: RevisionChange) {
         self.revision.changes.push(act);

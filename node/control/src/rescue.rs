@@ -16,6 +16,7 @@ use crate::{
     ClientInfo, Control, Error,
     auth::{LoginError, generate, session as sessions},
     bootstrap,
+    clock::Now,
     history::{Author, Source},
     plan::{Actor, Id, Plan},
     rejection::Rejection,
@@ -62,7 +63,7 @@ impl Control {
         let actor =
             Actor { operation: format!("rescue by {by}"), author: Author::new(Source::Rescue, by), ..Actor::default() };
         let done = self.inner.store.change(&actor, |plan| {
-            let planned = rescue(plan, detach_policies)?;
+            let planned = rescue(plan, new_credential(plan.now()), detach_policies)?;
             // Logged before the change is made: the caller may not get the answer, and nothing else records which
             // policies are taken off.
             let Findings { changes, detached, .. } = &planned.1;
@@ -97,7 +98,17 @@ pub(crate) fn has_made(credential: &Credential) -> bool {
         && credential.spec.as_ref().is_some_and(|spec| spec.user == bootstrap::ROOT)
 }
 
-fn rescue(plan: &mut Plan, detach_policies: bool) -> Result<(Id, Findings), Rejection> {
+pub(crate) fn new_credential(now: Now) -> Credential {
+    let suffix = Uuid::new_v4().simple().to_string();
+    bootstrap::root_credential(&format!("{CREDENTIAL_PREFIX}{}", &suffix[..8]), now)
+}
+
+/// Creates a [`new_credential`] whose token was handed out before, and makes root able to log in with it.
+pub(crate) fn admit(plan: &mut Plan, credential: Credential) -> Result<(), Rejection> {
+    rescue(plan, credential, false).map(drop)
+}
+
+fn rescue(plan: &mut Plan, mut credential: Credential, detach_policies: bool) -> Result<(Id, Findings), Rejection> {
     let mut found = Findings::default();
     let stored = plan.state().by_name(Kind::User, bootstrap::ROOT).cloned();
     let mut root = match stored.as_ref().map(|stored| &stored.object) {
@@ -110,8 +121,6 @@ fn rescue(plan: &mut Plan, detach_policies: bool) -> Result<(Id, Findings), Reje
     enable(&mut root, &mut found);
     govern(plan, &mut root, detach_policies, &mut found);
 
-    let suffix = Uuid::new_v4().simple().to_string();
-    let mut credential = bootstrap::root_credential(&format!("{CREDENTIAL_PREFIX}{}", &suffix[..8]), plan.now());
     make_room(plan, &mut root, &credential, &mut found)?;
     match &stored {
         None => drop(plan.make(root)),

@@ -44,6 +44,7 @@ impl Control {
                 if is_first && let Err(error) = rotation::rotate(plan, &store.sealing) {
                     tracing::error!(%error, "the keys that sign tokens can't be renewed");
                 }
+                crate::callers_ca::sweep(plan, &store.sealing);
                 Ok::<_, Rejection>(remove(plan, part))
             });
             removed += done.await.map_err(|rejection| Error::Rejected(rejection.to_string()))?.value;

@@ -228,11 +228,10 @@ async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) 
         Request::Status => Ok(Response::Status(Box::new(served.status().await))),
         Request::CreateToken { ttl_seconds } => {
             started().await?;
-            let Some(JoinTokenIssuer { join_handler, identity, address }) = served.handlers.join_token_issuer.get()
-            else {
+            let Some(JoinTokenIssuer { join_handler, address }) = served.handlers.join_token_issuer.get() else {
                 bail!("this node has no cluster address: start it with clusterListen set, so that others can join");
             };
-            let token = join_handler.create(identity, Duration::from_secs(ttl_seconds)).await?;
+            let token = join_handler.create(Duration::from_secs(ttl_seconds)).await?;
             Ok(Response::Token(Token { token, address: address.clone() }))
         }
         Request::Rescue { detach_policies } => {

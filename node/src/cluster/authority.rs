@@ -24,6 +24,15 @@ type Named = (&'static str, Zeroizing<Vec<u8>>);
 /// If the key or certificate can't be made.
 pub fn generate() -> Result<[Named; 3]> {
     let id = Uuid::new_v4().to_string();
+    let [key, certificate] = generate_for(&id)?;
+    Ok([(CLUSTER_ID, Zeroizing::new(id.into_bytes())), key, certificate])
+}
+
+/// A new authority of the cluster with this id.
+///
+/// # Errors
+/// If the key or certificate can't be made.
+pub fn generate_for(id: &str) -> Result<[Named; 2]> {
     let key = KeyPair::generate().context("making the key of the nodes' CA")?;
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = name(&format!("Octelium nodes of {id}"));
@@ -32,7 +41,6 @@ pub fn generate() -> Result<[Named; 3]> {
     valid_until(&mut params, now_unix(), CA_DAYS);
     let certificate = params.self_signed(&key).context("signing the nodes' CA")?;
     Ok([
-        (CLUSTER_ID, Zeroizing::new(id.into_bytes())),
         (CA_KEY, Zeroizing::new(key.serialize_pem().into_bytes())),
         (CA_CERTIFICATE, Zeroizing::new(certificate.pem().into_bytes())),
     ])
@@ -45,6 +53,8 @@ pub struct Identity {
     pub node: u64,
     /// The authority's certificate.
     pub ca: CertificateDer<'static>,
+    /// During a rotation: the next authority, and then the last one. Their nodes are accepted too.
+    pub other_ca: Option<CertificateDer<'static>>,
     /// This node's certificate.
     pub certificate: CertificateDer<'static>,
     /// Its key, PKCS #8.
@@ -79,7 +89,20 @@ impl Identity {
         params.use_authority_key_identifier_extension = true;
         valid_until(&mut params, now_unix().max(recorded_unix.unwrap_or(0)), NODE_DAYS);
         let certificate = params.signed_by(&key, &issuer)?.der().clone();
-        Ok(Self { cluster, node, ca, certificate, key: Zeroizing::new(key.serialize_der()), has_joined: false })
+        Ok(Self {
+            cluster,
+            node,
+            ca,
+            other_ca: None,
+            certificate,
+            key: Zeroizing::new(key.serialize_der()),
+            has_joined: false,
+        })
+    }
+
+    /// The authorities whose nodes are accepted, this node's own first.
+    pub(crate) fn trusted(&self) -> Vec<CertificateDer<'static>> {
+        [&self.ca].into_iter().chain(&self.other_ca).cloned().collect()
     }
 
     /// The key as TLS takes it.

@@ -40,7 +40,8 @@ pub fn save(data_dir: &Path, identity: &Identity) -> Result<()> {
         text.push_str(&format!("-----END {label}-----\n"));
         text
     };
-    write(&directory.join("ca.pem"), pem("CERTIFICATE", &identity.ca).as_bytes(), 0o600)?;
+    let trusted: String = identity.trusted().iter().map(|ca| pem("CERTIFICATE", ca).to_string()).collect();
+    write(&directory.join("ca.pem"), trusted.as_bytes(), 0o600)?;
     let mut own = pem("CERTIFICATE", &identity.certificate);
     own.push_str(&pem("PRIVATE KEY", &identity.key));
     write(&directory.join("node.pem"), own.as_bytes(), 0o600)?;
@@ -73,12 +74,15 @@ pub fn load(data_dir: &Path, node: u64) -> Result<Option<Identity>> {
         );
     }
     let ca = directory.join("ca.pem");
-    let ca = CertificateDer::from_pem_file(&ca).with_context(|| format!("reading {}", ca.display()))?;
+    let reading = || format!("reading {}", ca.display());
+    let mut trusted = CertificateDer::pem_file_iter(&ca).with_context(reading)?;
+    let first = trusted.next().with_context(reading)?.with_context(reading)?;
+    let other_ca = trusted.next().transpose().with_context(reading)?;
     let own = directory.join("node.pem");
     let certificate = CertificateDer::from_pem_file(&own).with_context(|| format!("reading {}", own.display()))?;
     let key = PrivateKeyDer::from_pem_file(&own).with_context(|| format!("reading {}", own.display()))?;
     let key = Zeroizing::new(key.secret_der().to_vec());
     let has_joined = membership.has_joined;
     let cluster: Uuid = membership.cluster_id.parse().with_context(|| format!("reading {}", path.display()))?;
-    Ok(Some(Identity { cluster, node, ca, certificate, key, has_joined }))
+    Ok(Some(Identity { cluster, node, ca: first, other_ca, certificate, key, has_joined }))
 }

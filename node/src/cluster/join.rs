@@ -1,9 +1,6 @@
 //! How a new node joins the cluster: it presents a token, which works once, and gets the keys that every node has.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
@@ -11,9 +8,10 @@ use http::Request;
 use http_body_util::Full;
 use octelium_consensus::{Member, Replica};
 use octelium_control::{
-    Control,
-    nodes::{CA_CERTIFICATE, CA_KEY, CLUSTER_ID},
+    Control, key_rotation,
+    nodes::{CA_CERTIFICATE, CA_KEY, CA_OTHER, CLUSTER_ID},
 };
+use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use zeroize::Zeroizing;
@@ -59,8 +57,8 @@ struct JoinResponse {
 pub struct JoinHandler {
     /// Knows the tokens and opens keys.
     pub control: Control,
-    /// The file with the sealing key.
-    pub key_file: PathBuf,
+    /// The cluster that its tokens name.
+    pub cluster: Uuid,
 }
 
 impl JoinHandler {
@@ -68,8 +66,10 @@ impl JoinHandler {
     ///
     /// # Errors
     /// If it can't be kept.
-    pub async fn create(&self, identity: &Identity, ttl: Duration) -> Result<Zeroizing<String>> {
-        let token = JoinToken::generate(identity.cluster, tls::digest_of(&identity.ca))?;
+    pub async fn create(&self, ttl: Duration) -> Result<Zeroizing<String>> {
+        self.check_no_rotation()?;
+        let ca_digest = ca_digest(&self.control).context("the nodes' CA can't be opened")?;
+        let token = JoinToken::generate(self.cluster, ca_digest)?;
         self.control.add_join_token(&token.name(), &JoinToken::digest(&*token.secret), ttl).await?;
         Ok(token.reveal())
     }
@@ -85,13 +85,24 @@ impl JoinHandler {
         let node = u64::from_str_radix(&asked.node_id, 16).ok().filter(|node| *node != 0);
         let (Some(node), true) = (node, is_name) else { bail!("the request to join can't be read") };
         let secret = Zeroizing::new(from_hex(&asked.secret).context("the request to join can't be read")?);
+        // Before the token is used up.
+        self.check_no_rotation()?;
         self.control.take_join_token(&asked.token_id, &JoinToken::digest(&secret)).await?;
         self.check(replica, node, &asked.address, &asked.domain)?;
         self.admit(replica, node, &asked.address).await
     }
 
+    /// A node that joins gets the keys that are being replaced, and their successors.
+    fn check_no_rotation(&self) -> Result<()> {
+        if key_rotation::is_under_way(&self.control.watch().borrow()) {
+            bail!("no node can join while keys are rotated: see `octeliumctl cluster rotate --status`");
+        }
+        Ok(())
+    }
+
     /// Checks that the node fits this cluster. Only an authenticated caller may learn why it doesn't.
     pub(crate) fn check(&self, replica: &Replica, node: u64, address: &str, domain: &str) -> Result<()> {
+        self.check_no_rotation()?;
         if domain != self.control.domain() {
             bail!("this cluster serves the domain `{}`, the node `{domain}`", self.control.domain());
         }
@@ -112,14 +123,16 @@ impl JoinHandler {
         let text =
             |bytes: Zeroizing<Vec<u8>>| Ok::<_, anyhow::Error>(Zeroizing::new(std::str::from_utf8(&bytes)?.to_owned()));
         let given = JoinResponse {
-            sealing_key: Zeroizing::new(
-                std::fs::read_to_string(&self.key_file)
-                    .with_context(|| format!("reading {}", self.key_file.display()))?,
-            ),
+            sealing_key: self.control.reveal_sealing_key(),
             ca_key: text(open(CA_KEY)?)?,
             ca_certificate: text(open(CA_CERTIFICATE)?)?.to_string(),
         };
         replica.add_member(node, address).await?;
+        // A rotation that has started meanwhile may not wait for it.
+        if let Err(error) = self.check_no_rotation() {
+            replica.remove_member(node).await?;
+            return Err(error);
+        }
         tracing::info!(node = %format!("{node:016x}"), address, "a node has joined");
         Ok(serde_json::to_vec(&given)?)
     }
@@ -199,7 +212,14 @@ pub(crate) async fn call(
 pub fn renew(open: impl Fn(&str) -> Option<Zeroizing<Vec<u8>>>, node: u64) -> Result<Option<Identity>> {
     let keys = (open(CLUSTER_ID), open(CA_KEY), open(CA_CERTIFICATE));
     let (Some(id), Some(key), Some(certificate)) = keys else { return Ok(None) };
-    Identity::issue(&id, &key, &certificate, node, octelium_control::recorded_unix(open)).map(Some)
+    let other_ca = open(CA_OTHER).map(|pem| CertificateDer::from_pem_slice(&pem)).transpose()?;
+    let identity = Identity::issue(&id, &key, &certificate, node, octelium_control::recorded_unix(open))?;
+    Ok(Some(Identity { other_ca, ..identity }))
+}
+
+/// The digest of the CA that signs the nodes' certificates now.
+pub(crate) fn ca_digest(control: &Control) -> Option<[u8; 32]> {
+    Some(tls::digest_of(&CertificateDer::from_pem_slice(&control.open_key(CA_CERTIFICATE)?).ok()?))
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

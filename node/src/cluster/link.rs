@@ -23,7 +23,10 @@ use hyper::{body::Frame, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use octelium_consensus::transport::{Link, LinkError, Method, Parts};
 use octelium_proxy::forward::{resolver::RESOLVER, tcp};
-use rustls::{ClientConfig, pki_types::ServerName};
+use rustls::{
+    ClientConfig,
+    pki_types::{CertificateDer, ServerName},
+};
 use tokio::{net::TcpStream, sync::watch, time::Instant};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use uuid::Uuid;
@@ -77,6 +80,8 @@ struct Inner {
     cluster: Uuid,
     node: u64,
     config: ArcSwap<ClientConfig>,
+    /// The authorities with which the connections of `peers` were made.
+    trusted: StdMutex<Vec<CertificateDer<'static>>>,
     /// Knows where other pods are, if this node is one.
     locate: Option<Locate>,
     peers: StdMutex<HashMap<(u64, String), Peer>>,
@@ -115,7 +120,7 @@ impl TlsLink {
         self.is_duplicate.subscribe().wait_for(|is_duplicate| *is_duplicate).await.ok();
     }
 
-    /// Uses this certificate for new connections; existing ones stay.
+    /// Uses this certificate for new connections; existing ones stay. If the authorities have changed, they only finish their requests.
     ///
     /// # Errors
     /// If the identity can't be used.
@@ -126,12 +131,17 @@ impl TlsLink {
                 cluster: identity.cluster,
                 node: identity.node,
                 config: ArcSwap::new(config.clone()),
+                trusted: StdMutex::default(),
                 locate: self.locate.clone(),
                 peers: StdMutex::default(),
                 lost: StdMutex::default(),
             })
         });
         inner.config.store(config);
+        let mut trusted = inner.trusted.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if std::mem::replace(&mut *trusted, identity.trusted()) != identity.trusted() {
+            inner.peers.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clear();
+        }
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture};
@@ -20,14 +20,18 @@ use http_body_util::{BodyExt, BodyStream, Full, Limited};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use octelium_consensus::{Error, Replica, transport::Method};
-use rustls::{ServerConfig, pki_types::CertificateDer};
+use rustls::{
+    ServerConfig,
+    pki_types::{CertificateDer, UnixTime},
+    server::danger::ClientCertVerifier,
+};
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
+    sync::{Semaphore, watch},
     task::{AbortHandle, JoinSet},
     time::timeout,
 };
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use uuid::Uuid;
 
 use super::{
@@ -52,8 +56,6 @@ const ALIVE_EVERY: Duration = Duration::from_secs(5);
 pub struct JoinTokenIssuer {
     /// Keeps them.
     pub join_handler: JoinHandler,
-    /// Names the cluster in them.
-    pub identity: Arc<Identity>,
     /// Where new nodes join.
     pub address: String,
 }
@@ -82,6 +84,8 @@ struct Shared {
     cluster: Uuid,
     replica: Replica,
     config: ArcSwap<ServerConfig>,
+    /// That of `config`.
+    verifier: watch::Sender<Arc<dyn ClientCertVerifier>>,
     handlers: Arc<Handlers>,
     answer_pod: Option<AnswerPod>,
     joining: Semaphore,
@@ -107,6 +111,7 @@ impl Server {
             cluster: identity.cluster,
             replica,
             config: ArcSwap::new(tls::server(identity)?),
+            verifier: watch::Sender::new(tls::clients(identity)?),
             handlers,
             answer_pod,
             incarnations: Incarnations::default(),
@@ -117,11 +122,12 @@ impl Server {
         Ok(Self { address, shared, _accepting: accepting })
     }
 
-    /// Shows this certificate from now on.
+    /// Shows this certificate from now on, and closes the connections of an authority that it no longer trusts.
     ///
     /// # Errors
     /// If the identity can't be used.
     pub fn renew(&self, identity: &Identity) -> Result<()> {
+        self.shared.verifier.send_replace(tls::clients(identity)?);
         self.shared.config.store(tls::server(identity)?);
         Ok(())
     }
@@ -164,8 +170,27 @@ async fn serve(stream: TcpStream, shared: &Arc<Shared>, is_node: &AtomicBool) ->
     // Verified: the authority signed it.
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
     let certificate: Arc<Option<CertificateDer<'static>>> = Arc::new(certificate);
+    is_node.store(certificate.is_some(), Ordering::Relaxed);
+    // At the time of the handshake: a connection may outlive its certificate, but not its authority.
+    let (mut verifier, began) = (shared.verifier.subscribe(), UnixTime::now());
+    let shown = certificate.clone();
+    let is_refused = |by: &Arc<dyn ClientCertVerifier>| {
+        shown.as_ref().as_ref().is_some_and(|shown| by.verify_client_cert(shown, &[], began).is_err())
+    };
+    let distrusted = async { verifier.wait_for(is_refused).await.is_ok() };
+    tokio::select! {
+        biased;
+        true = distrusted => bail!("the authority of its certificate was replaced"),
+        served = Box::pin(serve_secured(stream, shared, certificate)) => served,
+    }
+}
+
+async fn serve_secured(
+    stream: TlsStream<TcpStream>,
+    shared: &Arc<Shared>,
+    certificate: Arc<Option<CertificateDer<'static>>>,
+) -> Result<()> {
     let is_stranger = certificate.is_none();
-    is_node.store(!is_stranger, Ordering::Relaxed);
     if stream.get_ref().1.alpn_protocol() == Some(tls::RELAY) {
         let relayed = Relayed::accept(stream, shared.cluster, &shared.replica).await?;
         shared.handlers.relayed.get().context("this node is starting")?(relayed);

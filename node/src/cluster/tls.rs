@@ -12,7 +12,7 @@ use rustls::{
     },
     crypto::{CryptoProvider, aws_lc_rs::default_provider, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
-    server::WebPkiClientVerifier,
+    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
     version::TLS13,
 };
 
@@ -23,12 +23,18 @@ pub(super) const RELAY: &[u8] = b"octelium-relay/1";
 
 fn roots(identity: &Identity) -> Result<Arc<RootCertStore>> {
     let mut roots = RootCertStore::empty();
-    roots.add(identity.ca.clone()).context("reading the nodes' CA")?;
+    identity.trusted().into_iter().try_for_each(|ca| roots.add(ca)).context("reading the nodes' CA")?;
     Ok(Arc::new(roots))
 }
 
 fn alpn() -> Vec<Vec<u8>> {
     vec![b"h2".to_vec()]
+}
+
+/// Verifies the certificates of nodes that connect.
+pub(super) fn clients(identity: &Identity) -> Result<Arc<dyn ClientCertVerifier>> {
+    let builder = WebPkiClientVerifier::builder_with_provider(roots(identity)?, Arc::new(default_provider()));
+    builder.allow_unauthenticated().build().context("preparing to verify nodes")
 }
 
 /// For the server: a client that shows a certificate must be a node of this cluster; one that shows none may only ask
@@ -38,14 +44,10 @@ fn alpn() -> Vec<Vec<u8>> {
 /// If the identity can't be used.
 pub fn server(identity: &Identity) -> Result<Arc<ServerConfig>> {
     let provider = Arc::new(default_provider());
-    let clients = WebPkiClientVerifier::builder_with_provider(roots(identity)?, provider.clone())
-        .allow_unauthenticated()
-        .build()
-        .context("preparing to verify nodes")?;
     let chain = vec![identity.certificate.clone(), identity.ca.clone()];
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(clients)
+        .with_client_cert_verifier(clients(identity)?)
         .with_single_cert(chain, identity.private_key())?;
     config.alpn_protocols = [alpn(), vec![RELAY.to_vec()]].concat();
     Ok(Arc::new(config))

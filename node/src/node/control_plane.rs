@@ -7,10 +7,10 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-use octelium_control::Control;
+use octelium_control::{Control, callers_ca};
 use tokio::task::JoinSet;
 
-use super::{claim::Claimed, replicate::Replicated};
+use super::{authorities::Authorities, claim::Claimed, replicate::Replicated};
 use crate::{
     certificates::{self, Certificates, lint::CertificateLinter},
     cluster::{ClusterStart, Membership},
@@ -46,7 +46,8 @@ pub async fn start(
     if let Some(settings) = &config.kubernetes {
         control.set_kubernetes_namespaces(&settings.upstream_namespaces);
     }
-    let root_token = control.bootstrap(certificates::generate(&config.domain, config.ca_constraint)?).await?;
+    let root_token =
+        control.bootstrap(certificates::authority::generate(&config.domain, config.ca_constraint)?).await?;
     let is_new_cluster = root_token.is_some();
     let has_joined = entering.as_ref().is_some_and(ClusterStart::has_joined);
     let membership = match entering.take() {
@@ -73,11 +74,16 @@ pub async fn start(
         tracing::info!(%file, "the root User's authentication token was written; move it to a safe place");
     }
     let key_file = config.data_dir.join(SEALING_KEY);
-    let key = control.open_key(certificates::CA_KEY).ok_or_else(|| keys_lost(&key_file))?;
-    let certificate = control.open_key(certificates::CA_CERTIFICATE).ok_or_else(|| keys_lost(&key_file))?;
+    control.open_key(callers_ca::KEY).ok_or_else(|| keys_lost(&key_file))?;
     let ca_file = config.data_dir.join(CA);
-    write(&ca_file, &certificate, 0o644)?;
-    let resolver = Certificates::open(&key, &certificate, given.clone(), views.routes.clone(), control.clone())?;
+    let resolver = Arc::new(Certificates::open(ca_file.clone(), given.clone(), views.routes.clone(), control.clone())?);
+    tasks.spawn(resolver.clone().follow());
+    tasks.spawn(control.rotate_keys(Arc::new(Authorities {
+        control: control.clone(),
+        node: replica.node_id(),
+        membership: membership.clone(),
+        certificates: resolver.clone(),
+    })));
     tasks.spawn(control.clone().watch_clocks());
     tasks.spawn(certificates::secrets::follow(given.clone(), control.clone()));
     control.set_linter(Arc::new(CertificateLinter { certificates: given.clone(), feed: control.watch() }));
@@ -92,12 +98,12 @@ pub async fn start(
     #[cfg(feature = "kubernetes")]
     claimed.operator.lend_api_server(&control);
     control.list_certificates_by(move |control| certificates::list::rows(control, &listed));
-    Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver: Arc::new(resolver) })
+    Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver })
 }
 
 fn keys_lost(key_file: &Path) -> anyhow::Error {
     anyhow!(
-        "the cluster's keys can't be opened with {}: put back the key that this data directory was made with",
+        "the cluster's keys can't be opened with {}: put back the key that this data directory was made with, or that of its last rotation",
         key_file.display()
     )
 }

@@ -9,6 +9,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use octelium_consensus::{Freshness, Member, Replica};
+use octelium_control::Control;
 use octelium_k8s::members::{admission, objects, record::Record, roster};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -61,7 +62,7 @@ pub enum Standing {
 }
 
 /// What it takes to authenticate the members of a cluster.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Cluster {
     pub id: Uuid,
     ca_digest: [u8; 32],
@@ -98,7 +99,21 @@ impl Cluster {
     }
 }
 
+/// What the record has to say of the nodes' CA now.
+pub fn authority(control: &Control) -> Option<String> {
+    join::ca_digest(control).map(|digest| STANDARD.encode(digest))
+}
+
 impl Pod {
+    /// What the other pods say of this pod's node. A rotation may have replaced their CA since its start, even without it.
+    pub(super) async fn standings(&self, at_start: Cluster, node: u64) -> Vec<(String, Standing)> {
+        let own = Cluster::of(&self.volume, node).ok().flatten().unwrap_or(at_start);
+        let recorded = self.observed.borrow().record.as_ref().and_then(Cluster::recorded);
+        let clusters = [Some(own), recorded.filter(|recorded| recorded.id == own.id && *recorded != own)];
+        let addresses = self.addresses(&self.observed.borrow().pods);
+        join_all(clusters.iter().flatten().map(|cluster| cluster.survey(addresses.clone(), node))).await.concat()
+    }
+
     /// Where the other pods listen. Their names in DNS may lag.
     pub(super) fn addresses(&self, pods: &BTreeMap<String, objects::Pod>) -> Vec<String> {
         let others = pods.iter().filter(|(name, _)| **name != self.settings.name).filter_map(|(_, pod)| pod.ip);

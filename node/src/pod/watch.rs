@@ -69,9 +69,8 @@ impl Pod {
                 sleep(CHECK_EVERY).await;
                 continue;
             }
-            let addresses = self.addresses(&self.observed.borrow().pods);
             let (record, answers) =
-                tokio::join!(timeout(RECORD_TIMEOUT, Record::get(&self.release)), cluster.survey(addresses, node));
+                tokio::join!(timeout(RECORD_TIMEOUT, Record::get(&self.release)), self.standings(cluster, node));
             let record = record.ok().and_then(Result::ok);
             let is_said = |standing| answers.iter().any(|(_, said)| *said == standing);
             if is_said(Standing::Stranger) {
@@ -95,8 +94,7 @@ impl Pod {
         let Ok(Some(cluster)) = Cluster::of(&self.volume, node) else { return std::future::pending().await };
         loop {
             sleep(ASK_AFTER).await;
-            let addresses = self.addresses(&self.observed.borrow().pods);
-            if cluster.survey(addresses, node).await.iter().any(|(_, said)| *said == Standing::Stranger) {
+            if self.standings(cluster, node).await.iter().any(|(_, said)| *said == Standing::Stranger) {
                 return;
             }
         }

@@ -22,6 +22,7 @@ use crate::{
     Control, Inner,
     apply::{CHANGE_BYTES_MAX, size},
     auth::key,
+    callers_ca::{self, KEY as CA_KEY},
     draft::Draft,
     plan::{Actor, Plan, Proposal},
     rejection::Rejection,
@@ -29,8 +30,6 @@ use crate::{
     token::{KEY_BYTES, key_id},
 };
 
-/// The key of the CA that callers trust.
-const CA_KEY: &str = "ca/key";
 /// Resources that are deleted in one change, not counting what belongs to them.
 const DELETED_AT_ONCE_MAX: usize = 2_000;
 /// A dry run shows resources up to this size in all.
@@ -350,12 +349,19 @@ fn is_known(plan: &Plan, name: &str) -> bool {
     name.starts_with(TOKEN_KEY_PREFIX) && plan.state().key(name).is_some()
 }
 
-/// Whether the cluster is the one that the backup is of. Keys that sign tokens are replaced in time, its CA never is.
+/// Whether a rotation has replaced the backup's CA since. Its keys may be stolen ones.
+fn is_before_rotation(plan: &Plan, contents: &Contents) -> bool {
+    contents.keys.iter().any(|(name, key)| name == CA_KEY && callers_ca::was_replaced(plan.state(), key))
+}
+
+/// Whether the cluster is the one that the backup is of. Keys that sign tokens are replaced in time, its CA only by a rotation.
 fn is_same_cluster(plan: &Plan, contents: &Contents, inner: &Inner) -> bool {
-    contents.keys.iter().any(|(name, key)| {
-        let open = |sealed: &Arc<[u8]>| seal::open_key(&inner.store.sealing, name, sealed);
-        is_known(plan, name) || name == CA_KEY && plan.state().key(name).and_then(open).is_some_and(|own| *own == **key)
-    })
+    is_before_rotation(plan, contents)
+        || contents.keys.iter().any(|(name, key)| {
+            let open = |sealed: &Arc<[u8]>| seal::open_key(&inner.store.sealing, name, sealed);
+            is_known(plan, name)
+                || name == CA_KEY && plan.state().key(name).and_then(open).is_some_and(|own| *own == **key)
+        })
 }
 
 /// `knows_keys`: this cluster had the backup's keys before. Then a Credential that is missing was withdrawn since, and
@@ -394,8 +400,11 @@ fn remove_others(plan: &mut Plan, documents: &[Document], kinds: &[Kind], at_onc
     }
 }
 
-/// A key that differs is replaced, the CA's too: nodes serve with it from their next start on.
+/// A key that differs is replaced, the CA's too. A rotation is never undone.
 fn put_keys(plan: &mut Plan, contents: &Contents, inner: &Inner) {
+    if is_before_rotation(plan, contents) {
+        return;
+    }
     let mut has_new_keys = false;
     for (name, key) in &contents.keys {
         has_new_keys |= name.starts_with(TOKEN_KEY_PREFIX) && !is_known(plan, name);

@@ -53,8 +53,9 @@ impl Rechecked {
 
     /// Ends the log-in, or stores its tokens and Groups. The error tells why the recheck has decided nothing.
     pub fn plan(&mut self, inner: &Inner, plan: &mut Plan, provider: &Provider) -> Result<(), Refusal> {
-        // It has ended meanwhile, or the person has logged in again.
-        if plan.state().key(&self.name) != Some(&self.sealed) {
+        // It has ended meanwhile, or the person has logged in again. A rotation only changes how it is sealed.
+        let open = |sealed: &Arc<[u8]>| crate::seal::open_key(&inner.store.sealing, &self.name, sealed);
+        if plan.state().key(&self.name).is_none_or(|present| open(present) != open(&self.sealed)) {
             return Ok(());
         }
         let user_uid = user_of_login(&self.name).unwrap_or_default();

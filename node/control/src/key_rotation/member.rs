@@ -1,0 +1,166 @@
+//! A node's own part of each step, and how nodes tell each other of it.
+//!
+//! No node can ask for the new sealing key. One that has it dials the others, at the addresses that the cluster has for them.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use octelium_api::control::rotation::{Pending, Step};
+use octelium_consensus::{Error, Member, SealingKey, State};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use super::{
+    Authorities,
+    record::{Record, is_under_way, turn},
+};
+use crate::Inner;
+
+/// The text of the new sealing key may follow.
+const QUESTION: &[u8; 16] = b"rotation of keys";
+const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const AWAY: &str = "start it, or take it out with `octeliumctl cluster remove`";
+
+/// How far this node is.
+#[derive(Default)]
+pub struct Progress {
+    /// The turn that it has done its part of, or why it can't.
+    own: Mutex<Option<(String, Result<(), String>)>>,
+    /// Why it can't go on as the leader.
+    pub(super) leading: Mutex<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// That of its state, to which the rest refers.
+    turn: String,
+    pub lacks_key: bool,
+    pub is_done: bool,
+    obstacle: String,
+}
+
+pub fn unwritable(error: &Error) -> String {
+    let cause = std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default();
+    format!("{error}{cause}; the node must be able to replace this file")
+}
+
+/// Does this node's part of each step. All of it can be done again, as it is after a restart.
+pub async fn run(inner: &Inner, authorities: &Arc<dyn Authorities>) {
+    let mut feed = inner.store.replica.watch();
+    loop {
+        let Ok(state) = feed.wait_for(|state| is_under_way(state)).await.map(|state| state.clone()) else { return };
+        let present = turn(&state).unwrap_or_default().to_owned();
+        let done = do_step(inner, authorities, state).await;
+        let (is_done, outcome) = (done.is_ok(), Some((present.clone(), done)));
+        let before = std::mem::replace(&mut *inner.rotation.progress.own.lock(), outcome.clone());
+        if let Some((_, Err(obstacle))) = outcome.as_ref().filter(|_| before != outcome) {
+            tracing::warn!(obstacle, "this node holds up the rotation of keys");
+        }
+        let moved = async { feed.wait_for(|state| turn(state) != Some(present.as_str())).await.is_ok() };
+        tokio::select! {
+            _ = moved => {}
+            () = tokio::time::sleep(AGAIN_AFTER), if !is_done => {}
+        }
+    }
+}
+
+async fn do_step(inner: &Inner, authorities: &Arc<dyn Authorities>, state: Arc<State>) -> Result<(), String> {
+    let (store, index) = (&inner.store, state.index());
+    let record = Record::read(&state, &store.sealing);
+    let record = record.ok_or("it lacks the sealing key: take it out with `octeliumctl cluster remove`")?;
+    drop(state);
+    let (step, sealing, authorities) = (record.step(), store.sealing.clone(), authorities.clone());
+    let storing = tokio::task::spawn_blocking(move || {
+        if let Some(id) = record.sealing_key.filter(|_| step > Step::Distribute) {
+            sealing.switch_to(id, step == Step::Retire).map_err(|error| unwritable(&error))?;
+        }
+        authorities.follow()
+    });
+    storing.await.map_err(|error| error.to_string())??;
+    store.views.reached(index).await;
+    if step == Step::Compact {
+        store.replica.snapshot(index).await.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Answers the question of another node, or of this one. It blocks.
+pub fn answer(state: &State, sealing: &SealingKey, progress: &Progress, question: &[u8]) -> Option<Vec<u8>> {
+    let offered = std::str::from_utf8(question.strip_prefix(QUESTION)?).ok().and_then(SealingKey::parse);
+    let mut report = Report { turn: turn(state).unwrap_or_default().to_owned(), ..Report::default() };
+    let wanted = Record::read(state, sealing).filter(Record::is_under_way).and_then(|record| record.sealing_key);
+    if let Some(Err(error)) = offered.filter(|key| Some(key.id()) == wanted).map(|key| sealing.add(&key)) {
+        report.obstacle = unwritable(&error);
+    }
+    report.lacks_key = wanted.is_some_and(|id| sealing.only(id).is_none());
+    match progress.own.lock().as_ref().filter(|(of, _)| *of == report.turn) {
+        Some((_, Ok(()))) => report.is_done = !report.lacks_key,
+        Some((_, Err(obstacle))) => report.obstacle.clone_from(obstacle),
+        None => {}
+    }
+    if report.obstacle.is_empty() {
+        report.obstacle.clone_from(&progress.leading.lock());
+    }
+    serde_json::to_vec(&report).ok()
+}
+
+/// How far a member is with the record's step. If it lacks the new sealing key, it gets it from here.
+///
+/// # Errors
+/// Why that isn't known, and what helps. Empty if the member is at another step.
+pub async fn visit(inner: &Inner, record: &Record, member: &Member) -> Result<Report, String> {
+    let report = ask(inner, record, member, "").await?;
+    let key = record.sealing_key.and_then(|id| inner.store.sealing.only(id));
+    let Some(key) = key.filter(|_| report.lacks_key) else { return Ok(report) };
+    // With the old nodes' CA, a thief can announce an address in any member's name.
+    if record.is_compromised && record.nodes.get(&member.id) != Some(&member.address) {
+        return Err(
+            "it wasn't at this address when the rotation started, so it gets no key: move it back, or take it \
+                    out with `octeliumctl cluster remove`"
+                .to_owned(),
+        );
+    }
+    ask(inner, record, member, &key.reveal()).await
+}
+
+async fn ask(inner: &Inner, record: &Record, member: &Member, key: &str) -> Result<Report, String> {
+    let (replica, question) = (&inner.store.replica, Zeroizing::new([&QUESTION[..], key.as_bytes()].concat()));
+    let answer = replica.inspect_one(member, &question).await;
+    let answer = answer.map_err(|reason| format!("it doesn't answer ({reason}): {AWAY}"))?;
+    match serde_json::from_slice::<Report>(&answer) {
+        Ok(report) if report.turn == record.turn() => Ok(report),
+        Ok(_) => Err(String::new()),
+        Err(_) if replica.predates_rotation(member).await => Err("it runs an older version: upgrade it".to_owned()),
+        Err(_) => Err("it is starting".to_owned()),
+    }
+}
+
+/// Visits all members at once.
+pub async fn visit_all(inner: &Inner, record: &Record) -> Vec<(Member, Result<Report, String>)> {
+    let visits = inner.store.replica.known_members().into_iter().map(|member| async move {
+        let report = visit(inner, record, &member).await;
+        (member, report)
+    });
+    join_all(visits).await
+}
+
+pub async fn pending(inner: &Inner, record: &Record) -> Vec<Pending> {
+    let pending = visit_all(inner, record).await.into_iter().filter_map(|(member, report)| {
+        let obstacle = match report {
+            Ok(report) if report.is_done && report.obstacle.is_empty() => return None,
+            Ok(Report { obstacle, .. }) | Err(obstacle) => obstacle,
+        };
+        Some(Pending { node: format!("{:016x}", member.id), address: member.address, obstacle })
+    });
+    pending.collect()
+}
+
+/// A member that answers, and can't replace its keys.
+pub async fn too_old(inner: &Inner) -> Option<u64> {
+    let replica = &inner.store.replica;
+    let asking = replica.known_members().into_iter();
+    let asking = asking.map(|member| async move { replica.predates_rotation(&member).await.then_some(member.id) });
+    join_all(asking).await.into_iter().flatten().next()
+}
