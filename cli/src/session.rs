@@ -196,6 +196,16 @@ impl Cluster {
         token.context("there is no access token")
     }
 
+    /// Trusts what this file has now, from the next call on.
+    ///
+    /// # Errors
+    /// If it can't be read.
+    pub fn trust(&mut self, ca_file: std::path::PathBuf) -> anyhow::Result<()> {
+        self.settings.ca_file = Some(ca_file);
+        self.channel = channel::open(&self.settings, REQUEST_TIMEOUT)?;
+        Ok(())
+    }
+
     /// How the cluster is reached.
     pub fn settings(&self) -> &Settings {
         &self.settings

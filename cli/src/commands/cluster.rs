@@ -1,5 +1,7 @@
 //! `cluster`: the nodes, how they are, and how they leave.
 
+mod rotate;
+
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -55,6 +57,8 @@ enum Command {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Replace the cluster's keys while it serves
+    Rotate(rotate::Arguments),
 }
 
 #[derive(Debug, clap::Args)]
@@ -84,6 +88,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
             let nodes = nodes(cluster).await?;
             Ok(output::result(&shown(&nodes, *out)?)?)
         }
+        Command::Rotate(arguments) => Box::pin(rotate::run(cluster, arguments)).await,
         Command::Drain(which) => drain(cluster, which, true).await,
         Command::Undrain(which) => drain(cluster, which, false).await,
         Command::Remove { which, yes } => {
