@@ -73,6 +73,7 @@ mod rescue;
 mod retries;
 mod revocation;
 mod rolling;
+mod rotation;
 mod routing;
 mod secretless;
 mod services;
