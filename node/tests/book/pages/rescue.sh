@@ -22,6 +22,9 @@ metadata: {name: default}
 spec: {authorization: {policies: [deny-all]}}
 END
 
+# after: --compromised
+octeliumctl get user root
+
 # before: ## A node can't find a majority
 for settings in b.yaml c.yaml; do
     background node_is_ready "octelium-node start --config $settings --join $(octelium-node token create --config node.yaml)"
