@@ -1,6 +1,6 @@
 //! Nothing is taken for a token but what the cluster's key has signed, whole and for one kind.
 //!
-//! Even first byte: the rest is the text of a token. Odd: what a token says, and how its text is damaged.
+//! Even first byte: the rest is the text of a token, or of a file with sealing keys. Odd: what a token says, and how its text is damaged.
 
 #![no_main]
 
@@ -25,6 +25,9 @@ fuzz_target!(|bytes: &[u8]| {
     let Some((&first, rest)) = bytes.split_first() else { return };
     if first % 2 == 0 {
         let Ok(text) = std::str::from_utf8(rest) else { return };
+        if let Some(key) = SealingKey::parse(text) {
+            assert_eq!(SealingKey::parse(&key.reveal()).map(|again| again.id()), Some(key.id()));
+        }
         for kind in KINDS {
             if let Ok(token) = KEYS.verify(text, kind, NOW) {
                 assert_eq!(KEYS.mint(&token), text, "each token has one text");

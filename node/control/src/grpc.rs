@@ -28,8 +28,8 @@ use tonic_health::{
 use tower::{Service, util::BoxCloneSyncService};
 
 use crate::{
-    Caller, Inner, auth::AuthApi, control_service::ControlApi, core_service::CoreApi, history::Author, lockout,
-    login::Logins, plan::Actor, rejection::Rejection, store, user_service::UserApi,
+    Caller, Inner, auth::AuthApi, control_service::ControlApi, core_service::CoreApi, history::Author, key_rotation,
+    lockout, login::Logins, plan::Actor, rejection::Rejection, store, user_service::UserApi,
 };
 
 /// The largest change that is read, with some room for what wraps it.
@@ -116,6 +116,21 @@ impl Service<Request<Body>> for Grpc {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let Some(caller) = request.extensions().get::<Caller>() else { return self.dispatch(request) };
+        let is_shut_out = key_rotation::is_shut_out(&self.replica, &caller.session_uid);
+        let answering = self.dispatch(request);
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                true = is_shut_out => Ok(Status::unauthenticated("the cluster's keys were replaced").into_http()),
+                answer = answering => answer,
+            }
+        })
+    }
+}
+
+impl Grpc {
+    fn dispatch(&mut self, request: Request<Body>) -> Answer {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.split_once('/'));
         let is_read = descriptor::is_read(request.uri().path());
         let has_changes =

@@ -30,9 +30,12 @@ use tonic::Code;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
-pub(crate) use self::member::{Progress, answer};
 pub use self::record::is_under_way;
 use self::record::{FREE, Record};
+pub(crate) use self::{
+    member::{Progress, answer},
+    revoke::is_shut_out,
+};
 use crate::{Control, Inner, callers_ca, history::Subject, plan::Actor, rejection::Rejection, seal};
 
 const CA_OVERLAP_SECONDS: u32 = 90 * 24 * 60 * 60;

@@ -11,7 +11,7 @@ use octelium_consensus::{
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
-use super::{Authorities, Named, failed, put, record::Record};
+use super::{Authorities, Named, failed, put, record::Record, revoke};
 use crate::{
     auth::generate::mint,
     callers_ca, gossip_keys, nodes,
@@ -134,6 +134,7 @@ pub fn switch(plan: &mut Plan, sealing: &SealingKey, record: &Record) -> Result<
         callers_ca::step_back(plan, sealing, record.ca_overlap_seconds);
     }
     if record.is_compromised {
+        revoke::shut_out(plan, sealing, u64::MAX);
         // Whoever has an account's key can revoke the certificates that it orders.
         plan.delete_keys("acme-account/", |_| true);
     }

@@ -3,21 +3,49 @@
 use std::sync::Arc;
 
 use octelium_api::{Kind, Object, core::Credential};
-use octelium_consensus::{State, Stored};
+use octelium_consensus::{Replica, SealingKey, State, Stored};
 use tonic::Code;
 
-use super::{cluster, failed, keys, record::Record};
-use crate::{Inner, login, rejection::Rejection, rescue};
+use super::{cluster, failed, keys, put, record::Record};
+use crate::{Inner, login, plan::Plan, rejection::Rejection, rescue};
 
 /// Resources in one change.
 const AT_ONCE_MAX: usize = 500;
 
-/// Creates the Credential whose token the administrator has stored. No old key is left that could sign a token for it.
+/// With a log index: Sessions that were created up to it may not call the API.
+const SHUT_OUT_PREFIX: &str = "nodes/shut-out/";
+
+fn shut_out_until(state: &State) -> Option<u64> {
+    u64::from_str_radix(&state.key_names(SHUT_OUT_PREFIX).next()?[SHUT_OUT_PREFIX.len()..], 16).ok()
+}
+
+/// The switch shuts out all Sessions, since its own index isn't known before it is committed.
+pub fn shut_out(plan: &mut Plan, sealing: &SealingKey, until_index: u64) {
+    plan.delete_keys(SHUT_OUT_PREFIX, |_| true);
+    plan.key(put(sealing, &format!("{SHUT_OUT_PREFIX}{until_index:016x}"), b""));
+}
+
+/// Resolves at the switch, if this Session is from before. A call that waits across it could take a backup of the new keys.
+pub fn is_shut_out(replica: &Replica, session_uid: &str) -> impl Future<Output = bool> + use<> {
+    let mut feed = replica.watch();
+    let created = feed.borrow().get(Kind::Session, session_uid).map_or(0, |stored| stored.created_index);
+    async move { feed.wait_for(|state| shut_out_until(state).is_some_and(|until| created <= until)).await.is_ok() }
+}
+
+/// Lets later Sessions in, and creates the Credential whose token the administrator has stored. No old key is left that could sign a token for it.
 pub async fn admit_root(inner: &Inner, record: &Record) -> Result<(), Rejection> {
     let (store, actor) = (&inner.store, cluster());
     if store.state().get(Kind::Credential, &record.root_credential).is_some() {
         return Ok(());
     }
+    let reopening = store.change(&actor, |plan| {
+        if shut_out_until(plan.state()) == Some(u64::MAX) {
+            let index = plan.state().index();
+            shut_out(plan, &store.sealing, index);
+        }
+        Ok::<_, Rejection>(())
+    });
+    reopening.await?;
     let stored = keys::staged(&store.state(), &store.sealing, keys::ROOT_CREDENTIAL)?;
     let Ok(Object::Credential(credential)) = Kind::Credential.decode(&stored) else {
         return Err(failed("root's new Credential can't be read"));

@@ -2,7 +2,11 @@
 
 use std::{fs, path::Path, process::Stdio, sync::Arc};
 
-use octelium_api::{Kind, control::rotation::Step, core::credential_token};
+use octelium_api::{
+    Kind,
+    control::{WaitForChangeRequest, rotation::Step},
+    core::credential_token,
+};
 use octelium_consensus::{Options, Replica, SealingKey, State, state::TOKEN_KEY_PREFIX};
 use octelium_node::cluster::{authority::Identity, files, tls};
 use octelium_tokens::{TokenKeys, TokenKind, seal};
@@ -98,6 +102,9 @@ async fn a_stolen_disk_is_worth_nothing_afterwards() {
     let mut following = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut notes = BufReader::new(following.stderr.take().unwrap()).lines();
     while !soon("a note", notes.next_line()).await.unwrap().unwrap().contains(&format!("waiting for node {id}")) {}
+    let (mut control, wait) =
+        (site.api(1).control(), WaitForChangeRequest { kind: "Config".into(), after: u64::MAX, ..Default::default() });
+    let call = tokio::spawn(async move { control.wait_for_change(wait).await.unwrap_err().code() });
     site.ok(&["cluster", "remove", &id]).await;
     let output = soon("the rotation's end", following.wait_with_output()).await.unwrap();
     let (out, mut errors) = (String::from_utf8(output.stdout).unwrap(), String::new());
@@ -110,6 +117,7 @@ async fn a_stolen_disk_is_worth_nothing_afterwards() {
     // All that the old keys vouched for has ended.
     soon("the end of the thief's connection", as_a_node).await.unwrap().ok();
     stream.rest().await;
+    assert_eq!(call.await.unwrap(), tonic::Code::Unauthenticated);
     let old_root = fs::read_to_string(site.members[0].data().join("root.token")).unwrap();
     assert!(site.api(0).try_log_in(&old_root, &[]).await.is_err());
     assert!(!trusts(site.members[1].process().https, &site.path("old-ca.pem")).await);
