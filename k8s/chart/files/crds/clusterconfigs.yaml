@@ -1202,6 +1202,13 @@ spec:
                             type: string
                           nullable: true
                           type: array
+                        temporality:
+                          description: "What its counters and histograms cover. Datadog and Dynatrace need DELTA. Default: CUMULATIVE."
+                          enum:
+                          - CUMULATIVE
+                          - DELTA
+                          nullable: true
+                          type: string
                         timeout:
                           description: "The time limit for one export. Default: 10 seconds; at most 2 minutes."
                           nullable: true
@@ -1278,7 +1285,9 @@ spec:
           status:
             default:
               conditions:
-              - message: no gateway has reported; a gateway reads only the objects of its own namespace and class
+              - message: >-
+                  no gateway has reported; a gateway reads only the objects of its own namespace
+                  and class
                 reason: NotReported
                 status: Unknown
                 type: Ready

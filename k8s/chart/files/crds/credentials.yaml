@@ -326,7 +326,9 @@ spec:
           status:
             default:
               conditions:
-              - message: no gateway has reported; a gateway reads only the objects of its own namespace and class
+              - message: >-
+                  no gateway has reported; a gateway reads only the objects of its own namespace
+                  and class
                 reason: NotReported
                 status: Unknown
                 type: Ready

@@ -32,7 +32,7 @@ spec:
     name: v1
     schema:
       openAPIV3Schema:
-        description: "Somebody else who knows Users and vouches for them at the log-in. It makes no Users: those who log in must exist."
+        description: Somebody else who knows Users and vouches for them at the log-in.
         properties:
           spec:
             description: What is wanted of the IdentityProvider. Exactly one kind.
@@ -689,7 +689,9 @@ spec:
           status:
             default:
               conditions:
-              - message: no gateway has reported; a gateway reads only the objects of its own namespace and class
+              - message: >-
+                  no gateway has reported; a gateway reads only the objects of its own namespace
+                  and class
                 reason: NotReported
                 status: Unknown
                 type: Ready

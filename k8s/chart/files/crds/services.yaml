@@ -697,8 +697,8 @@ spec:
                       cors:
                         description: >-
                           What pages of other origins may do with the Service from a browser.
-                          `spec.config` only. Without it, browsers' questions (preflights) are the upstream's to
-                          answer.
+                          `spec.config` only. Without it, browsers' questions (preflights) from other origins get 401,
+                          unless the Service is anonymous.
                         nullable: true
                         properties:
                           allowClusterServices:
@@ -1245,7 +1245,7 @@ spec:
                               nullable: true
                               properties:
                                 body:
-                                  description: "Body of refusals. Default: empty."
+                                  description: "Body of refusals. Default: the usual error body."
                                   nullable: true
                                   properties:
                                     inline:
@@ -1341,7 +1341,7 @@ spec:
                               nullable: true
                               properties:
                                 body:
-                                  description: "Body of refusals. Default: empty."
+                                  description: "Body of refusals. Default: the usual error body."
                                   nullable: true
                                   properties:
                                     inline:
@@ -2467,7 +2467,7 @@ spec:
                               nullable: true
                               properties:
                                 body:
-                                  description: "Body of refusals. Default: empty."
+                                  description: "Body of refusals. Default: the usual error body."
                                   nullable: true
                                   properties:
                                     inline:
@@ -2555,7 +2555,7 @@ spec:
                               nullable: true
                               properties:
                                 body:
-                                  description: "Body of refusals. Default: empty."
+                                  description: "Body of refusals. Default: the usual error body."
                                   nullable: true
                                   properties:
                                     inline:
@@ -3635,7 +3635,7 @@ spec:
                               nullable: true
                               properties:
                                 body:
-                                  description: "Body of refusals. Default: empty."
+                                  description: "Body of refusals. Default: the usual error body."
                                   nullable: true
                                   properties:
                                     inline:
@@ -3723,7 +3723,7 @@ spec:
                               nullable: true
                               properties:
                                 body:
-                                  description: "Body of refusals. Default: empty."
+                                  description: "Body of refusals. Default: the usual error body."
                                   nullable: true
                                   properties:
                                     inline:
@@ -4222,7 +4222,7 @@ spec:
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                           replicas:
-                            description: "How many containers run. At most 100. Default: 1, or what an autoscaler sets."
+                            description: "How many containers run, 1 to 100. Default: 1, or what an autoscaler sets."
                             nullable: true
                             type: integer
                           resourceLimit:
@@ -7900,7 +7900,9 @@ spec:
           status:
             default:
               conditions:
-              - message: no gateway has reported; a gateway reads only the objects of its own namespace and class
+              - message: >-
+                  no gateway has reported; a gateway reads only the objects of its own namespace
+                  and class
                 reason: NotReported
                 status: Unknown
                 type: Ready
