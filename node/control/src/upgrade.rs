@@ -32,13 +32,25 @@ pub(crate) async fn check_members(replica: &Replica, state: &State, writes: &[Wr
         let feature = newer_feature(object).filter(|feature| !is_in_use(state, object, feature));
         feature.or_else(|| adds_shadow(state, object).then_some("`isShadow`"))
     };
-    if let Some(feature) = writes.iter().find_map(unconfirmed)
-        && let Err(Error::Members { reason }) = replica.check_upgraded().await
-    {
-        let message = format!("{reason}; upgrade all nodes before you use {feature}");
-        return Err(Rejection::new(Code::FailedPrecondition, message));
+    match writes.iter().find_map(unconfirmed) {
+        Some(feature) => require(replica, feature).await,
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// Refuses a feature unless every member is known to have it.
+pub(crate) async fn require(replica: &Replica, feature: &str) -> Result<(), Rejection> {
+    let checked = match replica.check_upgraded().await {
+        // The check doesn't wait for an election, and a rolling upgrade has several.
+        Err(Error::NotLeader) if replica.confirm().await.is_ok() => replica.check_upgraded().await,
+        checked => checked,
+    };
+    checked.map_err(|error| match error {
+        Error::Members { reason } => {
+            Rejection::new(Code::FailedPrecondition, format!("{reason}; upgrade all nodes before you use {feature}"))
+        }
+        error => Rejection::new(Code::Unavailable, error.to_string()),
+    })
 }
 
 /// Whether the members were asked about it before. Log-ins and controllers write such resources, and must not wait for a

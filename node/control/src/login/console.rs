@@ -71,10 +71,8 @@ impl Pass {
 impl Logins {
     pub(crate) async fn get_console_link(&self, token: Option<&CallingToken>) -> Result<ConsoleLink, Rejection> {
         let refused = |message: String| Rejection::new(Code::FailedPrecondition, message);
-        if !self.routes().offers_login
-            && let Err(octelium_consensus::Error::Members { reason }) = self.0.store.replica.check_upgraded().await
-        {
-            return Err(refused(format!("{reason}; upgrade all nodes before you use the console")));
+        if !self.routes().offers_login {
+            crate::upgrade::require(&self.0.store.replica, "the console").await?;
         }
         let url = token.ok_or("the call has no access token").and_then(|token| self.link(*token, LINK_LIFE));
         Ok(ConsoleLink { url: url.map_err(|message| refused(message.to_owned()))? })
