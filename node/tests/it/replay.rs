@@ -9,10 +9,18 @@ use std::{
     path::Path,
 };
 
+use octelium_api::{
+    Kind,
+    control::{GetRotationRequest, rotation::Step},
+};
 use octelium_node::{config::Settings, node::Node};
 use tempfile::TempDir;
 
-use crate::support::http::{Connection, get};
+use crate::support::{
+    api::Api,
+    http::{Connection, get},
+    until,
+};
 
 const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../consensus/tests/replay");
 
@@ -73,4 +81,24 @@ async fn a_data_directory_of_format_1_serves_what_it_held() {
 async fn the_rules_and_scripts_that_0_2_0_stored_decide_as_they_did() {
     serves("0.2.0", &[("rules", "/", 200), ("rules", "/cel", 403), ("rules", "/rego", 403), ("rules", "/lua", 418)])
         .await;
+}
+
+#[tokio::test]
+async fn a_rotation_that_was_cut_off_is_finished() {
+    let ((node, directory), stored) =
+        (start("rotation", "octelium.localhost").await, Path::new(RELEASES).join("rotation"));
+    let api = Api::anonymous(node.addresses[1].address, &node.ca_file, "octelium-api.octelium.localhost");
+    let api = api.log_in(&node.control.rescue("a test", false).await.unwrap().token).await;
+    until("the rotation's end", async || {
+        let rotation = api.control().get_rotation(GetRotationRequest {}).await.unwrap().into_inner();
+        (rotation.step() == Step::Done).then_some(())
+    })
+    .await;
+    let lines = |data: &Path| fs::read_to_string(data.join("data/sealing.key")).unwrap().lines().count();
+    assert_eq!((lines(&stored), lines(directory.path())), (2, 1));
+    let state = node.control.watch().borrow().clone();
+    let secret = node.control.open_data(state.by_name(Kind::Secret, "upstream-key").unwrap());
+    assert_eq!(secret.unwrap().as_slice(), b"for-the-upstream");
+    drop(api);
+    node.stop().await.unwrap();
 }
