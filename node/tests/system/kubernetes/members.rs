@@ -4,7 +4,10 @@ mod pods;
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
-use octelium_api::control::CreateBackupRequest;
+use octelium_api::control::{
+    CreateBackupRequest, GetRotationRequest, PrepareRotationRequest, StartRotationRequest,
+    rotation::{Key, Step},
+};
 use serde_json::{Value, json};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -13,6 +16,7 @@ use tokio::{
 
 use self::pods::{NODES, Pods};
 use super::server::Server;
+use crate::support::until;
 
 const RECOVER: &[&str] = &["recover", "--others-are-gone"];
 
@@ -27,6 +31,19 @@ async fn pods_found_one_cluster_and_an_empty_pod_0_joins_it_even_without_the_rec
     pods.start(&[0, 1, 2]).await;
     let (before, cluster) = (pods.settled(3).await, recorded(&pods).await);
     pods.publish(0, "kept").await;
+
+    // The record follows a rotation of the nodes' CA.
+    let authority = pods.release.wait("configmap", "gateway-cluster", |_| true).await["data"]["authority"].clone();
+    let mut control = pods.root(0).await.control();
+    let keys = vec![Key::Sealing.into(), Key::NodesCa.into()];
+    let id =
+        control.prepare_rotation(PrepareRotationRequest { keys, ..Default::default() }).await.unwrap().into_inner().id;
+    control.start_rotation(StartRotationRequest { id }).await.unwrap();
+    pods.release.wait("configmap", "gateway-cluster", |record| record["data"]["authority"] != authority).await;
+    until("the rotation's end", async || {
+        (control.get_rotation(GetRotationRequest {}).await.ok()?.into_inner().step() == Step::Done).then_some(())
+    })
+    .await;
 
     pods.lose_volume(0).await;
     pods.release.delete("configmap", "gateway-cluster").await;
