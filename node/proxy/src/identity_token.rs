@@ -1,12 +1,17 @@
 //! Tells an upstream who calls, by a signed JWT. A signature costs several requests' work, so each worker reuses its tokens.
 
-use std::{cell::RefCell, ops::Range, rc::Rc, sync::Arc};
+use std::{
+    cell::RefCell,
+    ops::Range,
+    rc::Rc,
+    sync::{Arc, Weak},
+};
 
 use hashbrown::HashMap;
 use http::header;
 use octelium_actors::{
     router::{Route, Routes, header_rules::IdentityToken},
-    sessions::SessionEntry,
+    sessions::{SessionEntry, UserEntry},
 };
 use octelium_consensus::SealingKey;
 use octelium_http::Headers;
@@ -39,7 +44,7 @@ struct Known {
     /// The first half of its life.
     fresh: Range<i64>,
     /// What it was made from. Holding them keeps their addresses from being reused.
-    user: Arc<octelium_actors::sessions::UserEntry>,
+    user: Weak<UserEntry>,
     service: Arc<str>,
     _block: Arc<IdentityToken>,
 }
@@ -64,7 +69,9 @@ impl IdentityTokens {
         let name = block.header.as_str();
         let all = &mut *self.known.borrow_mut();
         let is_good = |known: &&Known| {
-            known.fresh.contains(&now) && Arc::ptr_eq(&known.user, &session.user) && known.service == route.uid
+            known.fresh.contains(&now)
+                && known.user.as_ptr() == Arc::as_ptr(&session.user)
+                && known.service == route.uid
         };
         if let Some(known) = all.get(&key).filter(is_good) {
             headers.append_line(&known.line, name.len());
@@ -78,16 +85,24 @@ impl IdentityTokens {
         let scheme = if block.header == header::AUTHORIZATION { "Bearer " } else { "" };
         let line: Box<str> = format!("{name}: {scheme}{token}\r\n").into();
         headers.append_line(&line, name.len());
-        if all.len() >= TOKENS_MAX {
+        // Stale tokens go before the table grows. The spare room keeps sweeps rare.
+        if all.len() >= all.capacity().min(TOKENS_MAX) {
             all.retain(|_, known| known.fresh.contains(&now));
-            if all.len() > TOKENS_MAX / 2 {
+            if all.len() > TOKENS_MAX * 7 / 8 {
                 all.clear();
             }
+            all.reserve(all.len().min(TOKENS_MAX - all.len()));
         }
         let fresh = now - BACKDATED_SECONDS..now - BACKDATED_SECONDS + LIFE_SECONDS / 2;
         all.insert(
             key,
-            Known { line, fresh, user: session.user.clone(), service: route.uid.clone(), _block: block.clone() },
+            Known {
+                line,
+                fresh,
+                user: Arc::downgrade(&session.user),
+                service: route.uid.clone(),
+                _block: block.clone(),
+            },
         );
         Ok(())
     }
