@@ -33,8 +33,15 @@ type Key = (usize, usize);
 
 struct Entry {
     plan: Plan,
-    _session: Option<Weak<SessionEntry>>,
-    _route: Weak<Route>,
+    session: Option<Weak<SessionEntry>>,
+    route: Weak<Route>,
+}
+
+impl Entry {
+    /// Whether a request can still ask for it.
+    fn is_alive(&self) -> bool {
+        self.route.strong_count() > 0 && self.session.as_ref().is_none_or(|session| session.strong_count() > 0)
+    }
 }
 
 impl Default for Plans {
@@ -56,6 +63,11 @@ impl Plans {
         }
         let entry = self.old.remove(&key).unwrap_or_else(|| entry(route, session, ctx));
         let decision = entry.plan.decide(ctx);
+        // Plans of ended Sessions and replaced Routes go before the table grows. The spare room keeps sweeps rare.
+        if self.young.len() == self.young.capacity() {
+            self.young.retain(|_, entry| entry.is_alive());
+            self.young.reserve(self.young.len());
+        }
         if self.young.len() >= self.half {
             self.old = std::mem::take(&mut self.young);
         }
@@ -67,8 +79,8 @@ impl Plans {
 fn entry(route: &Arc<Route>, session: Option<&Arc<SessionEntry>>, ctx: &Context<'_>) -> Entry {
     Entry {
         plan: Plan::new(policies_of(route, session.map(AsRef::as_ref)).into_iter(), ctx),
-        _session: session.map(Arc::downgrade),
-        _route: Arc::downgrade(route),
+        session: session.map(Arc::downgrade),
+        route: Arc::downgrade(route),
     }
 }
 
@@ -126,6 +138,15 @@ mod tests {
                 assert_eq!(is_allowed(&mut plans, &route), round % 2 == 1, "round {round}");
             }
         }
+    }
+
+    #[test]
+    fn plans_of_replaced_routes_do_not_accumulate() {
+        let mut plans = Plans::default();
+        for _ in 0..200 {
+            assert!(is_allowed(&mut plans, &Arc::new(route())));
+        }
+        assert!(plans.young.len() < 16 && plans.old.is_empty());
     }
 
     #[test]
