@@ -315,7 +315,8 @@ async fn client(node: &Node, home: &Path) -> Result<Option<Client>> {
     }
     if let Ok(text) = fs::read_to_string(&file) {
         let known: Client = serde_json::from_str(&text).with_context(|| format!("reading {}", file.display()))?;
-        if credential.status.as_ref().is_some_and(|status| status.id == known.client_id) {
+        if credential.status.as_ref().is_some_and(|status| status.id == known.client_id && !status.token_id.is_empty())
+        {
             return Ok(Some(known));
         }
     }

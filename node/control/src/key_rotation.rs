@@ -15,7 +15,7 @@ mod reseal;
 mod revoke;
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
@@ -34,7 +34,7 @@ pub use self::record::is_under_way;
 use self::record::{FREE, Record};
 pub(crate) use self::{
     member::{Progress, answer},
-    revoke::is_shut_out,
+    revoke::{is_closed, is_shut_out},
 };
 use crate::{Control, Inner, callers_ca, history::Subject, plan::Actor, rejection::Rejection, seal};
 
@@ -69,7 +69,8 @@ pub trait Authorities: Send + Sync {
 
 #[derive(Default)]
 pub(crate) struct Memory {
-    authorities: OnceLock<Arc<dyn Authorities>>,
+    /// Weak, because they hold the `Control`.
+    authorities: OnceLock<Weak<dyn Authorities>>,
     prepared: Mutex<Option<Arc<Prepared>>>,
     pub progress: Arc<Progress>,
 }
@@ -83,7 +84,7 @@ struct Prepared {
 impl Control {
     /// Takes part in rotations, and drives them while this node leads. Goes on until it is dropped.
     pub fn rotate_keys(&self, authorities: Arc<dyn Authorities>) -> impl Future<Output = ()> + use<> {
-        self.inner.rotation.authorities.set(authorities.clone()).ok(); // once is enough
+        self.inner.rotation.authorities.set(Arc::downgrade(&authorities)).ok(); // once is enough
         let inner = self.inner.clone();
         async move {
             tokio::join!(Box::pin(member::run(&inner, &authorities)), Box::pin(leader::run(&inner)));
@@ -130,7 +131,7 @@ fn read_request(request: &PrepareRotationRequest) -> Result<Record, Rejection> {
 /// Makes the keys, and holds them in memory.
 pub(crate) async fn prepare(inner: &Inner, request: &PrepareRotationRequest) -> Result<PreparedRotation, Rejection> {
     let (store, mut record) = (&inner.store, read_request(request)?);
-    let authorities = inner.rotation.authorities.get();
+    let authorities = inner.rotation.authorities.get().and_then(Weak::upgrade);
     let authorities = authorities.ok_or_else(|| Rejection::new(Code::Unavailable, "this node is starting"))?;
     let freeing = cluster();
     let freeing = store.change(&freeing, |plan| match is_under_way(plan.state()) {
@@ -218,7 +219,7 @@ pub(crate) async fn get(inner: &Inner) -> Rotation {
     // These go through all resources.
     let _turn = inner.listings.acquire().await;
     let counting = tokio::task::spawn_blocking(move || match record.step() {
-        Step::Revoke => (revoke::left(&state, &record).count(), Vec::new()),
+        Step::Revoke => (revoke::left(&state).count(), Vec::new()),
         Step::Reseal => (reseal::left(&state, &record).count(), Vec::new()),
         Step::Done if record.is_compromised => (0, exposed::list(&state, &record)),
         _ => (0, Vec::new()),

@@ -63,6 +63,7 @@ use crate::{
 pub(crate) const OPERATION: &str = "login";
 /// Begins the keys that hold what is spent, and open device codes.
 pub(crate) const KEY_PREFIX: &str = "login/";
+pub(crate) const DEVICE_CODE_PREFIX: &str = device_code::PREFIX;
 
 /// Makes a client with a provider's settings for TLS.
 type HttpClients = Box<dyn Fn(&Control, Option<&Tls>) -> Result<Arc<dyn HttpClient>, String> + Send + Sync>;

@@ -22,7 +22,7 @@ use crate::{
     rejection::Rejection,
 };
 
-const CREDENTIAL_PREFIX: &str = "root-rescue-";
+pub(crate) const CREDENTIAL_PREFIX: &str = "root-rescue-";
 /// A new Session lasts at least this long, so that there is time for some work.
 const SESSION_AT_LEAST: Duration = Duration::from_secs(60 * 60);
 /// How long it lasts if the settings would end it sooner.

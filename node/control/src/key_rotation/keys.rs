@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 use super::{Authorities, Named, failed, put, record::Record, revoke};
 use crate::{
     auth::generate::mint,
-    callers_ca, gossip_keys, nodes,
+    callers_ca, gossip_keys, login, nodes,
     plan::Plan,
     rejection::Rejection,
     rescue, rotation, seal,
@@ -134,7 +134,9 @@ pub fn switch(plan: &mut Plan, sealing: &SealingKey, record: &Record) -> Result<
         callers_ca::step_back(plan, sealing, record.ca_overlap_seconds);
     }
     if record.is_compromised {
-        revoke::shut_out(plan, sealing, u64::MAX);
+        revoke::close(plan, sealing);
+        // An approved code gives a Session without any key.
+        plan.delete_keys(login::DEVICE_CODE_PREFIX, |_| true);
         // Whoever has an account's key can revoke the certificates that it orders.
         plan.delete_keys("acme-account/", |_| true);
     }

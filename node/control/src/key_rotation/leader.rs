@@ -52,7 +52,7 @@ async fn lead(inner: &Inner, record: &Record) -> Result<(), Rejection> {
     match record.step() {
         // At once: the old tokens have just stopped working, and a member may be away for long.
         Step::Switch if record.is_compromised => revoke::admit_root(inner, record).await?,
-        Step::Revoke => revoke::run(inner, record).await?,
+        Step::Revoke => revoke::run(inner).await?,
         Step::Reseal => reseal::run(inner, record).await?,
         _ => {}
     }
@@ -80,11 +80,16 @@ fn enter(inner: &Inner, plan: &mut Plan, before: &Record, step: Step) -> Result<
     let new = new.map(|new| new.ok_or_else(|| failed("it lacks the new sealing key"))).transpose()?;
     let sealing = new.as_ref().unwrap_or(own);
     let mut record = Record { step: step.into(), ..before.clone() };
+    if before.step() == Step::Revoke {
+        if !revoke::finish(plan) {
+            return Ok(());
+        }
+        record.revoked_until = plan.state().index();
+    }
     plan.key(Write::TakeKey { name: before.turn() });
     match step {
         Step::Introduce => keys::introduce(plan, own, sealing, &record)?,
         Step::Switch => keys::switch(plan, own, &record)?,
-        Step::Revoke => record.revoked_until = plan.state().index(),
         Step::Retire => keys::retire(plan, &record),
         Step::Done | Step::Abandoned => {
             keys::unstage(plan);

@@ -28,7 +28,7 @@ use crate::{
     seal,
 };
 
-const PREFIX: &str = "login/device/";
+pub(crate) const PREFIX: &str = "login/device/";
 const LIFE_SECONDS: u32 = 5 * 60;
 const INTERVAL_SECONDS: u32 = 2;
 /// A little less than the interval, since requests don't arrive evenly.

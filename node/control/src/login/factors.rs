@@ -272,6 +272,9 @@ pub(crate) struct Holder {
 impl Holder {
     /// A Session that is open to everything but, perhaps, for a factor that it owes.
     pub fn read(plan: &Plan, entry: &SessionEntry) -> Result<Self, Refusal> {
+        if crate::key_rotation::is_closed(plan.state()) {
+            return Err(Reason::SessionEnded.because("the cluster's keys are being replaced"));
+        }
         let ended = || Reason::SessionEnded.because("the Session or its User is gone");
         let stored = plan.state().get(Kind::Session, &entry.reference.uid).ok_or_else(ended)?.clone();
         let stored_user = plan.state().get(Kind::User, &entry.user.reference.uid).ok_or_else(ended)?.clone();
