@@ -15,9 +15,11 @@ pub const PREFIX: &str = "ca/";
 pub const KEY: &str = "ca/key";
 pub const CERTIFICATE: &str = "ca/certificate";
 /// With a number that grows.
-const FORMER_PREFIX: &str = "ca/former/";
+pub(crate) const FORMER_PREFIX: &str = "ca/former/";
 /// With the digest of a key, it marks a CA that was replaced. Backups have these marks too.
 const REPLACED_PREFIX: &str = "replaced-ca/";
+/// After a theft, no earlier backup's keys may come back, also not those of a CA that has no mark of its own.
+const ALL_REPLACED: &str = "replaced-ca/all";
 /// Each one makes chains longer.
 const FORMERS_MAX: usize = 4;
 
@@ -89,9 +91,14 @@ pub(crate) fn sweep(plan: &mut Plan, sealing: &SealingKey) {
     plan.delete_keys(FORMER_PREFIX, |name| former(&state, sealing, name).is_some_and(|it| it.until_unix <= now));
 }
 
+/// Makes [`was_replaced`] true for every key.
+pub(crate) fn distrust_backups(plan: &mut Plan, sealing: &SealingKey) {
+    plan.key(Write::PutKey { sealed: seal::seal_key(sealing, ALL_REPLACED, b""), name: ALL_REPLACED.to_owned() });
+}
+
 /// Whether a rotation of this cluster has replaced the CA with this key.
 pub(crate) fn was_replaced(state: &State, key: &[u8]) -> bool {
-    state.key(&mark(key)).is_some()
+    state.key(&mark(key)).or(state.key(ALL_REPLACED)).is_some()
 }
 
 fn mark(key: &[u8]) -> String {

@@ -35,6 +35,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_
 /// Root's new token works within this time after the old ones have stopped, even if the leader is lost in between.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(30);
 const ROOT_TOKEN: &str = "root.token";
+const NOT_OURS: &str = "somebody else has started such a rotation, and has root's new token; unless you trust them, let it end, \
+    log in with `octelium-node rescue`, and run this command again";
 const GOES_ON: &str = "the rotation goes on, and `octeliumctl cluster rotate --status` shows it";
 
 /// Which keys, and how.
@@ -130,6 +132,10 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         && (rotation.is_compromised || !request.is_compromised);
     let directory = |id: &str| base.as_ref().map(|base| base.join(format!("rotation-{}", id.replace(['/', '\\'], ""))));
     if is_under_way(&rotation) && is_the_same {
+        let has_token = directory(&rotation.id).is_some_and(|directory| directory.join(ROOT_TOKEN).exists());
+        if arguments.compromised && !has_token {
+            return Err(exit::Error::new(Exit::Failed, NOT_OURS).into());
+        }
         output::note(&format!("following the rotation {}, which is under way", rotation.id));
     } else {
         if arguments.compromised && !arguments.yes {

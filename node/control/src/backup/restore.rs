@@ -253,12 +253,20 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
     let actor = &Actor { allows_lockout: actor.allows_lockout || allows_lockout, ..actor.clone() };
     // A restore that finds nothing to do must find so in the newest state.
     inner.store.catch_up().await?;
+    check_no_rotation(&inner.store.state())?;
     let (opening, planner) = (inner.clone(), actor.clone());
     // Validating a large backup takes time; other calls go on meanwhile.
     let checked = tokio::task::spawn_blocking(move || {
         let mut whole = opening.store.plan(&planner);
         let knows_keys = is_same_cluster(&whole, &contents, &opening);
-        let left_alone = left_to_kubernetes(&whole, &contents.documents);
+        let mut left_alone = left_to_kubernetes(&whole, &contents.documents);
+        let own_ca = callers_ca::text(whole.state(), &opening.store.sealing, CA_KEY);
+        let has_other_ca =
+            contents.keys.iter().any(|(name, key)| name == CA_KEY && own_ca.as_bytes() != key.as_slice());
+        if has_other_ca && is_before_rotation(&whole, &contents) {
+            left_alone
+                .push("this cluster's keys were rotated, so the backup's CA and token keys aren't restored".to_owned());
+        }
         enter(&mut whole, &contents.documents, knows_keys);
         if prune {
             remove_others(&mut whole, &contents.documents, &KINDS, usize::MAX);
@@ -289,8 +297,7 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
             if prune {
                 remove_others(plan, &contents.documents, &KINDS, usize::MAX);
             }
-            put_keys(plan, &contents, inner);
-            Ok::<_, Rejection>(())
+            put_keys(plan, &contents, inner)
         });
         answer.index = done.await?.index;
         return Ok(answer);
@@ -316,10 +323,7 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
     }
     // The keys come last. Until they are here, a new cluster isn't taken for the one that the backup is of, so an
     // interrupted restore can begin again.
-    let done = inner.store.change(actor, |plan| {
-        put_keys(plan, &contents, inner);
-        Ok::<_, Rejection>(())
-    });
+    let done = inner.store.change(actor, |plan| put_keys(plan, &contents, inner));
     answer.index = answer.index.max(done.await?.index);
     if prune {
         // What refers goes before what it refers to.
@@ -400,10 +404,24 @@ fn remove_others(plan: &mut Plan, documents: &[Document], kinds: &[Kind], at_onc
     }
 }
 
+/// Keys that came in the middle of a rotation would outlast it.
+fn check_no_rotation(state: &octelium_consensus::State) -> Result<(), Rejection> {
+    let message = "keys are being rotated; restore once `octeliumctl cluster rotate --status` shows the end";
+    match crate::key_rotation::is_under_way(state) {
+        true => Err(Rejection::new(tonic::Code::FailedPrecondition, message)),
+        false => Ok(()),
+    }
+}
+
 /// A key that differs is replaced, the CA's too. A rotation is never undone.
-fn put_keys(plan: &mut Plan, contents: &Contents, inner: &Inner) {
+fn put_keys(plan: &mut Plan, contents: &Contents, inner: &Inner) -> Result<(), Rejection> {
+    check_no_rotation(plan.state())?;
     if is_before_rotation(plan, contents) {
-        return;
+        return Ok(());
+    }
+    // The predecessors of another CA would go on signing.
+    if !is_same_cluster(plan, contents, inner) {
+        plan.delete_keys(callers_ca::FORMER_PREFIX, |name| contents.keys.iter().all(|(kept, _)| kept != name));
     }
     let mut has_new_keys = false;
     for (name, key) in &contents.keys {
@@ -417,6 +435,8 @@ fn put_keys(plan: &mut Plan, contents: &Contents, inner: &Inner) {
     if has_new_keys {
         rotation::note_import(plan, &inner.store.sealing);
     }
+    // A file with very many keys can make this take long enough for one to begin.
+    check_no_rotation(&inner.store.state())
 }
 
 fn count(proposal: &Proposal, answer: &mut RestoreBackupResponse) {

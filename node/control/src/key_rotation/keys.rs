@@ -137,8 +137,10 @@ pub fn switch(plan: &mut Plan, sealing: &SealingKey, record: &Record) -> Result<
         revoke::close(plan, sealing);
         // An approved code gives a Session without any key.
         plan.delete_keys(login::DEVICE_CODE_PREFIX, |_| true);
-        // Whoever has an account's key can revoke the certificates that it orders.
+        callers_ca::distrust_backups(plan, sealing);
+        // Whoever has an account's key can revoke the certificates that it orders. An open order has its certificate's key.
         plan.delete_keys("acme-account/", |_| true);
+        plan.delete_keys("acme/order/", |_| true);
     }
     for name in staged_names(&state).filter(|name| *name != ROOT_CREDENTIAL) {
         plan.key(put(sealing, name, &staged(&state, sealing, name)?));

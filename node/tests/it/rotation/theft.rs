@@ -92,6 +92,11 @@ async fn a_stolen_disk_is_worth_nothing_afterwards() {
 
     // The first command ends before the rotation does. The stolen node comes back at another address, and gets no key.
     assert_eq!(site.run(&["cluster", "rotate", "--compromised", "--yes", "--timeout", "1ms"]).await.code, 8);
+    let refused =
+        site.run(&["restore", &site.shown("before"), "--passphrase-file", &site.shown(PASSPHRASE), "--yes"]).await;
+    assert!(refused.code != 0 && refused.errors.contains("keys are being rotated"), "{refused:?}");
+    let refused = site.run(&["cluster", "rotate", "--compromised", "--save-to", &site.shown("elsewhere")]).await;
+    assert!(refused.code != 0 && refused.errors.contains("somebody else"), "{refused:?}");
     site.members[2].restart(&[]).await;
     site.rotation("the refusal", |it| it.pending.iter().any(|node| node.obstacle.contains("so it gets no key"))).await;
     site.members[2].process.take().unwrap().kill().await;
