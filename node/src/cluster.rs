@@ -106,9 +106,14 @@ impl ClusterStart {
     /// If the address is taken, the data directory belongs to another cluster, or the cluster doesn't take this node in.
     pub async fn begin(config: &Config, handlers: Arc<Handlers>, pod: Option<PodLinks>) -> Result<Option<Self>> {
         let Some(settings) = config.cluster.clone() else { return Ok(None) };
-        let listener = TcpListener::bind(settings.listen)
-            .with_context(|| format!("clusterListen: listening on {}", settings.listen))?;
-        let datagrams = gossip::bind(listener.local_addr()?)?;
+        let bind = || -> Result<_> {
+            let listener = TcpListener::bind(settings.listen)
+                .with_context(|| format!("clusterListen: listening on {}", settings.listen))?;
+            Ok((gossip::bind(listener.local_addr()?)?, listener))
+        };
+        // A port that the system has chosen for TCP may be taken for UDP.
+        let retries = if settings.listen.port() == 0 { 3 } else { 0 };
+        let (datagrams, listener) = (0..retries).find_map(|_| bind().ok()).map_or_else(bind, Ok)?;
         let address = settings.address.clone().map_or_else(|| listener.local_addr().map(|at| at.to_string()), Ok)?;
         let data_dir = config.data_dir.clone();
         if let Some(mark) = Incarnation::refused(&data_dir) {
