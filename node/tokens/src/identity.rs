@@ -36,8 +36,8 @@ impl TokenKeys {
             (jwk.common.key_id, jwk.common.public_key_use) = (Some(kid(*id)), Some(PublicKeyUse::Signature));
             Some(jwk)
         };
-        let keys = self.keys.iter().skip(self.signing_position(now_unix).saturating_sub(1)).filter_map(public);
-        serde_json::to_string(&JwkSet { keys: keys.collect() }).expect("it has only texts")
+        let keys = self.keys.iter().skip(self.signing_position(now_unix).saturating_sub(1)).chain(&self.announced);
+        serde_json::to_string(&JwkSet { keys: keys.filter_map(public).collect() }).expect("it has only texts")
     }
 
     fn signing_position(&self, now_unix: i64) -> usize {

@@ -28,25 +28,23 @@ pub const ROOT_CREDENTIAL: &str = "root-credential";
 /// A token key that begins to sign later than this after its date would mislead the sweep of old ones.
 const LATE_SECONDS: i64 = 60 * 60;
 
-/// The new keys but for the sealing key, and what the caller has to store.
+/// The new keys that wait in the state, and what the caller has to store.
 pub fn generate(
     store: &Store,
     record: &mut Record,
     authorities: &dyn Authorities,
 ) -> Result<(Named, PreparedRotation), Rejection> {
     let (state, mut keys, mut answer) = (store.state(), Named::new(), PreparedRotation::default());
-    if record.has(Key::Tokens) {
+    // Root's new token needs its key now. Any other key for tokens is made when it is introduced.
+    if record.is_compromised {
         let (name, key) = token::generate_key(store.now().unix_nanos()).map_err(failed)?;
-        if record.is_compromised {
-            let sealed = seal::seal_key(&store.sealing, &name, &key);
-            let signing = TokenKeys::open(&[(name.clone(), sealed.into())], &store.sealing).map_err(failed)?;
-            let mut credential = rescue::new_credential(store.now());
-            record.root_credential = Uuid::new_v4().to_string();
-            credential.metadata.get_or_insert_default().uid.clone_from(&record.root_credential);
-            answer.root_token = mint(&credential, &signing).ok_or_else(|| failed("root's token can't be made"))?;
-            keys.push((ROOT_CREDENTIAL.to_owned(), Object::from(credential).encode().into()));
-        }
-        keys.push((name, key));
+        let sealed = seal::seal_key(&store.sealing, &name, &key);
+        let signing = TokenKeys::open(&[(name.clone(), sealed.into())], &store.sealing).map_err(failed)?;
+        let mut credential = rescue::new_credential(store.now());
+        record.root_credential = Uuid::new_v4().to_string();
+        credential.metadata.get_or_insert_default().uid.clone_from(&record.root_credential);
+        answer.root_token = mint(&credential, &signing).ok_or_else(|| failed("root's token can't be made"))?;
+        keys.extend([(ROOT_CREDENTIAL.to_owned(), Object::from(credential).encode().into()), (name, key)]);
     }
     // A node that has always been alone has none.
     if record.has(Key::NodesCa) && state.key(nodes::CA_KEY).is_some() {
@@ -99,10 +97,10 @@ pub fn introduce(plan: &mut Plan, own: &SealingKey, new: &SealingKey, record: &R
     if has_nodes_ca(&state) {
         plan.key(put(new, nodes::CA_OTHER, &staged(&state, own, nodes::CA_CERTIFICATE)?));
     }
-    if let Some(name) = staged_names(&state).find(|name| name.starts_with(TOKEN_KEY_PREFIX))
-        && !record.is_compromised
-    {
-        plan.key(put(new, &format!("{name}{ANNOUNCED}"), &staged(&state, own, name)?));
+    if record.has(Key::Tokens) && !record.is_compromised {
+        // It signs identity tokens a day after its date, so it must be published from that date on, however long a step takes.
+        let (name, key) = token::generate_key(plan.now().unix_nanos()).map_err(failed)?;
+        plan.key(put(new, &format!("{name}{ANNOUNCED}"), &key));
     }
     if record.has(Key::Gossip) {
         gossip_keys::add(plan, new).map_err(failed)?;
@@ -123,7 +121,14 @@ pub fn switch(plan: &mut Plan, sealing: &SealingKey, record: &Record) -> Result<
     }
     if record.has(Key::Tokens) {
         plan.delete_keys(TOKEN_KEY_PREFIX, |name| record.is_compromised || name.ends_with(ANNOUNCED));
-        if !record.is_compromised && plan.now().unix() > record.started_unix + LATE_SECONDS {
+    }
+    if record.has(Key::Tokens) && !record.is_compromised {
+        for name in state.key_names(TOKEN_KEY_PREFIX) {
+            if let Some(signing) = name.strip_suffix(ANNOUNCED) {
+                plan.key(put(sealing, signing, &open(&state, sealing, name)?));
+            }
+        }
+        if plan.now().unix() > record.started_unix + LATE_SECONDS {
             rotation::note_import(plan, sealing);
         }
     }

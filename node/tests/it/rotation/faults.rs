@@ -5,7 +5,14 @@ use std::fs;
 use octelium_api::control::{Rotation, node::Role, rotation::Step};
 
 use super::support::{Site, key_files, status};
-use crate::{nodes::voters, support::process::run};
+use crate::{
+    nodes::voters,
+    support::{
+        cluster::DOMAIN,
+        http::{Connection, get},
+        process::run,
+    },
+};
 
 /// A directory under the name of a temporary file keeps a node from finishing a step. Two nodes take turns, so that the next
 /// one is in place before the rotation gets there.
@@ -15,6 +22,7 @@ const HOLDS: [(Step, &str); 4] = [
     (Step::Switch, "cluster/ca.new"),
     (Step::Retire, "sealing.key.new"),
 ];
+const JWKS: &str = "/.well-known/jwks.json";
 
 async fn leader(site: &Site) -> usize {
     loop {
@@ -62,6 +70,9 @@ async fn a_rotation_survives_kills_at_each_step_and_names_the_node_that_it_waits
         let told = site.ok(&["cluster", "rotate", "--status"]).await;
         assert!(told.contains(&format!("waiting for node {id} ({})", site.places[index])), "{told}");
         assert_eq!(status(&site.members[0], &site.token).await, 200);
+        // However long a step takes, upstreams can fetch the new key from the time that it is made.
+        let jwks = Connection::plain(site.members[0].process().http).await.call(&get(DOMAIN, JWKS)).await.json();
+        assert_eq!(jwks["keys"].as_array().unwrap().len(), if step == Step::Distribute { 1 } else { 2 });
 
         // What a crash in the middle of the write leaves.
         fs::remove_dir(&blocks[turn]).unwrap();

@@ -62,8 +62,9 @@ impl Site {
             _ => answer("418 No Secret", &[], ""),
         });
         let (upstream, api) = (upstream.await, members[0].api(&members[0]).await);
-        let auth = json!({ "config": { "http": { "auth": { "bearer": { "fromSecret": "upstream-key" } } } } });
-        api.apply(&[secret("upstream-key", SECRET), service("api", &upstream.url(), auth)]).await;
+        let http = json!({ "auth": { "bearer": { "fromSecret": "upstream-key" } }, "header": { "identityToken": {} } });
+        let more = json!({ "config": { "http": http } });
+        api.apply(&[secret("upstream-key", SECRET), service("api", &upstream.url(), more)]).await;
         let (token, directory) = (api.caller("alice").await, tempfile::tempdir().unwrap());
         let mut site = Self { members, places, token, root: String::new(), program, directory, _upstream: upstream };
         for name in ["ca.pem", "old-ca.pem"] {
