@@ -88,3 +88,24 @@ async fn a_rotation_survives_kills_at_each_step_and_names_the_node_that_it_waits
         assert_eq!(status(member, &site.token).await, 200);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rotation_is_abandoned_if_its_key_is_lost_with_a_node() {
+    let Some(mut site) = Site::start().await else { return };
+    let before = key_files(&site.members[1]);
+    let blocks = [1, 2].map(|at| site.members[at].data().join("sealing.key.new"));
+    blocks.iter().for_each(|block| fs::create_dir(block).unwrap());
+    assert_eq!(site.run(&["cluster", "rotate", "--timeout", "1ms"]).await.code, 8);
+    site.rotation("both nodes' obstacles", |it| it.pending.len() == 2).await;
+
+    site.members[0].process.take().unwrap().kill().await;
+    site.ok(&["cluster", "remove", &site.members[0].id()]).await;
+    site.rotation("its end", |it| it.step() == Step::Abandoned).await;
+    assert!(site.ok(&["cluster", "rotate", "--status"]).await.contains("no key was replaced"));
+    assert_eq!((key_files(&site.members[1]), status(&site.members[1], &site.token).await), (before.clone(), 200));
+
+    blocks.iter().for_each(|block| fs::remove_dir(block).unwrap());
+    site.ok(&["cluster", "rotate"]).await;
+    site.assert_replaced(&before);
+    assert_eq!(status(&site.members[2], &site.token).await, 200);
+}

@@ -8,7 +8,13 @@ use std::{
     },
 };
 
-use octelium_api::core::ListSessionOptions;
+use octelium_api::{
+    control::{
+        GetRotationRequest, PrepareRotationRequest, StartRotationRequest,
+        rotation::{Key, Step},
+    },
+    core::ListSessionOptions,
+};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
@@ -124,4 +130,31 @@ async fn a_killed_client_costs_nothing_and_a_killed_nodes_sessions_are_closed() 
         }
     };
     tokio::time::timeout(3 * crate::support::PATIENCE, waiting).await.unwrap();
+}
+
+async fn start_rotation(api: &Api, is_compromised: bool) {
+    let keys = [Key::Sealing, Key::Tokens, Key::NodesCa, Key::Gossip, Key::CallersCa].map(i32::from).into();
+    let request = PrepareRotationRequest { keys, is_compromised, ca_overlap_seconds: None };
+    let id = api.control().prepare_rotation(request).await.unwrap().into_inner().id;
+    let started = api.control().start_rotation(StartRotationRequest { id }).await;
+    // After a theft, the call may outlast its own Session.
+    assert!(started.is_ok() || is_compromised, "{started:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tunnel_outlives_a_rotation_of_keys_but_not_a_theft() {
+    let Some((members, api, machine, _)) = start_with(&[]).await else { return };
+    let _client = machine.connect(&["--serve-all"]).await;
+    let at = members[2].process().http;
+    is_served(at, "svc").await;
+    under_load(at, async {
+        start_rotation(&api, false).await;
+        let step = async || api.control().get_rotation(GetRotationRequest {}).await.unwrap().into_inner().step();
+        until("the rotation's end", async || (step().await == Step::Done).then_some(())).await;
+    })
+    .await;
+
+    start_rotation(&api, true).await;
+    let call = async || Connection::plain(at).await.call(&get("svc", "/")).await;
+    until("the tunnel's end", async || (call().await.short() == (502, "UPSTREAM_DISCONNECTED")).then_some(())).await;
 }
