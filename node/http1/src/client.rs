@@ -90,6 +90,8 @@ pub(crate) struct Upstream {
     pub(crate) lane: Lane,
     /// How long the upstream keeps the connection while it is idle, as it announced last.
     pub(crate) keep_alive_timeout: Option<Duration>,
+    /// Whether its last response was a live stream.
+    pub(crate) has_streamed: bool,
     pub(crate) deferred: DeferredRequest,
 }
 
@@ -178,6 +180,7 @@ impl Pool {
             retires_at: clock::now() + self.0.limits.age(),
             lane,
             keep_alive_timeout: None,
+            has_streamed: false,
             deferred: DeferredRequest::None,
         };
         Ok(Rc::new(RefCell::new(upstream)))

@@ -13,8 +13,8 @@ use crate::clock;
 use crate::lanes::{Found, Lanes};
 use crate::limits::PoolLimits;
 
-/// How long a connection isn't reused if its upstream may still send a body that nobody expects. It is noticed within
-/// this time, and can't be taken for the next response.
+/// How long a connection isn't reused if its upstream may still send a body that nobody expects, or close it without
+/// notice. Either shows within this time, and can't hit the next request.
 const QUARANTINE: Duration = Duration::from_millis(250);
 
 /// Subtracted from the idle timeout that an upstream announces: its clock starts before ours, and the next request
@@ -46,6 +46,9 @@ struct Idle {
 struct Parked {
     connections: Vec<IdleConnection>,
     lanes: Lanes,
+    /// Whether the upstream was seen to keep a connection open after a live stream. llama.cpp announces that it will, and
+    /// then closes it. A POST that meets the closing can't be sent again.
+    outlasts_streams: bool,
 }
 
 struct IdleConnection {
@@ -106,7 +109,9 @@ impl Pool {
     /// The task is woken when bytes arrive on it.
     pub(crate) fn take(&self, key: &str, takes_turns: bool, cx: &mut Context<'_>) -> Found<SharedUpstream> {
         let idle = &mut *self.0.idle.borrow_mut();
-        let Some(Parked { connections, lanes }) = idle.by_key.get_mut(key) else { return Found::Nothing(None) };
+        let Some(Parked { connections, lanes, outlasts_streams }) = idle.by_key.get_mut(key) else {
+            return Found::Nothing(None);
+        };
         let now = clock::now();
         let lane = if takes_turns { lanes.choose(|| true) } else { None };
         while let Some(mut at) = connections.iter().rposition(|parked| now >= parked.usable_from) {
@@ -121,14 +126,22 @@ impl Pool {
             }
             let IdleConnection { upstream, expires_at, .. } = connections.remove(at);
             idle.count -= 1;
-            if now < expires_at && upstream.borrow_mut().is_quiet(cx) {
+            if now >= expires_at {
+                continue;
+            }
+            let is_quiet = upstream.borrow_mut().is_quiet(cx);
+            if upstream.borrow().has_streamed {
+                *outlasts_streams = is_quiet;
+            }
+            if is_quiet {
                 return Found::Kept(upstream);
             }
         }
         Found::Nothing(lane)
     }
 
-    /// Keeps a connection for reuse; with `needs_quarantine` only after [`QUARANTINE`].
+    /// Keeps a connection for reuse; with `needs_quarantine`, or after a stream that it may not outlast, only after
+    /// [`QUARANTINE`].
     pub(crate) fn put(&self, upstream: SharedUpstream, needs_quarantine: bool) {
         let limits = &self.0.limits;
         let known = upstream.borrow();
@@ -148,6 +161,8 @@ impl Pool {
         if now >= idle.sweep_at {
             idle.sweep(now, limits.idle_timeout);
         }
+        let needs_quarantine = needs_quarantine
+            || known.has_streamed && !idle.by_key.get(&known.key).is_some_and(|parked| parked.outlasts_streams);
         if idle.count >= limits.idle_max {
             if needs_quarantine {
                 return;

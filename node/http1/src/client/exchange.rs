@@ -110,7 +110,9 @@ impl Exchange {
         }
         self.keep &= head.keep_alive;
         if let Some(upstream) = &self.upstream {
-            upstream.borrow_mut().keep_alive_timeout = head.headers.get("keep-alive").and_then(keep_alive_timeout);
+            let upstream = &mut *upstream.borrow_mut();
+            upstream.keep_alive_timeout = head.headers.get("keep-alive").and_then(keep_alive_timeout);
+            upstream.has_streamed = head.body_length == BodyLength::Chunked && head.headers.is_live();
         }
         let body = self.body(method, &head);
         Response { status: head.status, headers: head.headers, body, upgrade: None }

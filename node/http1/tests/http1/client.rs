@@ -407,6 +407,42 @@ fn a_body_that_should_not_come_and_comes_late_is_no_answer() {
     });
 }
 
+const STREAM: &str =
+    "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+
+async fn post_for_a_stream(pool: &Pool, upstream: &impl Connect) {
+    let response = pool.send("a", upstream, request(Method::POST, Body::empty())).await.unwrap();
+    assert_eq!(collect(response).await.unwrap(), "x");
+}
+
+#[test]
+fn no_post_meets_an_upstream_that_closes_after_each_stream() {
+    run_paused(async {
+        let pool = pool();
+        let upstream = upstream(|_, mut stream| async move {
+            read_head(&mut stream).await;
+            stream.write_all(STREAM.as_bytes()).await.unwrap();
+            sleep(Duration::from_millis(50)).await;
+        });
+        for pause_ms in [0, 0, 1000, 0, 0] {
+            sleep(Duration::from_millis(pause_ms)).await;
+            post_for_a_stream(&pool, &upstream).await;
+        }
+    });
+}
+
+#[test]
+fn once_a_connection_has_outlasted_a_stream_streams_follow_each_other() {
+    run_paused(async {
+        let (pool, upstream) = (pool(), answering(STREAM));
+        for pause_ms in [0, 1000, 0, 0] {
+            sleep(Duration::from_millis(pause_ms)).await;
+            post_for_a_stream(&pool, &upstream).await;
+        }
+        assert_eq!(upstream.dialled.get(), 1);
+    });
+}
+
 #[test]
 fn a_connection_that_was_logged_in_is_not_for_others() {
     run(async {
