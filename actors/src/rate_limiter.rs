@@ -177,18 +177,10 @@ impl Limiter {
         wait: Duration,
         name: impl FnOnce() -> CounterName,
     ) -> Result<Admission, SpendError> {
-        let waiter = match self.attempt(id, rule, name)? {
-            Attempt::Admitted(admission) => return Ok(admission),
-            Attempt::Waits(waiter) => waiter,
-        };
-        let result = waiter.wait(tokio::time::Instant::now() + wait).await;
-        let outcome = match result {
-            Ok(_) => WaitOutcome::Admitted,
-            Err(SpendError::Exceeded { .. }) => WaitOutcome::Exceeded,
-            Err(SpendError::Unavailable) => WaitOutcome::Unavailable,
-        };
-        waiter.ended(outcome);
-        result
+        match self.attempt(id, rule, name)? {
+            Attempt::Admitted(admission) => Ok(admission),
+            Attempt::Waits(waiter) => waiter.finish(wait).await,
+        }
     }
 
     /// The first part of [`Self::spend`]: takes a token if there is one, else joins those who wait. A simulation, which has no time to
@@ -258,6 +250,21 @@ impl Waiter {
         self.counters.timed_out(&self.counter, self.since, boot_time_ns())
     }
 
+    /// The second part of [`Limiter::spend`].
+    ///
+    /// # Errors
+    /// Why the request is refused.
+    pub async fn finish(self, wait: Duration) -> Result<Admission, SpendError> {
+        let result = self.wait(tokio::time::Instant::now() + wait).await;
+        let outcome = match result {
+            Ok(_) => WaitOutcome::Admitted,
+            Err(SpendError::Exceeded { .. }) => WaitOutcome::Exceeded,
+            Err(SpendError::Unavailable) => WaitOutcome::Unavailable,
+        };
+        self.counters.metrics().wait_ended(outcome, boot_time_ns().saturating_sub(self.since));
+        result
+    }
+
     async fn wait(&self, mut deadline: tokio::time::Instant) -> Result<Admission, SpendError> {
         let last = tokio::time::Instant::now() + ANSWER_WITHIN;
         let notifier = self.counters.notifier(&self.counter);
@@ -276,10 +283,6 @@ impl Waiter {
                 return Err(self.time_out());
             }
         }
-    }
-
-    fn ended(&self, outcome: WaitOutcome) {
-        self.counters.metrics().wait_ended(outcome, boot_time_ns().saturating_sub(self.since));
     }
 }
 

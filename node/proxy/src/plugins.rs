@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::header;
 use octelium_actors::{
     access,
-    rate_limiter::{CounterId, CounterName, Owner, Rule, SpendError},
+    rate_limiter::{Attempt, CounterId, CounterName, Owner, Rule, SpendError},
     router::{EffectiveConfig, Route, Routes},
     sessions::SessionEntry,
 };
@@ -222,13 +222,15 @@ pub(crate) async fn spend(
         Mode::Strict => {
             let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
             let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
-            match proxy.views.limiter.try_spend(counter, rule) {
-                Some(admission) => Ok(admission),
-                // Boxed: few requests wait, and none of the others needs the room.
-                None => {
-                    let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
+            let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
+            let held = proxy.views.limiter.try_spend(counter, rule).map(Attempt::Admitted);
+            match held.map_or_else(|| proxy.views.limiter.attempt(counter, rule, name), Ok) {
+                Ok(Attempt::Admitted(admission)) => Ok(admission),
+                Err(refusal) => Err(refusal),
+                Ok(Attempt::Waits(waiter)) => {
                     request.timeline.begin(|| Operation::LimitWait);
-                    let spent = Box::pin(proxy.views.limiter.spend(counter, rule, proxy.rate_limit_wait, name)).await;
+                    // Boxed: few requests wait, and none of the others needs the room.
+                    let spent = Box::pin(waiter.finish(proxy.rate_limit_wait)).await;
                     let is_unanswered = matches!(spent, Err(SpendError::Unavailable));
                     request.timeline.end(is_unanswered.then_some(Code::RateLimitUnavailable).into());
                     spent
