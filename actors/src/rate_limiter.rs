@@ -13,6 +13,7 @@ mod shares;
 mod smooth;
 
 use std::{
+    cell::RefCell,
     hash::{BuildHasher, Hash, Hasher, RandomState},
     sync::{Arc, LazyLock},
     time::Duration,
@@ -32,6 +33,13 @@ pub(crate) use shares::Shares;
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// How often such a request checks whether the cluster still answers.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How many ids of counters a thread remembers.
+const RECENT_IDS: usize = 4096;
+
+thread_local! {
+    /// Pairs of a counter's local id and its id, each at a place that the local one selects.
+    static RECENT: RefCell<Box<[Option<(CounterId, CounterId)>]>> = RefCell::new(vec![None; RECENT_IDS].into());
+}
 
 /// The id of a counter: a digest, so that keys of any length take the same memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,6 +48,17 @@ pub struct CounterId(CounterDigest);
 impl CounterId {
     /// The counter of one key of one plugin of one Service. Another window is another counter.
     pub fn new(service_uid: &str, plugin: &str, key: &str, window: Duration) -> Self {
+        let local = Self::local(service_uid, plugin, key, window);
+        RECENT.with_borrow_mut(|recent| {
+            let place = &mut recent[usize::from(u16::from_be_bytes([local.0[0], local.0[1]])) % RECENT_IDS];
+            match *place {
+                Some((known, id)) if known == local => id,
+                _ => place.insert((local, Self::by_sha256(service_uid, plugin, key, window))).1,
+            }
+        })
+    }
+
+    fn by_sha256(service_uid: &str, plugin: &str, key: &str, window: Duration) -> Self {
         let mut text = buffer_pool::take();
         // Each part with its length, so that different parts never make the same text.
         for part in [service_uid.as_bytes(), plugin.as_bytes(), key.as_bytes(), &window.as_nanos().to_be_bytes()] {
