@@ -36,9 +36,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How many ids of counters a thread remembers.
 const RECENT_IDS: usize = 4096;
 
+/// A counter's local id, and its id.
+type Ids = (CounterId, CounterId);
+
 thread_local! {
-    /// Pairs of a counter's local id and its id, each at a place that the local one selects.
-    static RECENT: RefCell<Box<[Option<(CounterId, CounterId)>]>> = RefCell::new(vec![None; RECENT_IDS].into());
+    /// Each pair is at a place that its local id selects.
+    static RECENT: RefCell<Box<[Option<Ids>]>> = RefCell::new(vec![None; RECENT_IDS].into());
 }
 
 /// The id of a counter: a digest, so that keys of any length take the same memory.
