@@ -22,7 +22,7 @@ use tokio::{task::JoinSet, time::interval};
 use self::support::{PACE, PASSPHRASE, Site, key_files, status, trusts};
 use crate::{
     nodes::Member,
-    people::support::{Office, WIKI, sessions_of, who},
+    people::support::{Office, PORTAL, WIKI, approved_device, sessions_of, who},
     support::{
         api::by_name,
         http::{Connection, get},
@@ -141,10 +141,12 @@ async fn cookies_outlive_a_rotation_but_not_a_theft_and_an_old_ca_ends_with_its_
     until("the overlap's end", async || (!trusts(office.cluster.https, &first).await).then_some(())).await;
     assert!(!trusts(office.cluster.https, &second).await && trusts(office.cluster.https, &node.ca_file).await);
 
+    let poll = approved_device(&office.logged_in("mallory").await).await;
     let done: Value = serde_json::from_str(&rotate(&["--compromised", "--yes", "-o", "json"]).await.ok()).unwrap();
     assert_eq!(done["step"], "DONE");
     assert!(done["exposed"].to_string().contains("used by IdentityProvider"), "{done}");
     let again = office.browser();
+    assert_eq!(again.post(PORTAL, &format!("{PORTAL}/oauth2/token"), &poll).await.json()["error"], "expired_token");
     browser.cookies(WIKI).iter().for_each(|(name, value)| again.set_cookie(WIKI, name, value));
     assert_eq!(again.fetch(WIKI, "GET", &format!("{WIKI}/.octelium/whoami")).await.status, 401);
     assert_eq!(who(&office.logged_in("alice").await).await, "alice");
