@@ -37,6 +37,7 @@ const ADMITTED_WITHIN: Duration = Duration::from_secs(30);
 const ROOT_TOKEN: &str = "root.token";
 const NOT_OURS: &str = "somebody else has started such a rotation, and has root's new token; unless you trust them, let it end, \
     log in with `octelium-node rescue`, and run this command again";
+const LOG_IN_AGAIN: &str = "your Session will end too; if this command stops early, give root's new token to `octeliumctl login --auth-token -`";
 const GOES_ON: &str = "the rotation goes on, and `octeliumctl cluster rotate --status` shows it";
 
 /// Which keys, and how.
@@ -205,6 +206,9 @@ async fn start(
         _ => error,
     })?;
     output::note(&format!("the rotation {} has started, and goes on if this command is interrupted", started.id));
+    if started.is_compromised {
+        output::note(LOG_IN_AGAIN);
+    }
     Ok(started)
 }
 
