@@ -3,6 +3,8 @@
 mod gen_ai;
 mod mcp;
 pub mod metrics;
+#[cfg(test)]
+mod promises;
 mod spans;
 pub mod timeline;
 pub(crate) mod traffic;

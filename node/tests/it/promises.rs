@@ -54,7 +54,9 @@ async fn commands(program: &Path, words: &mut Vec<String>, found: &mut BTreeSet<
 }
 
 async fn metrics(found: &mut BTreeSet<String>) {
-    let settings = Settings { metrics_listen: Some("127.0.0.1:0".to_owned()), ..Settings::default() };
+    // With a receiver, the exporter has metrics too.
+    let otlp_endpoint = Some(format!("http://127.0.0.1:{}", crate::ports::reserve(1)));
+    let settings = Settings { metrics_listen: Some("127.0.0.1:0".to_owned()), otlp_endpoint, ..Settings::default() };
     let cluster = Cluster::with(settings).await;
     let address = cluster.node.metrics.as_ref().unwrap().address;
     let answer = Connection::plain(address).await.call(&get("metrics", "/metrics")).await;

@@ -27,7 +27,7 @@ const LABELS: &[&str] = &["octelium.service", OPERATION, PROVIDER, MODEL];
 const SECONDS: &[f64] =
     &[0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.28, 2.56, 5.12, 10.24, 20.48, 40.96, 81.92, 163.84, 327.68, 655.36];
 
-static ATTEMPTS: Instrument = Instrument {
+pub(super) static ATTEMPTS: Instrument = Instrument {
     labels: &["octelium.service", OPERATION, PROVIDER, MODEL, ERROR_TYPE],
     bounds: SECONDS,
     outputs: &[(
@@ -36,7 +36,7 @@ static ATTEMPTS: Instrument = Instrument {
     )],
 };
 
-static FIRST_CHUNKS: Instrument = Instrument {
+pub(super) static FIRST_CHUNKS: Instrument = Instrument {
     labels: LABELS,
     bounds: SECONDS,
     outputs: &[(
@@ -45,7 +45,7 @@ static FIRST_CHUNKS: Instrument = Instrument {
     )],
 };
 
-static TOKENS: Instrument = Instrument {
+pub(super) static TOKENS: Instrument = Instrument {
     labels: LABELS,
     bounds: &[],
     outputs: &[
@@ -60,7 +60,7 @@ static TOKENS: Instrument = Instrument {
     ],
 };
 
-static COSTS: Instrument = Instrument {
+pub(super) static COSTS: Instrument = Instrument {
     labels: LABELS,
     bounds: &[],
     outputs: &[

@@ -22,13 +22,13 @@ const LABELS: &[&str] = &["octelium.service", METHOD, SERVER, TOOL, ERROR_TYPE];
 /// Those of the conventions.
 const SECONDS: &[f64] = &[0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0];
 
-static RECEIVED: Instrument = Instrument {
+pub(super) static RECEIVED: Instrument = Instrument {
     labels: LABELS,
     bounds: SECONDS,
     outputs: &[(Output::Histogram, Descriptor::seconds("mcp.server.operation.duration", "Duration of MCP requests"))],
 };
 
-static SENT: Instrument = Instrument {
+pub(super) static SENT: Instrument = Instrument {
     labels: LABELS,
     bounds: SECONDS,
     outputs: &[(

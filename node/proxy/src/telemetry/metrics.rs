@@ -18,7 +18,7 @@ const REQUEST_SECONDS: &[f64] =
 const PLUGIN_SECONDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0];
 const STREAM_SECONDS: &[f64] = &[0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 1800.0, 3600.0, 14_400.0, 86_400.0];
 
-static REQUESTS: Instrument = Instrument {
+pub(super) static REQUESTS: Instrument = Instrument {
     labels: &[
         "octelium.service",
         "octelium.status_class",
@@ -37,7 +37,7 @@ static REQUESTS: Instrument = Instrument {
     ],
 };
 
-static ERRORS: Instrument = Instrument {
+pub(super) static ERRORS: Instrument = Instrument {
     labels: &["octelium.service", semconv::ERROR_TYPE, "octelium.fault"],
     bounds: &[],
     outputs: &[(Output::Count, Descriptor::plain("octelium.service.errors", "Requests that were refused or failed"))],
@@ -50,13 +50,13 @@ pub static USERS: Instrument = Instrument {
     outputs: &[(Output::Count, Descriptor::plain("octelium.user.requests", "Requests of authenticated callers"))],
 };
 
-static CALLS: Instrument = Instrument {
+pub(super) static CALLS: Instrument = Instrument {
     labels: &["octelium.service", semconv::RPC_SYSTEM_NAME, semconv::RPC_RESPONSE_STATUS_CODE],
     bounds: REQUEST_SECONDS,
     outputs: &[(Output::Histogram, Descriptor::seconds("rpc.server.call.duration", "Duration of gRPC calls"))],
 };
 
-static STREAMS: Instrument = Instrument {
+pub(super) static STREAMS: Instrument = Instrument {
     labels: &["octelium.service"],
     bounds: STREAM_SECONDS,
     outputs: &[(
@@ -65,7 +65,7 @@ static STREAMS: Instrument = Instrument {
     )],
 };
 
-static ATTEMPTS: Instrument = Instrument {
+pub(super) static ATTEMPTS: Instrument = Instrument {
     labels: &[
         "octelium.service",
         semconv::SERVER_ADDRESS,
@@ -81,7 +81,7 @@ static ATTEMPTS: Instrument = Instrument {
     ],
 };
 
-static PLUGINS: Instrument = Instrument {
+pub(super) static PLUGINS: Instrument = Instrument {
     labels: &["octelium.service", "octelium.plugin", "octelium.plugin.direction", semconv::ERROR_TYPE],
     bounds: PLUGIN_SECONDS,
     outputs: &[

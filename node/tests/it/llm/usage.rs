@@ -116,6 +116,8 @@ async fn metrics_count_tokens_and_a_budget_warns_once() {
     assert!(!text.contains("\"ann\""), "Users aren't labels by default");
     let warnings = || gateway.nodes[0].read("errors").lines().filter(|line| line.contains("team-day")).count();
     assert_eq!(until("the warning", async || Some(warnings()).filter(|count| *count > 0)).await, 1);
+    let series = r#"octelium_budget_warnings_total{octelium_service="ai.default",octelium_plugin="team-day",octelium_percent="50"} 1"#;
+    until(series, async || scrape().await.contains(series).then_some(())).await;
 }
 
 #[tokio::test]
