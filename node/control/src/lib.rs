@@ -1,82 +1,47 @@
 //! The control plane of a node: the official API, the change of many resources as one, log-ins and OAuth2.
 //!
-//! Nothing here is kept in memory alone: every change goes through the replicated log (see [`store`]), and every answer
+//! Nothing here is kept in memory alone: every change goes through the replicated log (see [`change::store`]), and every answer
 //! is read from the state that it led to.
 
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
-pub mod access_log;
-mod apply;
-mod auth;
-mod backup;
-mod bootstrap;
-mod cache;
-pub mod callers_ca;
-pub mod certificates;
-mod clock;
-pub mod connect;
-pub mod containers;
-mod control_service;
-mod core_service;
-mod draft;
-pub mod expiry;
-pub mod gossip_keys;
-mod grpc;
-pub mod history;
-mod impact;
-pub mod key_rotation;
-pub mod lint;
-mod list;
-mod lock;
-pub mod lockout;
-pub mod login;
-mod models;
-mod new_user;
-pub mod nodes;
-pub mod oauth2;
-pub mod owned;
-mod paging;
-mod plan;
-pub mod policy_test;
-mod random;
-mod rate_limits;
-mod rejection;
-mod rescue;
-mod rights;
-mod rotation;
-pub mod scim;
-mod serve;
-mod store;
-pub mod sweep;
-mod tools;
-mod traffic;
-mod trial;
-mod upgrade;
-mod upstreams;
-mod usage;
-mod user_service;
-pub mod user_tokens;
-mod wait;
-pub mod why;
+mod change;
+mod cluster;
+mod explain;
+mod identity;
+mod reports;
+mod resources;
+mod rpc;
 
 use std::sync::{Arc, OnceLock};
 
 use octelium_actors::Views;
 use octelium_api::meta::ObjectReference;
 use octelium_consensus::{Replica, SealingKey, state::TOKEN_KEY_PREFIX};
-use octelium_tokens::{self as token, KeyError, TokenKeys, seal};
+use octelium_tokens::{KeyError, TokenKeys, seal};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-pub use auth::PrivateCause;
-use auth::throttle::Throttle;
-pub use clock::{Clock, counted::recorded_unix};
-pub use grpc::{Grpc, prepare};
-pub use rejection::{Rejection, Violation};
-pub use rescue::Rescued;
-use store::Store;
-pub use tools::ToolsQuestion;
+use crate::{
+    change::{clock, store::Store},
+    identity::auth::{self, throttle::Throttle},
+    reports::{cache, models, rate_limits, traffic, usage},
+    resources::paging,
+};
+pub use crate::{
+    change::{
+        clock::{Clock, counted::recorded_unix},
+        lint, lockout,
+        rejection::{Rejection, Violation},
+    },
+    cluster::{callers_ca, expiry, gossip_keys, key_rotation, nodes, rescue::Rescued, sweep},
+    explain::{policy_test, tools::ToolsQuestion, why},
+    identity::{auth::PrivateCause, connect, login, oauth2, scim, user_tokens},
+    reports::access_log,
+    resources::{certificates, containers, history, owned},
+    rpc::grpc::{Grpc, prepare},
+};
 
 /// What can go wrong apart from a rejected call.
 #[derive(Debug, thiserror::Error)]

@@ -1,0 +1,16 @@
+//! How anything changes: a [`draft`] is checked alone, a [`plan`] checks it against the state, and the [`store`] commits it.
+//!
+//! A rule that every change must keep belongs here, whichever feature it is about.
+
+pub(crate) mod clock;
+pub(crate) mod draft;
+pub mod lint;
+pub(crate) mod list;
+pub mod lockout;
+pub(crate) mod plan;
+pub(crate) mod random;
+pub(crate) mod rejection;
+pub(crate) mod rights;
+pub(crate) mod store;
+pub(crate) mod upgrade;
+pub(crate) mod upstreams;

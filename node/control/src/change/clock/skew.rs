@@ -1,0 +1,85 @@
+//! Measures how far the nodes' clocks are off, and warns of it.
+
+use std::{
+    collections::{BTreeMap, HashMap, hash_map::Entry},
+    time::Duration,
+};
+
+use tokio::time::{Instant, MissedTickBehavior};
+
+use crate::{Control, change::store::Store};
+
+const MEASURE_EVERY: Duration = Duration::from_secs(2);
+const RECORD_RETRY_AFTER: Duration = Duration::from_secs(60);
+const WARN_FROM_MILLIS: u64 = 10_000;
+const WARN_EVERY: Duration = Duration::from_secs(60 * 60);
+
+/// In milliseconds; positive if ahead.
+pub(crate) struct Skews {
+    /// Of each node that tells its time, against the median. A single clock has only the counted time to go by.
+    pub of_nodes: BTreeMap<u64, i64>,
+    /// Of the median against the counted time, if there are several clocks.
+    of_median: Option<i64>,
+}
+
+impl Store {
+    pub(crate) async fn measure_skews(&self) -> Skews {
+        let mut offsets = self.replica.clock_offsets().await;
+        offsets.insert(self.replica.node_id(), 0);
+        let (median, counted) = self.counted.compare(offsets.values().copied().collect());
+        let is_single = offsets.len() == 1;
+        let reference = if is_single { counted } else { median };
+        self.replica.set_clock_skew_millis(reference.saturating_neg());
+        Skews {
+            of_nodes: offsets.into_iter().map(|(node, offset)| (node, offset.saturating_sub(reference))).collect(),
+            of_median: (!is_single).then(|| median.saturating_sub(counted)),
+        }
+    }
+}
+
+impl Control {
+    /// Compares the clocks and, on the leader, records the counted time. Goes on until it is dropped.
+    pub async fn watch_clocks(self) {
+        let store = &self.inner.store;
+        let mut tick = tokio::time::interval(MEASURE_EVERY);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // By node; `None` stands for all of them together.
+        let mut warned = HashMap::<Option<u64>, Instant>::new();
+        let mut record_from = Instant::now();
+        loop {
+            tick.tick().await;
+            if store.replica.is_leader() && Instant::now() >= record_from && store.renew_time_record().await.is_err() {
+                record_from = Instant::now() + RECORD_RETRY_AFTER;
+            }
+            let Skews { of_nodes, of_median } = store.measure_skews().await;
+            warned.retain(|_, at| at.elapsed() < WARN_EVERY);
+            let all = of_nodes.into_iter().map(|(node, skew)| (Some(node), skew));
+            for (whose, skew) in all.chain(of_median.map(|skew| (None, skew))) {
+                let node = whose.map_or_else(|| "all".to_owned(), |node| format!("{node:016x}"));
+                let skew_seconds = skew / 1_000;
+                if skew.unsigned_abs() < WARN_FROM_MILLIS {
+                    if warned.remove(&whose).is_some() {
+                        tracing::info!(node, "the clock is right again");
+                    }
+                } else if let Entry::Vacant(first) = warned.entry(whose) {
+                    first.insert(Instant::now());
+                    if whose.is_some() && of_median.is_some() {
+                        tracing::warn!(
+                            node,
+                            skew_seconds,
+                            "clock skew: this clock differs from those of the other nodes, so tokens expire early or late \
+                             there; correct it"
+                        );
+                    } else {
+                        tracing::warn!(
+                            node,
+                            skew_seconds,
+                            "clock skew: the clock differs from the time that the cluster has counted. Correct it, unless the \
+                             cluster was stopped for that long. Only what has expired by both times is deleted"
+                        );
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Warnings about documents that are valid, but may not do what was meant.
+
+use octelium_api::{
+    Object,
+    core::{Service, secret},
+    manifest, name, validate,
+};
+use octelium_policy::Language;
+use serde_json::Value as Json;
+
+use crate::change::draft::Draft;
+
+const EXPRESSION_WARNINGS_MAX: usize = 20;
+
+/// Checks what depends on this node's settings. See [`crate::Control::set_linter`].
+pub trait Linter: Send + Sync {
+    /// Why the secret data of `resource` is rejected, if it is.
+    fn violation(&self, resource: &Applied<'_>) -> Option<String>;
+
+    /// The warnings about each of the resources that are applied together, in their order. `None` stands for a deletion.
+    fn warnings(&self, resources: &[Option<Applied<'_>>]) -> Vec<Vec<String>>;
+}
+
+/// A resource that is being applied.
+pub struct Applied<'a> {
+    /// The resource without its secret data.
+    pub object: &'a Object,
+    /// The secret data, if the change has any.
+    pub secret: Option<&'a [u8]>,
+}
+
+impl<'a> From<&'a Draft> for Applied<'a> {
+    fn from(draft: &'a Draft) -> Self {
+        Self { object: &draft.object, secret: draft.secret.as_deref().map(Vec::as_slice) }
+    }
+}
+
+/// A sentence for each, with the path of its field.
+pub fn warnings(object: &Object) -> Vec<String> {
+    match object {
+        Object::Service(service) => [reachable(object, service), expressions(service)].concat(),
+        Object::Secret(secret) => {
+            let data = secret.spec.as_ref().and_then(|spec| spec.data.as_ref()).and_then(|data| data.r#type.as_ref());
+            let bytes = match data {
+                Some(secret::spec::data::Type::Value(text)) => text.as_bytes(),
+                Some(secret::spec::data::Type::ValueBytes(bytes)) => bytes,
+                None => return Vec::new(),
+            };
+            let is_certificate = validate::holds_pem(bytes, "CERTIFICATE");
+            (!is_certificate).then(|| format!("spec.data: {}", validate::READABLE)).into_iter().collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The warnings of the CEL and Rego in a Service's configurations. Its policies report their own.
+fn expressions(service: &Service) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let Some(spec) = &service.spec else { return warnings };
+    if let Some(config) = spec.config.as_ref().filter(|config| config.r#type.is_some()) {
+        visit(&manifest::message_to_json(config), "spec.config", &mut warnings);
+    }
+    if let Some(config) = &spec.dynamic_config {
+        visit(&manifest::message_to_json(config), "spec.dynamicConfig", &mut warnings);
+    }
+    warnings.truncate(EXPRESSION_WARNINGS_MAX);
+    warnings
+}
+
+fn visit(value: &Json, path: &str, warnings: &mut Vec<String>) {
+    match value {
+        Json::Array(items) => {
+            items.iter().enumerate().for_each(|(index, item)| visit(item, &format!("{path}[{index}]"), warnings))
+        }
+        Json::Object(fields) => {
+            fields.iter().for_each(|(name, field)| visit(field, &format!("{path}.{name}"), warnings))
+        }
+        Json::String(text) => {
+            let language = match path.rsplit('.').next() {
+                Some("match" | "not" | "eval") => Language::Cel,
+                Some("opa") => Language::RegoValue,
+                _ if path.ends_with(".opa.inline") => Language::RegoCondition,
+                _ => return,
+            };
+            warnings.extend(octelium_policy::warnings(text, language, path).into_iter().map(|warning| {
+                let hint = warning.hint.map(|hint| format!("; {hint}")).unwrap_or_default();
+                format!("{path}: line {}, column {}: {}{hint}", warning.line, warning.column, warning.message)
+            }));
+        }
+        _ => {}
+    }
+}
+
+/// Who gets to a Service at all.
+fn reachable(object: &Object, service: &Service) -> Vec<String> {
+    let spec = service.spec.clone().unwrap_or_default();
+    let asks = !spec.is_anonymous || spec.authorization.as_ref().is_some_and(|list| list.enable_anonymous);
+    let mut warnings = Vec::new();
+    if asks && object.attached_policies().is_empty() && object.inline_policies().is_empty() {
+        let who = if spec.is_anonymous { "Namespace or cluster" } else { "User, Group, Session, Namespace or cluster" };
+        warnings.push(format!("spec.authorization: no Policy of its own: only callers whose {who} allows it get in"));
+    }
+    if !spec.is_public {
+        let host = name::hosts(object.name(), "<domain>").private_fqdn;
+        warnings.push(format!(
+            "spec.isPublic: not public: it answers only at `{host}`, and only to CLIENT Sessions, as by \
+             `octelium connect --publish`"
+        ));
+    }
+    warnings
+}

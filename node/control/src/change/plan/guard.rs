@@ -1,0 +1,316 @@
+//! Validates a change against all other resources: names, references, uniqueness, and that callers don't remove
+//! themselves.
+
+use std::collections::{HashMap, HashSet};
+
+use memchr::memmem::Finder;
+use octelium_api::{
+    Kind, Object,
+    core::{credential, session, user},
+    kubernetes,
+    name::{self, API_NAMESPACE},
+    validate,
+};
+use octelium_consensus::{Requirement, state::Term};
+use tonic::Code;
+
+use super::{Id, Plan, Step, is_system};
+use crate::change::rejection::Violation;
+
+/// The reason of a violation by a name that no resource has.
+pub const MISSING_REFERENCE: &str = "MISSING_REFERENCE";
+/// A message names at most this many referrers.
+const REFERRERS_SHOWN: usize = 5;
+/// Resources are searched for at most this many names; see [`ReferrerSearch`].
+const NAMES_SEARCHED_MAX: usize = 16;
+
+impl Plan {
+    /// Collects everything that is wrong. Returns what must exist for the change to take effect.
+    pub(super) fn validate(&mut self) -> Vec<Requirement> {
+        let mut found = Vec::new();
+        let mut required = HashSet::new();
+        for id in &self.order {
+            match self.steps.get(id) {
+                Some(Step::Put(put)) if put.by_hand => {
+                    let before = put.before.as_ref().map(|stored| &stored.object);
+                    if before == Some(&put.object) && put.secret.is_none() {
+                        continue;
+                    }
+                    self.references(&put.path, &put.object, &mut required, &mut found);
+                    self.validate_put(&put.path, before, &put.object, &mut found);
+                }
+                Some(Step::Delete(delete)) if !delete.cascaded => {
+                    self.validate_delete(&delete.path, &delete.before.object, &mut found);
+                }
+                _ => {}
+            }
+        }
+        self.check_emails(&mut found);
+        self.check_identities(&mut found);
+        self.check_hostnames(&mut found);
+        self.check_portal(&mut found);
+        self.check_bearer_providers(&mut found);
+        self.check_referrers(&mut found);
+        self.violations.append(&mut found);
+        let mut required: Vec<_> = required.into_iter().map(|(kind, uid)| Requirement { kind, uid }).collect();
+        required.sort_by(|a, b| (a.kind, &a.uid).cmp(&(b.kind, &b.uid)));
+        required
+    }
+
+    fn references(&self, path: &str, object: &Object, required: &mut HashSet<Id>, found: &mut Vec<Violation>) {
+        for reference in validate::references(object) {
+            match self.by_name(reference.kind, &reference.name) {
+                Some(target) => drop(required.insert((reference.kind, target.uid().to_owned()))),
+                None => {
+                    let mut message = format!("there is no {} `{}`", reference.kind, reference.name);
+                    if reference.kind == Kind::Secret && kubernetes::owner(object).is_none() {
+                        message
+                            .push_str(&format!("; `octeliumctl create secret {} --file -` makes it", reference.name));
+                    }
+                    let violation = Violation::at(format!("{path}{}", reference.path), message);
+                    found.push(Violation { reason: MISSING_REFERENCE, ..violation });
+                }
+            }
+        }
+    }
+
+    fn validate_put(&self, path: &str, before: Option<&Object>, object: &Object, found: &mut Vec<Violation>) {
+        let mut bad = |field: &str, message: String| found.push(Violation::at(format!("{path}{field}"), message));
+        match object {
+            // Both would be `<name>.<domain>`.
+            Object::Namespace(_) if before.is_none() => {
+                let service = format!("{}.default", object.name());
+                if self.by_name(Kind::Service, &service).is_some() {
+                    bad("metadata.name", format!("Service `{service}` already has this host name"));
+                }
+            }
+            Object::Service(_) if before.is_none() => {
+                let (service, namespace) = name::split_service(object.name());
+                // Policies and scopes recognize the API by its Namespace.
+                if namespace == API_NAMESPACE {
+                    let message = format!("Namespace `{API_NAMESPACE}` has the cluster's own Services alone");
+                    let path = format!("{path}metadata.name");
+                    return found.push(Violation::coded(Code::PermissionDenied, path, message));
+                }
+                if namespace == name::DEFAULT_NAMESPACE
+                    && self.by_name(Kind::Namespace, service).is_some()
+                    && service != namespace
+                {
+                    bad("metadata.name", format!("Namespace `{service}` already has this host name"));
+                }
+            }
+            Object::Credential(resource) => {
+                let Some(spec) = &resource.spec else { return };
+                if let Some(Object::Credential(old)) = before {
+                    let old = old.spec.clone().unwrap_or_default();
+                    if old.r#type != spec.r#type {
+                        bad("spec.type", "can't be changed".to_owned());
+                    }
+                    if old.user != spec.user {
+                        bad("spec.user", "can't be changed".to_owned());
+                    }
+                }
+                let needed = match spec.r#type() {
+                    credential::spec::Type::Oauth2 | credential::spec::Type::AccessToken => user::spec::Type::Workload,
+                    credential::spec::Type::Invitation => user::spec::Type::Human,
+                    _ => return,
+                };
+                if let Some(Object::User(owner)) = self.by_name(Kind::User, &spec.user)
+                    && owner.spec.as_ref().is_none_or(|spec| spec.r#type() != needed)
+                {
+                    let message = format!("{} needs a {} User", spec.r#type().as_str_name(), needed.as_str_name());
+                    bad("spec.type", message);
+                }
+            }
+            Object::User(resource) => {
+                let disabled = resource.spec.as_ref().is_some_and(|spec| spec.is_disabled);
+                if disabled && object.uid() == self.actor.user_uid {
+                    let message = "you can't disable your own User";
+                    found.push(Violation::coded(Code::PermissionDenied, format!("{path}spec.isDisabled"), message));
+                }
+            }
+            Object::Session(resource) => {
+                let active = resource.spec.as_ref().is_some_and(|spec| spec.state() == session::spec::State::Active);
+                if !active && self.actor.session_uid() == Some(object.uid()) {
+                    let message = "you can't deactivate your own Session: log out instead";
+                    found.push(Violation::coded(Code::PermissionDenied, format!("{path}spec.state"), message));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn validate_delete(&self, path: &str, object: &Object, found: &mut Vec<Violation>) {
+        let kind = object.kind();
+        let mut deny = |message: String| found.push(Violation::coded(Code::PermissionDenied, path, message));
+        if kind == Kind::ClusterConfig {
+            found.push(Violation::at(path, "the ClusterConfig can't be deleted"));
+        } else if kind.is_read_only() {
+            deny(format!("a {kind} is deleted by the cluster alone"));
+        } else if is_system(object) {
+            deny(format!("{kind} `{}` is part of the system and can't be deleted", object.name()));
+        } else if kind == Kind::User && object.uid() == self.actor.user_uid {
+            deny("you can't delete your own User".to_owned());
+        } else if kind == Kind::Session && self.actor.session_uid() == Some(object.uid()) {
+            deny("you can't delete your own Session: log out instead".to_owned());
+        }
+    }
+
+    /// No two Users share an address.
+    fn check_emails(&self, found: &mut Vec<Violation>) {
+        let mut changed = Vec::new();
+        for id in &self.order {
+            let Some(Step::Put(put)) = self.steps.get(id) else { continue };
+            let before = put.before.as_ref().map_or("", |stored| email(&stored.object));
+            let now = email(&put.object);
+            if !now.is_empty() && now != before {
+                changed.push((put.path.as_str(), now, id.1.as_str()));
+            }
+        }
+        let mut takers: HashMap<&str, Vec<&str>> = HashMap::new();
+        for (_, address, uid) in &changed {
+            takers.entry(address).or_default().push(uid);
+        }
+        for (path, address, uid) in changed {
+            let holders = self.state.users_with(Term::Address(address), 0).map(|stored| stored.object.uid());
+            let others = holders.chain(takers[address].iter().copied()).filter(|other| *other != uid);
+            let other = others.filter_map(|other| self.get(Kind::User, other)).find(|user| email(user) == address);
+            if let Some(other) = other {
+                let message = format!("User `{}` already has this address", other.name());
+                found.push(Violation::at(format!("{path}spec.email"), message));
+            }
+        }
+    }
+
+    /// A host name belongs to one Service, and those of the domain follow from the names of Services.
+    fn check_hostnames(&self, found: &mut Vec<Violation>) {
+        let mut claimed = HashMap::new();
+        for id in &self.order {
+            let Some(Step::Put(put)) = self.steps.get(id) else { continue };
+            for (index, hostname) in put.object.hostnames().iter().enumerate() {
+                let present = self.state.by_hostname(hostname).and_then(|stored| self.get(id.0, stored.object.uid()));
+                let keeper = present.filter(|service| service.hostnames().contains(hostname));
+                let owner = *claimed.entry(hostname).or_insert(keeper.unwrap_or(&put.object));
+                let message = if name::is_within(hostname, &self.domain) {
+                    format!("`{hostname}` is in the cluster's domain, where a Service's host follows from its name")
+                } else if owner.uid() != put.object.uid() {
+                    format!("Service `{}` already has the host name `{hostname}`", owner.name())
+                } else {
+                    continue;
+                };
+                found.push(Violation::at(format!("{}spec.hostnames[{index}]", put.path), message));
+            }
+        }
+    }
+
+    /// A resource that others refer to can't be deleted.
+    fn check_referrers(&self, found: &mut Vec<Violation>) {
+        let mut gone: HashMap<Id, Vec<String>> = HashMap::new();
+        for (kind, uid) in &self.order {
+            if let Some(Step::Delete(delete)) = self.steps.get(&(*kind, uid.clone()))
+                && !delete.cascaded
+                && !is_system(&delete.before.object)
+                && matches!(
+                    kind,
+                    Kind::Namespace
+                        | Kind::Policy
+                        | Kind::Group
+                        | Kind::Secret
+                        | Kind::Config
+                        | Kind::User
+                        | Kind::IdentityProvider
+                )
+            {
+                gone.insert((*kind, delete.before.object.name().to_owned()), Vec::new());
+            }
+        }
+        if gone.is_empty() {
+            return;
+        }
+        let now = self.now.unix();
+        let searched = ReferrerSearch::new(gone.keys());
+        let kinds = Kind::ALL.iter().filter(|kind| searched.is_among_referrers(**kind));
+        for object in kinds.flat_map(|kind| self.list(*kind)) {
+            if !searched.may_refer(object) || expired(object, now) {
+                continue;
+            }
+            for reference in validate::references(object) {
+                // If the referrer is a document of this change, it has a violation of its own too.
+                if let Some(referrers) = gone.get_mut(&(reference.kind, reference.name)) {
+                    referrers.push(format!("{} `{}`", object.kind(), object.name()));
+                }
+            }
+        }
+        for (kind, uid) in &self.order {
+            let Some(Step::Delete(delete)) = self.steps.get(&(*kind, uid.clone())) else { continue };
+            let name = delete.before.object.name();
+            let Some(referrers) = gone.get_mut(&(*kind, name.to_owned())) else { continue };
+            referrers.dedup();
+            if referrers.is_empty() {
+                continue;
+            }
+            let more = referrers.len().saturating_sub(REFERRERS_SHOWN);
+            let mut list = referrers[..referrers.len().min(REFERRERS_SHOWN)].join(", ");
+            if more > 0 {
+                list.push_str(&format!(" and {more} more"));
+            }
+            found.push(Violation::at(&delete.path, format!("{kind} `{name}` is still used by {list}")));
+        }
+    }
+}
+
+/// Finds the resources that may refer to what is deleted. Few of a hundred thousand do, and reading all references of
+/// each would take long.
+struct ReferrerSearch {
+    kinds: HashSet<Kind>,
+    /// `None`: too many to search for.
+    names: Option<Vec<Finder<'static>>>,
+}
+
+impl ReferrerSearch {
+    fn new<'a>(ids: impl ExactSizeIterator<Item = &'a Id> + Clone) -> Self {
+        let names = ids.clone().map(|(_, name)| Finder::new(name).into_owned());
+        let names = (ids.len() <= NAMES_SEARCHED_MAX).then(|| names.collect());
+        Self { kinds: ids.map(|(kind, _)| *kind).collect(), names }
+    }
+
+    /// Whether resources of this kind can refer to what is deleted.
+    fn is_among_referrers(&self, kind: Kind) -> bool {
+        let wants = |kind: Kind| self.kinds.contains(&kind);
+        match kind {
+            Kind::Service | Kind::IdentityProvider | Kind::ClusterConfig => true,
+            Kind::User => wants(Kind::Group) || wants(Kind::Policy) || wants(Kind::IdentityProvider),
+            Kind::Credential => wants(Kind::User) || wants(Kind::Policy),
+            _ => wants(Kind::Policy),
+        }
+    }
+
+    /// `false` is certain, `true` isn't.
+    fn may_refer(&self, object: &Object) -> bool {
+        let by_policy_alone = matches!(object.kind(), Kind::Session | Kind::Device | Kind::Namespace | Kind::Group);
+        if by_policy_alone && object.attached_policies().is_empty() {
+            return false;
+        }
+        self.names.as_ref().is_none_or(|names| {
+            let bytes = object.encode();
+            names.iter().any(|name| name.find(&bytes).is_some())
+        })
+    }
+}
+
+fn email(object: &Object) -> &str {
+    match object {
+        Object::User(user) => user.spec.as_ref().map_or("", |spec| &spec.email),
+        _ => "",
+    }
+}
+
+/// An expired Session only waits to be swept, and keeps nothing from being deleted.
+fn expired(object: &Object, now_unix: i64) -> bool {
+    match object {
+        Object::Session(session) => {
+            session.spec.as_ref().and_then(|spec| spec.expires_at.as_ref()).is_none_or(|at| at.seconds <= now_unix)
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,144 @@
+//! Turns a plan into what is proposed: the writes of one command.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use octelium_api::{Object, control::Revision};
+use octelium_consensus::{Expected, Requirement, SealingKey, Stored, Write};
+use octelium_tokens::seal;
+use uuid::Uuid;
+
+use super::{Delete, Id, Plan, Put, Step};
+use crate::{
+    change::{lockout, rejection::Rejection},
+    identity::{auth::last_use, connect, login},
+    resources::containers::{self, admission},
+};
+
+/// What became of one resource.
+#[derive(Debug, Clone)]
+pub struct Touched {
+    /// As it was.
+    pub before: Option<Arc<Stored>>,
+    /// As it is after the change; without a new version and time if it didn't change.
+    pub after: Option<Object>,
+    /// Whether the two differ, secret data included.
+    pub changed: bool,
+    /// Whether a caller wrote or deleted it. Otherwise it follows from something else.
+    pub is_asked_for: bool,
+}
+
+/// A change that can be proposed, with what it does to each resource.
+#[derive(Debug, Default)]
+pub struct Proposal {
+    /// They take effect together or not at all.
+    pub writes: Vec<Write>,
+    /// What must exist once they are done.
+    pub requires: Vec<Requirement>,
+    /// Every resource of the plan.
+    pub touched: HashMap<Id, Touched>,
+    /// What [`crate::resources::history::describe()`] begins with.
+    pub revision: Revision,
+}
+
+impl Plan {
+    /// Adds the deletions that follow from the plan's own, works out derived fields, validates the whole, and stamps versions and times.
+    ///
+    /// # Errors
+    /// Everything that is wrong with the change; last, that it would shut its author out.
+    pub fn into_proposal(mut self, sealing: &SealingKey) -> Result<Proposal, Rejection> {
+        self.cascade();
+        self.derive();
+        self.follow_credentials();
+        let requires = self.validate();
+        self.checked()?;
+        self.expect_rollouts(sealing);
+        let mut proposal = Proposal { revision: std::mem::take(&mut self.revision), ..Proposal::default() };
+        // Deletions first: a new resource may have the name of a deleted one.
+        let mut puts = Vec::new();
+        for id in std::mem::take(&mut self.order) {
+            match self.steps.remove(&id) {
+                Some(Step::Put(put)) => puts.push((id, put)),
+                Some(Step::Delete(Delete { before, cascaded, .. })) => {
+                    let expected = Expected::Version(before.object.resource_version().to_owned());
+                    proposal.writes.push(Write::Delete { kind: id.0, uid: id.1.clone(), expected });
+                    proposal.touched.insert(
+                        id,
+                        Touched { before: Some(before), after: None, changed: true, is_asked_for: !cascaded },
+                    );
+                }
+                None => {}
+            }
+        }
+        for (id, put) in puts {
+            let (touched, write) = self.stamp(*put, sealing);
+            proposal.writes.extend(write);
+            proposal.touched.insert(id, touched);
+        }
+        if !proposal.writes.is_empty() {
+            proposal.requires = requires;
+        }
+        lockout::check(&self.state, &proposal, &self.actor, self.now, &self.domain)?;
+        proposal.writes.append(&mut self.keys);
+        Ok(proposal)
+    }
+
+    /// Tells the Services of this change which Secrets change with them.
+    fn expect_rollouts(&mut self, sealing: &SealingKey) {
+        let mut changed = HashSet::new();
+        for step in self.steps.values() {
+            if let Step::Put(put) = step
+                && let (Object::Secret(_), Some(before), Some(_)) = (&put.object, &put.before, &put.secret)
+                && seal::open_data(sealing, before) != put.secret
+            {
+                changed.insert(put.object.name().to_owned());
+            }
+        }
+        for step in self.steps.values_mut().filter(|_| !changed.is_empty()) {
+            if let Step::Put(put) = step
+                && let Object::Service(service) = &mut put.object
+            {
+                admission::expect_rollout(service, &changed);
+            }
+        }
+    }
+
+    fn stamp(&self, put: Put, sealing: &SealingKey) -> (Touched, Option<Write>) {
+        let Put { before, mut object, secret, by_hand: is_asked_for, .. } = put;
+        let same_secret = match (&secret, &before) {
+            (None, _) => true,
+            (Some(new), Some(before)) => seal::open_data(sealing, before).is_some_and(|old| *old == **new),
+            (Some(_), None) => false,
+        };
+        if let Some(stored) = &before
+            && stored.object == object
+            && same_secret
+        {
+            return (Touched { before, after: Some(object), changed: false, is_asked_for }, None);
+        }
+        let (kind, uid) = (object.kind(), object.uid().to_owned());
+        let sealed = secret.filter(|_| !same_secret).map(|secret| seal::seal_data(sealing, kind, &uid, &secret));
+        let now = self.now.timestamp();
+        let metadata = object.metadata_mut();
+        match &before {
+            None => metadata.created_at = Some(now),
+            Some(_) => metadata.updated_at = Some(now),
+        }
+        metadata.last_resource_version = std::mem::replace(&mut metadata.resource_version, Uuid::now_v7().to_string());
+        // A report of replicas, of a tunnel, of a key's use or of a log-in doesn't hide who last changed the resource.
+        if ![containers::REPORT, connect::REPORT, last_use::REPORT, login::OPERATION]
+            .contains(&self.actor.operation.as_str())
+        {
+            metadata.actor_ref.clone_from(&self.actor.session);
+            metadata.actor_operation.clone_from(&self.actor.operation);
+        }
+        let expected = match &before {
+            None => Expected::Absent,
+            Some(stored) => Expected::Version(stored.object.resource_version().to_owned()),
+        };
+        let write = Write::Put { object: object.clone(), expected, sealed };
+        (Touched { before, after: Some(object), changed: true, is_asked_for }, Some(write))
+    }
+}

@@ -1,0 +1,290 @@
+//! The one way by which anything changes: read the newest state, plan, propose, wait until requests see it.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use octelium_actors::Views;
+use octelium_api::{Object, status};
+use octelium_consensus::{Command, Outcome, Replica, SealingKey, State};
+use tokio::{sync::Mutex, time::timeout};
+use tonic::Code;
+use tracing::{Instrument, field::Empty, info_span};
+
+use crate::{
+    change::{
+        clock::{Clock, Now, counted::Counted},
+        plan::{Actor, Id, Plan, Proposal},
+        rejection::{Rejection, Violation},
+        upgrade,
+    },
+    resources::{containers::Runtime, history},
+};
+
+/// How often a change is planned at most, if others come first.
+const ATTEMPTS: usize = 4;
+/// How long an answer waits until the views have followed. The change is done even if they don't.
+const VIEWS_WITHIN: Duration = Duration::from_secs(5);
+
+pub struct Store {
+    pub replica: Replica,
+    pub views: Views,
+    pub sealing: Arc<SealingKey>,
+    pub domain: Arc<str>,
+    pub counted: Counted,
+    pub container_runtime: OnceLock<Runtime>,
+    pub kubernetes_namespaces: OnceLock<Arc<[String]>>,
+    /// Changes are planned one after another, so that they seldom conflict.
+    one_by_one: Mutex<()>,
+}
+
+/// A change that took effect, or that changed nothing.
+pub struct Done<T> {
+    /// What `build` returned.
+    pub value: T,
+    /// The log index of the change; 0 if nothing changed.
+    pub index: u64,
+    /// The id of its revision; empty if the history doesn't record it.
+    pub revision: String,
+    pub proposal: Proposal,
+}
+
+impl<T> Done<T> {
+    /// The resource as it is now.
+    pub fn object(&self, id: &Id) -> Option<&Object> {
+        self.proposal.touched.get(id)?.after.as_ref()
+    }
+}
+
+/// See [`Store::catch_up`].
+pub async fn catch_up(replica: &Replica) -> Result<(), octelium_consensus::Error> {
+    if replica.known_members().len() > 1 {
+        replica.confirm().await?;
+    }
+    Ok(())
+}
+
+impl Store {
+    pub fn new(replica: Replica, views: Views, sealing: Arc<SealingKey>, domain: &str, clock: Clock) -> Self {
+        Self {
+            counted: Counted::new(clock, &replica.state(), &sealing),
+            replica,
+            views,
+            sealing,
+            domain: domain.into(),
+            container_runtime: OnceLock::new(),
+            kubernetes_namespaces: OnceLock::new(),
+            one_by_one: Mutex::new(()),
+        }
+    }
+
+    pub fn state(&self) -> Arc<State> {
+        self.replica.state()
+    }
+
+    pub fn now(&self) -> Now {
+        self.counted.now()
+    }
+
+    /// Waits until this node has every change that any node acknowledged before this call.
+    ///
+    /// # Errors
+    /// If the cluster can't confirm that now.
+    pub async fn catch_up(&self) -> Result<(), Rejection> {
+        catch_up(&self.replica).await.map_err(|error| Rejection::new(Code::Unavailable, error.to_string()))
+    }
+
+    /// The same, and until the views show that state.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn catch_up_views(&self) -> Result<(), Rejection> {
+        self.catch_up().await?;
+        let index = self.state().index();
+        timeout(VIEWS_WITHIN, self.views.reached(index))
+            .await
+            .map_err(|_| Rejection::new(Code::Unavailable, "the views don't follow the replicated state"))
+    }
+
+    /// An empty plan over the state that this node has.
+    pub fn plan(&self, actor: &Actor) -> Plan {
+        let (runtime, namespaces) = (self.container_runtime.get().copied(), self.kubernetes_namespaces.get().cloned());
+        Plan::new(self.state(), self.now(), actor.clone(), self.domain.clone(), runtime, namespaces)
+    }
+
+    /// Makes the change that `build` plans. `build` runs again if another change came first.
+    ///
+    /// # Errors
+    /// Those of `build`, everything that is wrong with the plan, or that it can't be committed now.
+    pub async fn change<T, E: From<Rejection>>(
+        &self,
+        actor: &Actor,
+        mut build: impl FnMut(&mut Plan) -> Result<T, E>,
+    ) -> Result<Done<T>, E> {
+        let mut alone = self.one_by_one.lock().await;
+        let mut is_newest = false;
+        for _ in 0..ATTEMPTS {
+            let mut plan = self.plan(actor);
+            let (now, known) = (plan.now(), plan.state().index());
+            let planned = build(&mut plan).and_then(|value| Ok((value, plan.into_proposal(&self.sealing)?)));
+            let is_change = planned.as_ref().is_ok_and(|(_, proposal)| !proposal.writes.is_empty());
+            if !is_change && !is_newest {
+                // This node may lag. Before it answers that nothing changes, or that the change is refused, it catches
+                // up with the leader; other changes don't wait for that.
+                drop(alone);
+                self.catch_up().await?;
+                alone = self.one_by_one.lock().await;
+                is_newest = true;
+                if self.state().index() != known {
+                    continue;
+                }
+            }
+            let (value, proposal) = planned?;
+            match self.propose(&proposal, now, String::new()).await? {
+                (Outcome::Applied { index }, revision) => {
+                    drop(alone);
+                    self.visible(index).await;
+                    return Ok(Done { value, index, revision, proposal });
+                }
+                (Outcome::Conflict { kind, name, reason }, _) => {
+                    tracing::info!(%kind, name, reason, "a change met another one and is planned anew");
+                    drop(alone);
+                    self.catch_up().await?;
+                    alone = self.one_by_one.lock().await;
+                    is_newest = true;
+                }
+            }
+        }
+        Err(Rejection::new(Code::OutOfRange, "other changes came first again and again; try again").into())
+    }
+
+    /// Like [`Self::change`], but planned once and under the caller's request id: a repeated id has no second effect.
+    /// `complete` may add to the proposal before it is made.
+    ///
+    /// # Errors
+    /// As there. A conflict isn't retried, since the request id is used up.
+    pub async fn change_once<T, E: From<Rejection>>(
+        &self,
+        actor: &Actor,
+        request_id: &str,
+        build: impl FnOnce(&mut Plan) -> Result<T, E>,
+        complete: impl FnOnce(&mut Proposal, &T),
+    ) -> Result<Done<T>, E> {
+        let alone = self.one_by_one.lock().await;
+        self.catch_up().await?;
+        let mut plan = self.plan(actor);
+        let now = plan.now();
+        let value = build(&mut plan)?;
+        let mut proposal = plan.into_proposal(&self.sealing)?;
+        complete(&mut proposal, &value);
+        match self.propose(&proposal, now, request_id.to_owned()).await? {
+            (Outcome::Applied { index }, revision) => {
+                drop(alone);
+                self.visible(index).await;
+                Ok(Done { value, index, revision, proposal })
+            }
+            (Outcome::Conflict { kind, name, reason }, _) => {
+                // Clients of 0.2.0 recognize it by this sentence.
+                let message =
+                    format!("{kind} `{name}`: {reason}; nothing was changed, try again with another request id");
+                let conflict =
+                    Violation { reason: status::CONFLICT, ..Violation::coded(Code::OutOfRange, "", message) };
+                Err(Rejection::from(conflict).into())
+            }
+        }
+    }
+
+    /// Like [`Self::change`], but `build` makes the proposal itself, on a blocking thread, so that Raft goes on meanwhile.
+    /// Returns what it built last, and whether that was committed.
+    ///
+    /// # Errors
+    /// Those of `build`, or that the newest state isn't known.
+    pub async fn change_blocking<T: Send + 'static>(
+        &self,
+        build: impl FnOnce() -> Result<(T, Proposal), Rejection> + Clone + Send + 'static,
+    ) -> Result<(T, Proposal, Result<(), Rejection>), Rejection> {
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            self.catch_up().await?;
+            let alone = self.one_by_one.lock().await;
+            let built = tokio::task::spawn_blocking(build.clone()).await;
+            let (value, proposal) =
+                built.map_err(|_| Rejection::new(Code::Unavailable, "the check was interrupted"))??;
+            let committed = match self.propose(&proposal, self.now(), String::new()).await.map(|(outcome, _)| outcome) {
+                Ok(Outcome::Applied { index }) => {
+                    drop(alone);
+                    self.visible(index).await;
+                    Ok(())
+                }
+                Ok(Outcome::Conflict { .. }) if attempts < ATTEMPTS => continue,
+                Ok(Outcome::Conflict { .. }) => Err(Rejection::new(Code::OutOfRange, "other changes came first")),
+                Err(rejection) => Err(rejection),
+            };
+            return Ok((value, proposal, committed));
+        }
+    }
+
+    /// The log index at which the change with this request id took effect.
+    ///
+    /// # Errors
+    /// If that can't be found out now.
+    pub async fn index_of(&self, request_id: &str) -> Result<u64, Rejection> {
+        let nothing =
+            Command { request_id: request_id.to_owned(), ..Command::new(self.now().unix_nanos(), Vec::new()) };
+        match self.commit(nothing).await? {
+            Outcome::Applied { index } => Ok(index),
+            Outcome::Conflict { .. } => Ok(0),
+        }
+    }
+
+    /// Commits the writes together with their revision, whose id it returns too.
+    async fn propose(&self, proposal: &Proposal, now: Now, request_id: String) -> Result<(Outcome, String), Rejection> {
+        if proposal.writes.is_empty() {
+            return Ok((Outcome::Applied { index: 0 }, String::new()));
+        }
+        upgrade::check_members(&self.replica, &self.state(), &proposal.writes).await?;
+        let (kept, id) = history::describe(proposal)
+            .map(|mut revision| (history::keep(&self.state(), &self.sealing, &mut revision), revision.id))
+            .unwrap_or_default();
+        let writes = [proposal.writes.as_slice(), &kept].concat();
+        let command =
+            Command { request_id, requires: proposal.requires.clone(), ..Command::new(now.unix_nanos(), writes) };
+        Ok((self.commit(command).await?, id))
+    }
+
+    async fn commit(&self, command: Command) -> Result<Outcome, Rejection> {
+        let span = info_span!(
+            "raft commit",
+            octelium.raft.writes = command.writes.len() as i64,
+            octelium.raft.index = Empty,
+            otel.status_code = Empty
+        );
+        let outcome = self.replica.propose(command).instrument(span.clone()).await;
+        match &outcome {
+            Ok(Outcome::Applied { index }) => span.record("octelium.raft.index", index.cast_signed()),
+            Ok(Outcome::Conflict { .. }) => &span,
+            Err(_) => span.record("otel.status_code", "ERROR"),
+        };
+        outcome.map_err(|error| {
+            use octelium_consensus::Error;
+            let code = match &error {
+                Error::Invalid { .. } => Code::InvalidArgument,
+                Error::Full { .. } => Code::ResourceExhausted,
+                _ => Code::Unavailable,
+            };
+            tracing::warn!(%error, "a change can't be committed");
+            Rejection::new(code, error.to_string())
+        })
+    }
+
+    /// Waits until requests are decided by the state at `index`.
+    async fn visible(&self, index: u64) {
+        if index > 0
+            && timeout(VIEWS_WITHIN, self.views.reached(index)).instrument(info_span!("reconcile views")).await.is_err()
+        {
+            tracing::warn!(index, "the views don't follow the replicated state; the change is done nevertheless");
+        }
+    }
+}

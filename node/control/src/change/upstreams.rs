@@ -1,0 +1,39 @@
+//! Refuses upstreams that the nodes couldn't serve as they are written.
+
+use octelium_api::{Object, config};
+
+use crate::{
+    Control,
+    change::{draft::Draft, rejection::Violation},
+};
+
+impl Control {
+    /// Says which namespaces of Kubernetes this node follows. Until then, `kubernetesService` is refused.
+    pub fn set_kubernetes_namespaces(&self, namespaces: &[String]) {
+        self.inner.store.kubernetes_namespaces.set(namespaces.into()).ok(); // there is one start
+    }
+}
+
+/// The Kubernetes Services of a document that aren't in `namespaces`, which is `None` outside Kubernetes.
+pub(crate) fn violations(namespaces: Option<&[String]>, draft: &Draft) -> Vec<Violation> {
+    let Object::Service(service) = &draft.object else { return Vec::new() };
+    if !draft.violations(true).is_empty() {
+        return Vec::new();
+    }
+    let refused = service.spec.iter().flat_map(config::all).filter_map(|(path, config)| {
+        let (namespace, path) =
+            (&config::kubernetes_service(config)?.namespace, format!("{path}.upstream.kubernetesService"));
+        let Some(namespaces) = namespaces else {
+            return Some(Violation::at(draft.path_of(&path), "the gateway doesn't run on Kubernetes; use `url`"));
+        };
+        // An empty one is inherited.
+        (!namespace.is_empty() && !namespaces.contains(namespace)).then(|| {
+            let message = format!(
+                "the gateway doesn't follow `{namespace}`; add it to the chart's `upstreams.namespaces` (the setting \
+                 `kubernetesUpstreamNamespaces`)"
+            );
+            Violation::at(draft.path_of(&format!("{path}.namespace")), message)
+        })
+    });
+    refused.collect()
+}

@@ -1,0 +1,12 @@
+//! The cluster as a whole: its first start, its nodes and keys, backups, rescue and upkeep.
+
+pub(crate) mod backup;
+pub(crate) mod bootstrap;
+pub mod callers_ca;
+pub mod expiry;
+pub mod gossip_keys;
+pub mod key_rotation;
+pub mod nodes;
+pub(crate) mod rescue;
+pub(crate) mod rotation;
+pub mod sweep;

@@ -1,0 +1,212 @@
+//! The whole configuration in one file, and back.
+//!
+//! A backup holds what administrators write, with the data of Secrets and Configs, what makes Credentials' tokens valid, people's
+//! Authenticators and the cluster's keys: with its passphrase it is as good as the cluster. It holds no Sessions, and nothing that the cluster itself
+//! makes.
+
+mod file;
+mod restore;
+
+use octelium_api::{Kind, Object};
+use octelium_consensus::{State, state::TOKEN_KEY_PREFIX};
+use octelium_tokens::seal;
+use prost::Message;
+use prost_types::Timestamp;
+use tonic::Code;
+use zeroize::Zeroizing;
+
+pub use self::restore::{Upload, restore};
+use crate::{
+    Inner,
+    change::{clock::Now, rejection::Rejection},
+    cluster::{nodes, rotation::IMPORTED_AT},
+    identity::auth::credential,
+    resources::apply::ANSWER_PREFIX,
+};
+
+const PASSPHRASE_BYTES: std::ops::RangeInclusive<usize> = 12..=1024;
+
+/// A backup is a sequence of these; see [`file`].
+#[derive(Clone, PartialEq, prost::Message)]
+struct Record {
+    #[prost(oneof = "Content", tags = "1, 2, 3, 4")]
+    content: Option<Content>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum Content {
+    /// First.
+    #[prost(message, tag = "1")]
+    Head(Head),
+    #[prost(message, tag = "2")]
+    Resource(Resource),
+    #[prost(message, tag = "3")]
+    Key(Key),
+    /// Last: how many records came before it.
+    #[prost(uint64, tag = "4")]
+    End(u64),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Head {
+    #[prost(message, optional, tag = "1")]
+    created_at: Option<Timestamp>,
+    #[prost(string, tag = "2")]
+    domain: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Resource {
+    #[prost(string, tag = "1")]
+    kind: String,
+    #[prost(bytes = "vec", tag = "2")]
+    object: Vec<u8>,
+    /// See [`seal::open_data`].
+    #[prost(bytes = "vec", optional, tag = "3")]
+    data: Option<Vec<u8>>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Key {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(bytes = "vec", tag = "2")]
+    key: Vec<u8>,
+}
+
+/// The kinds of a backup; Policies go by their depth among each other.
+const KINDS: [Kind; Kind::WRITTEN.len() + 1] = {
+    // Authenticators come last, after their Users.
+    let mut kinds = [Kind::Authenticator; Kind::WRITTEN.len() + 1];
+    kinds.split_at_mut(Kind::WRITTEN.len()).0.copy_from_slice(&Kind::WRITTEN);
+    kinds
+};
+
+/// Larger ones are neither made nor restored: a restore holds all of it in memory.
+const BYTES_MAX: u64 = 4 << 30;
+
+/// Hands the file to `sink`, part by part. The first takes a second or so: the passphrase is stretched.
+///
+/// # Errors
+/// If there is more than can be restored, or something can't be opened; what `sink` says.
+pub fn create(
+    inner: &Inner,
+    passphrase: &[u8],
+    mut sink: impl FnMut(Vec<u8>) -> Result<(), Rejection>,
+) -> Result<(), Rejection> {
+    check(passphrase)?;
+    let (state, now) = (inner.store.state(), inner.store.now());
+    check_size(bytes(&state, now.confirmed()))?;
+    let sealer = file::Sealer::new(passphrase).map_err(unavailable)?;
+    sink(sealer.header().to_vec())?;
+    let mut records = Records { sealer, sink, count: 0 };
+    write(inner, &state, now, &mut records)?;
+    let Records { sealer, mut sink, .. } = records;
+    sink(sealer.finish().map_err(unavailable)?)
+}
+
+fn unavailable(error: file::Error) -> Rejection {
+    Rejection::new(Code::Unavailable, error.to_string())
+}
+
+/// The approximate size in bytes of what belongs into a backup.
+fn bytes(state: &State, now: Now) -> u64 {
+    let kept = KINDS.iter().flat_map(|kind| state.list(*kind)).filter(|stored| is_kept(&stored.object, now));
+    kept.map(|stored| (stored.object.encoded_len() + stored.sealed.as_ref().map_or(0, |data| data.len())) as u64).sum()
+}
+
+fn check_size(bytes: u64) -> Result<(), Rejection> {
+    if bytes <= BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "the configuration has {} MiB, and a backup of more than {} couldn't be restored; `octeliumctl export` writes all but the data of Secrets",
+        bytes >> 20,
+        BYTES_MAX >> 20
+    );
+    Err(Rejection::new(Code::FailedPrecondition, message))
+}
+
+fn check(passphrase: &[u8]) -> Result<(), Rejection> {
+    if PASSPHRASE_BYTES.contains(&passphrase.len()) {
+        return Ok(());
+    }
+    let (min, max) = (PASSPHRASE_BYTES.start(), PASSPHRASE_BYTES.end());
+    Err(Rejection::at("passphrase", format!("has {} bytes; {min} to {max}", passphrase.len())))
+}
+
+/// Writes records into a file.
+struct Records<S> {
+    sealer: file::Sealer,
+    sink: S,
+    count: u64,
+}
+
+impl<S: FnMut(Vec<u8>) -> Result<(), Rejection>> Records<S> {
+    fn add(&mut self, content: Content) -> Result<(), Rejection> {
+        self.count += 1;
+        let record = Zeroizing::new(Record { content: Some(content) }.encode_length_delimited_to_vec());
+        self.sealer.write(&record, &mut self.sink)
+    }
+}
+
+impl From<file::Error> for Rejection {
+    fn from(error: file::Error) -> Self {
+        unavailable(error)
+    }
+}
+
+fn write(
+    inner: &Inner,
+    state: &State,
+    now: Now,
+    records: &mut Records<impl FnMut(Vec<u8>) -> Result<(), Rejection>>,
+) -> Result<(), Rejection> {
+    let damaged =
+        |what: String| Rejection::new(Code::FailedPrecondition, format!("{what} can't be opened: it is damaged"));
+    records.add(Content::Head(Head { created_at: Some(now.timestamp()), domain: inner.store.domain.to_string() }))?;
+    for kind in KINDS {
+        for stored in state.list(kind).filter(|stored| is_kept(&stored.object, now.confirmed())) {
+            let data = match &stored.sealed {
+                None => None,
+                Some(_) => {
+                    let opened = seal::open_data(&inner.store.sealing, stored);
+                    let opened = opened.ok_or_else(|| damaged(format!("{kind} `{}`", stored.object.name())))?;
+                    Some(opened.to_vec())
+                }
+            };
+            let object = stored.object.encode();
+            records.add(Content::Resource(Resource { kind: kind.name().to_owned(), object, data }))?;
+        }
+    }
+    for (name, sealed) in state.keys().filter(|(name, _)| is_kept_key(name)) {
+        let key = seal::open_key(&inner.store.sealing, name, sealed).ok_or_else(|| damaged(format!("key `{name}`")))?;
+        records.add(Content::Key(Key { name: name.to_owned(), key: key.to_vec() }))?;
+    }
+    records.add(Content::End(records.count))
+}
+
+/// Whether a resource belongs into a backup. System resources don't, since every cluster makes its own; nor does what
+/// has expired.
+fn is_kept(object: &Object, now: Now) -> bool {
+    let is_system = object.metadata().is_some_and(|metadata| metadata.is_system);
+    match object {
+        Object::ClusterConfig(_) => true,
+        Object::Credential(resource) => {
+            !is_system && !resource.spec.as_ref().is_some_and(|spec| credential::is_expired(spec, now))
+        }
+        _ => !is_system,
+    }
+}
+
+/// Whether a key belongs into a backup: the history, answers of changes, open orders and log-ins, and notes about keys are this cluster's alone.
+fn is_kept_key(name: &str) -> bool {
+    !name.starts_with(ANSWER_PREFIX)
+        && !name.starts_with(crate::resources::history::PREFIX)
+        && !name.starts_with(crate::resources::certificates::PROGRESS_PREFIX)
+        && ![IMPORTED_AT, crate::resources::containers::DIGEST_KEY].contains(&name)
+        && !name.starts_with(crate::identity::login::KEY_PREFIX)
+        && !name.starts_with(crate::identity::user_tokens::KEY_PREFIX)
+        && !nodes::is_of_nodes(name)
+        && !(name.starts_with(TOKEN_KEY_PREFIX) && name.ends_with(octelium_tokens::ANNOUNCED))
+}

@@ -1,0 +1,536 @@
+//! Reads a backup, and makes the changes that lead to its configuration.
+
+use std::{collections::HashSet, fs::File, io::Read, str::FromStr, sync::Arc, time::Duration};
+
+use octelium_api::{
+    Kind, Object,
+    control::{
+        RestoreBackupRequest, RestoreBackupResponse, Result as ChangeResult, restore_backup_request::Part,
+        result::Operation,
+    },
+    core::credential::spec::Type,
+    kubernetes,
+};
+use octelium_consensus::{Stored, Write, state::TOKEN_KEY_PREFIX};
+use octelium_tokens::{KEY_BYTES, key_id, seal};
+use prost::Message;
+use tokio::{sync::mpsc, time::Instant};
+use tonic::{Status, Streaming};
+use zeroize::Zeroizing;
+
+use super::{BYTES_MAX, Content, Head, KINDS, Key, Record, Resource, check, file, is_kept, is_kept_key};
+use crate::{
+    Control, Inner,
+    change::{
+        draft::Draft,
+        plan::{Actor, Plan, Proposal},
+        rejection::Rejection,
+    },
+    cluster::{
+        callers_ca::{self, KEY as CA_KEY},
+        rotation,
+    },
+    identity::auth::key,
+    resources::apply::{CHANGE_BYTES_MAX, size},
+};
+
+/// Resources that are deleted in one change, not counting what belongs to them.
+const DELETED_AT_ONCE_MAX: usize = 2_000;
+/// A dry run shows resources up to this size in all.
+const RESULTS_BYTES_MAX: usize = 64 << 20;
+/// A longer record is damage: a resource with its data and a little around them.
+const RECORD_BYTES_MAX: usize = 64 << 20;
+/// How long an upload may take. A large one may take longer if it keeps the rate below.
+const UPLOAD_WITHIN: Duration = Duration::from_secs(600);
+const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
+/// A file is read in parts of this size.
+const PART_BYTES: u64 = 1 << 20;
+
+/// What the administrator meets after a restore into another cluster.
+const IN_A_NEW_CLUSTER: [&str; 2] = [
+    "the backup's CA replaces this cluster's: from then on, give octeliumctl the old ca.pem, which `octelium-node ca` prints again",
+    "the old cluster's token of root isn't valid here: keep this cluster's, or run `octelium-node rescue`",
+];
+
+/// A backup that was received whole.
+pub struct Upload {
+    contents: Contents,
+    dry_run: bool,
+    prune: bool,
+    allows_lockout: bool,
+}
+
+impl Upload {
+    /// Receives it, and checks each document as it comes.
+    ///
+    /// # Errors
+    /// If it is damaged, of another cluster, too large or too slow.
+    pub async fn receive(inner: &Arc<Inner>, mut parts: Streaming<RestoreBackupRequest>) -> Result<Self, Status> {
+        let began = Instant::now();
+        let first = parts.message().await?.and_then(|request| request.part);
+        let Some(Part::Begin(begin)) = first else {
+            return Err(Rejection::at("begin", "must come first").into());
+        };
+        let passphrase = Zeroizing::new(begin.passphrase);
+        check(&passphrase)?;
+        // Stretching the passphrase, opening and compiling take their time; other calls go on meanwhile.
+        let (sender, mut receiver) = mpsc::channel(4);
+        let reading = tokio::task::spawn_blocking({
+            let inner = inner.clone();
+            move || Contents::read(&inner, passphrase, std::iter::from_fn(|| receiver.blocking_recv().map(Ok)))
+        });
+        let mut received = 0;
+        loop {
+            let deadline = began + UPLOAD_WITHIN + Duration::from_secs(received / BYTES_PER_SECOND_MIN);
+            let request = tokio::time::timeout_at(deadline, parts.message()).await;
+            let request = request.map_err(|_| Status::deadline_exceeded("the backup came too slowly"))??;
+            let data = match request.map(|request| request.part) {
+                None => break,
+                Some(Some(Part::Data(data))) => data,
+                Some(_) => return Err(Rejection::at("begin", "must come once").into()),
+            };
+            received += data.len() as u64;
+            // With some room for what wraps it.
+            if received > BYTES_MAX + BYTES_MAX / 8 {
+                return Err(Rejection::at("data", format!("more than {} MiB", BYTES_MAX >> 20)).into());
+            }
+            if sender.send(data).await.is_err() {
+                // The reader has found an error.
+                break;
+            }
+        }
+        drop(sender);
+        let contents = reading.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
+        Ok(Self { contents, dry_run: begin.dry_run, prune: begin.prune, allows_lockout: begin.allow_lockout })
+    }
+}
+
+impl Control {
+    /// Restores a backup from a file on this node, whatever policies say. Returns warnings.
+    ///
+    /// # Errors
+    /// As those of `RestoreBackup`.
+    pub async fn restore_file(&self, passphrase: &[u8], file: File) -> Result<Vec<String>, Status> {
+        check(passphrase)?;
+        let (inner, passphrase) = (self.inner.clone(), Zeroizing::new(passphrase.to_vec()));
+        let parts = std::iter::from_fn(move || {
+            let mut part = Vec::new();
+            (&file).take(PART_BYTES).read_to_end(&mut part).map(|length| (length > 0).then_some(part)).transpose()
+        });
+        let reading = tokio::task::spawn_blocking(move || Contents::read(&inner, passphrase, parts));
+        let contents = reading.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
+        let upload = Upload { contents, dry_run: false, prune: false, allows_lockout: true };
+        let actor = Actor { operation: "found".to_owned(), ..Actor::default() };
+        Ok(restore(&self.inner, &actor, upload).await?.warnings)
+    }
+}
+
+fn damaged(error: impl ToString) -> Rejection {
+    Rejection::at("data", error.to_string())
+}
+
+#[derive(Default)]
+struct Contents {
+    head: Head,
+    documents: Vec<Document>,
+    keys: Vec<(String, Zeroizing<Vec<u8>>)>,
+    /// Resources that aren't read yet.
+    unread: Vec<Resource>,
+    records: u64,
+    is_complete: bool,
+}
+
+impl Contents {
+    fn read(
+        inner: &Inner,
+        passphrase: Zeroizing<Vec<u8>>,
+        parts: impl Iterator<Item = std::io::Result<Vec<u8>>>,
+    ) -> Result<Self, Rejection> {
+        let mut opener = file::Opener::new(passphrase);
+        let mut plain = Zeroizing::new(Vec::new());
+        let mut contents = Self::default();
+        for part in parts {
+            opener.write(&part.map_err(damaged)?, &mut plain).map_err(damaged)?;
+            contents.take(&mut plain, inner)?;
+        }
+        opener.finish(&mut plain).map_err(damaged)?;
+        contents.take(&mut plain, inner)?;
+        if !contents.is_complete || !plain.is_empty() {
+            return Err(damaged("its last record is missing"));
+        }
+        contents.documents.retain(|document| is_kept(&document.whole, inner.store.now()));
+        contents.documents.sort_by_key(Document::place);
+        Ok(contents)
+    }
+
+    /// Takes all complete records out of `plain`.
+    fn take(&mut self, plain: &mut Vec<u8>, inner: &Inner) -> Result<(), Rejection> {
+        let mut from = 0;
+        loop {
+            let mut rest = &plain[from..];
+            let length = match prost::decode_length_delimiter(&mut rest) {
+                Ok(length) if length <= RECORD_BYTES_MAX => length,
+                // A length has up to 10 bytes, and they aren't all there yet.
+                Err(_) if rest.len() < 10 => break,
+                _ => return Err(damaged("a record can't be read")),
+            };
+            let Some(record) = rest.get(..length) else { break };
+            let record = Record::decode(record).map_err(|_| damaged("a record can't be read"))?;
+            self.add(record.content, inner)?;
+            from = plain.len() - rest.len() + length;
+        }
+        plain.drain(..from);
+        let read = octelium_policy::compile_each(&self.unread, |resource| Document::read(resource, inner));
+        self.unread.clear();
+        self.documents.extend(read.into_iter().collect::<Result<Vec<_>, _>>()?);
+        Ok(())
+    }
+
+    fn add(&mut self, content: Option<Content>, inner: &Inner) -> Result<(), Rejection> {
+        match content {
+            Some(Content::Head(head)) if self.records == 0 => {
+                let (here, there) = (&*inner.store.domain, &head.domain);
+                if here != there {
+                    return Err(damaged(format!(
+                        "the backup is of the cluster at `{there}`, this one is at `{here}`: use `export` and `apply`"
+                    )));
+                }
+                self.head = head;
+            }
+            Some(_) if self.records == 0 => return Err(damaged("its first record is missing")),
+            Some(_) if self.is_complete => return Err(damaged("a record is out of place")),
+            Some(Content::Resource(resource)) => self.unread.push(resource),
+            // A node of release 0.2.0 writes the history of its newer peers into a backup.
+            Some(Content::Key(Key { name, .. })) if name.starts_with(crate::resources::history::PREFIX) => {}
+            Some(Content::Key(Key { name, key })) => {
+                // A key that can't be used would keep every other one from being used.
+                let signs = name.starts_with(TOKEN_KEY_PREFIX);
+                if !is_kept_key(&name) || signs && (key_id(&name).is_none() || key.len() != KEY_BYTES) {
+                    return Err(damaged("a key is out of place"));
+                }
+                self.keys.push((name, Zeroizing::new(key)));
+            }
+            Some(Content::End(expected)) if expected == self.records => self.is_complete = true,
+            _ => return Err(damaged("a record is out of place")),
+        }
+        self.records += 1;
+        Ok(())
+    }
+}
+
+/// One resource of a backup.
+struct Document {
+    draft: Draft,
+    /// With its status.
+    whole: Object,
+}
+
+impl Document {
+    fn read(resource: &Resource, inner: &Inner) -> Result<Self, Rejection> {
+        let Resource { kind, object: bytes, data } = resource;
+        let kind = Kind::from_str(kind).ok().filter(|kind| KINDS.contains(kind));
+        let kind = kind.ok_or_else(|| Rejection::at("data", "a resource has a kind that this server doesn't know"))?;
+        let whole = kind.decode_strictly(bytes).map_err(|error| Rejection::at("data", format!("a {kind}: {error}")))?;
+        let is_uid = uuid::Uuid::try_parse(whole.uid()).is_ok_and(|uid| uid.get_version_num() == 4);
+        if !is_uid {
+            return Err(Rejection::at("data", format!("a {kind} has no uid")));
+        }
+        let path = format!("{kind} `{}`: ", whole.name());
+        let mut draft = Draft::new(path, whole.clone(), inner.store.now().system_time());
+        if let Some(data) = data {
+            draft.set_data(data.clone());
+        }
+        Ok(Self { draft, whole })
+    }
+
+    /// Its place in an order in which no resource refers to a later one.
+    fn place(&self) -> (usize, usize) {
+        let kind = KINDS.iter().position(|kind| *kind == self.whole.kind()).unwrap_or(KINDS.len());
+        (kind, self.whole.name().matches('.').count())
+    }
+}
+
+/// Makes the configuration what the backup says. Everything is checked before anything is changed; a large one takes several
+/// changes, and one that was interrupted can be made again.
+pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Result<RestoreBackupResponse, Status> {
+    let Upload { contents, dry_run, prune, allows_lockout } = upload;
+    let actor = &Actor { allows_lockout: actor.allows_lockout || allows_lockout, ..actor.clone() };
+    // A restore that finds nothing to do must find so in the newest state.
+    inner.store.catch_up().await?;
+    check_no_rotation(&inner.store.state())?;
+    let (opening, planner) = (inner.clone(), actor.clone());
+    // Validating a large backup takes time; other calls go on meanwhile.
+    let checked = tokio::task::spawn_blocking(move || {
+        let mut whole = opening.store.plan(&planner);
+        let knows_keys = is_same_cluster(&whole, &contents, &opening);
+        let mut left_alone = left_to_kubernetes(&whole, &contents.documents);
+        let own_ca = callers_ca::text(whole.state(), &opening.store.sealing, CA_KEY);
+        let has_other_ca =
+            contents.keys.iter().any(|(name, key)| name == CA_KEY && own_ca.as_bytes() != key.as_slice());
+        if has_other_ca && is_before_rotation(&whole, &contents) {
+            left_alone
+                .push("this cluster's keys were rotated, so the backup's CA and token keys aren't restored".to_owned());
+        }
+        enter(&mut whole, &contents.documents, knows_keys);
+        if prune {
+            remove_others(&mut whole, &contents.documents, &KINDS, usize::MAX);
+        }
+        let proposal = whole.into_proposal(&opening.store.sealing)?;
+        Ok::<_, Rejection>((contents, proposal, knows_keys, left_alone))
+    });
+    let (contents, proposal, knows_keys, left_alone) =
+        checked.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
+    let mut answer = RestoreBackupResponse {
+        created_at: contents.head.created_at,
+        domain: contents.head.domain.clone(),
+        ..RestoreBackupResponse::default()
+    };
+    count(&proposal, &mut answer);
+    answer.warnings = lost_tokens(&proposal);
+    answer.warnings.extend(left_alone);
+    answer.warnings.extend(IN_A_NEW_CLUSTER.iter().filter(|_| !knows_keys).map(|step| (*step).to_owned()));
+    if dry_run {
+        answer.results = results(&proposal);
+        return Ok(answer);
+    }
+    let is_one = size(&proposal.writes) <= CHANGE_BYTES_MAX;
+    drop(proposal);
+    if is_one {
+        let done = inner.store.change(actor, |plan| {
+            enter(plan, &contents.documents, knows_keys);
+            if prune {
+                remove_others(plan, &contents.documents, &KINDS, usize::MAX);
+            }
+            put_keys(plan, &contents, inner)
+        });
+        answer.index = done.await?.index;
+        return Ok(answer);
+    }
+    // The final state was checked for a lock-out. Between two changes a right may be missing for a moment.
+    let actor = &Actor { allows_lockout: true, ..actor.clone() };
+    if prune {
+        // First the kinds that may hold a host name or an address which the backup needs, and to which hardly anything
+        // refers.
+        for kind in [Kind::Credential, Kind::Service, Kind::User] {
+            answer.index = answer.index.max(remove_kind(inner, actor, &contents, kind).await?);
+        }
+    }
+    let mut from = 0;
+    while from < contents.documents.len() {
+        let to = from + fitting(&contents.documents[from..]);
+        let done = inner.store.change(actor, |plan| {
+            enter(plan, &contents.documents[from..to], knows_keys);
+            Ok::<_, Rejection>(())
+        });
+        answer.index = answer.index.max(done.await?.index);
+        from = to;
+    }
+    // The keys come last. Until they are here, a new cluster isn't taken for the one that the backup is of, so an
+    // interrupted restore can begin again.
+    let done = inner.store.change(actor, |plan| put_keys(plan, &contents, inner));
+    answer.index = answer.index.max(done.await?.index);
+    if prune {
+        // What refers goes before what it refers to.
+        for kind in KINDS.iter().rev() {
+            answer.index = answer.index.max(remove_kind(inner, actor, &contents, *kind).await?);
+        }
+    }
+    Ok(answer)
+}
+
+async fn remove_kind(inner: &Inner, actor: &Actor, contents: &Contents, kind: Kind) -> Result<u64, Status> {
+    let mut last = 0;
+    loop {
+        let done = inner.store.change(actor, |plan| {
+            remove_others(plan, &contents.documents, &[kind], DELETED_AT_ONCE_MAX);
+            Ok::<_, Rejection>(())
+        });
+        match done.await?.index {
+            0 => return Ok(last),
+            index => last = index,
+        }
+    }
+}
+
+/// Whether this is a key that signs tokens and is here already.
+fn is_known(plan: &Plan, name: &str) -> bool {
+    name.starts_with(TOKEN_KEY_PREFIX) && plan.state().key(name).is_some()
+}
+
+/// Whether a rotation has replaced the backup's CA since. Its keys may be stolen ones.
+fn is_before_rotation(plan: &Plan, contents: &Contents) -> bool {
+    contents.keys.iter().any(|(name, key)| name == CA_KEY && callers_ca::was_replaced(plan.state(), key))
+}
+
+/// Whether the cluster is the one that the backup is of. Keys that sign tokens are replaced in time, its CA only by a rotation.
+fn is_same_cluster(plan: &Plan, contents: &Contents, inner: &Inner) -> bool {
+    is_before_rotation(plan, contents)
+        || contents.keys.iter().any(|(name, key)| {
+            let open = |sealed: &Arc<[u8]>| seal::open_key(&inner.store.sealing, name, sealed);
+            is_known(plan, name)
+                || name == CA_KEY && plan.state().key(name).and_then(open).is_some_and(|own| *own == **key)
+        })
+}
+
+/// `knows_keys`: this cluster had the backup's keys before. Then a Credential that is missing was withdrawn since, and
+/// comes back without its token.
+fn enter(plan: &mut Plan, documents: &[Document], knows_keys: bool) {
+    for document in documents {
+        plan.restore(&document.draft, &document.whole, knows_keys);
+    }
+}
+
+/// Deletes what the backup doesn't have, at most so many.
+fn remove_others(plan: &mut Plan, documents: &[Document], kinds: &[Kind], at_once_max: usize) {
+    let names: HashSet<(Kind, &str)> =
+        documents.iter().map(|document| (document.whole.kind(), document.draft.object.name())).collect();
+    let now = plan.now();
+    let mut others: Vec<Arc<Stored>> = Vec::new();
+    for kind in kinds {
+        let of_kind = plan.state().list(*kind).filter(|stored| {
+            is_kept(&stored.object, now)
+                && !names.contains(&(*kind, stored.object.name()))
+                && !matches!(kind, Kind::ClusterConfig | Kind::Authenticator)
+                && kubernetes::owner(&stored.object).is_none()
+                && !octelium_api::name::is_acme_secret(*kind, stored.object.name())
+        });
+        others.extend(of_kind.cloned());
+    }
+    // A Policy is deleted after its children.
+    others.sort_by_key(|stored| {
+        let kind = stored.object.kind();
+        let depth = if kind == Kind::Policy { stored.object.name().matches('.').count() } else { 0 };
+        (kinds.iter().position(|of| *of == kind), std::cmp::Reverse(depth))
+    });
+    for stored in others.into_iter().take(at_once_max) {
+        let path = format!("{} `{}`", stored.object.kind(), stored.object.name());
+        plan.delete(stored, &path, None);
+    }
+}
+
+/// Keys that came in the middle of a rotation would outlast it.
+fn check_no_rotation(state: &octelium_consensus::State) -> Result<(), Rejection> {
+    let message = "keys are being rotated; restore once `octeliumctl cluster rotate --status` shows the end";
+    match crate::cluster::key_rotation::is_under_way(state) {
+        true => Err(Rejection::new(tonic::Code::FailedPrecondition, message)),
+        false => Ok(()),
+    }
+}
+
+/// A key that differs is replaced, the CA's too. A rotation is never undone.
+fn put_keys(plan: &mut Plan, contents: &Contents, inner: &Inner) -> Result<(), Rejection> {
+    check_no_rotation(plan.state())?;
+    if is_before_rotation(plan, contents) {
+        return Ok(());
+    }
+    // The predecessors of another CA would go on signing.
+    if !is_same_cluster(plan, contents, inner) {
+        plan.delete_keys(callers_ca::FORMER_PREFIX, |name| contents.keys.iter().all(|(kept, _)| kept != name));
+    }
+    let mut has_new_keys = false;
+    for (name, key) in &contents.keys {
+        has_new_keys |= name.starts_with(TOKEN_KEY_PREFIX) && !is_known(plan, name);
+        let present = plan.state().key(name).and_then(|sealed| seal::open_key(&inner.store.sealing, name, sealed));
+        if present.is_none_or(|present| *present != **key) {
+            let sealed = seal::seal_key(&inner.store.sealing, name, key);
+            plan.key(Write::PutKey { name: name.clone(), sealed });
+        }
+    }
+    if has_new_keys {
+        rotation::note_import(plan, &inner.store.sealing);
+    }
+    // A file with very many keys can make this take long enough for one to begin.
+    check_no_rotation(&inner.store.state())
+}
+
+fn count(proposal: &Proposal, answer: &mut RestoreBackupResponse) {
+    for ((kind, _), touched) in &proposal.touched {
+        // What is deleted with its owner, such as a User's Sessions, isn't counted.
+        if !KINDS.contains(kind) {
+            continue;
+        }
+        *match (&touched.before, &touched.after) {
+            (_, None) => &mut answer.deleted,
+            (None, Some(_)) => &mut answer.created,
+            (Some(_), Some(_)) if touched.changed => &mut answer.updated,
+            (Some(_), Some(_)) => &mut answer.unchanged,
+        } += 1;
+    }
+}
+
+/// What would change. Beyond some size the resources themselves are left out.
+fn results(proposal: &Proposal) -> Vec<ChangeResult> {
+    let mut bytes = 0;
+    let changed = proposal.touched.iter().filter(|((kind, _), touched)| KINDS.contains(kind) && touched.changed);
+    let result = changed.map(|((kind, _), touched)| {
+        let before = touched.before.as_ref().map(|stored| &stored.object);
+        let operation = match (before, &touched.after) {
+            (_, None) => Operation::Deleted,
+            (None, Some(_)) => Operation::Created,
+            (Some(_), Some(_)) => Operation::Updated,
+        };
+        bytes += before.into_iter().chain(&touched.after).map(Object::encoded_len).sum::<usize>();
+        let encoded = |object: Option<&Object>| match object {
+            Some(object) if bytes <= RESULTS_BYTES_MAX => object.encode(),
+            _ => Vec::new(),
+        };
+        let any = touched.after.as_ref().or(before);
+        ChangeResult {
+            kind: kind.name().to_owned(),
+            name: any.map(|object| object.name().to_owned()).unwrap_or_default(),
+            operation: operation.into(),
+            before: encoded(before),
+            after: encoded(touched.after.as_ref()),
+            warnings: Vec::new(),
+        }
+    });
+    result.collect()
+}
+
+/// Warnings about the resources of the backup on which Kubernetes has the last word.
+fn left_to_kubernetes(plan: &Plan, documents: &[Document]) -> Vec<String> {
+    let (mut kept, mut returning) = (0, 0);
+    for Document { whole, .. } in documents {
+        match plan.by_name(whole.kind(), whole.name()) {
+            Some(present) => kept += usize::from(kubernetes::owner(present).is_some()),
+            None => returning += usize::from(kubernetes::owner(whole).is_some()),
+        }
+    }
+    let warnings = [
+        (kept, "those stay as they are"),
+        (returning, "those come back, but the operator may delete them again unless their objects exist"),
+    ];
+    let warnings = warnings.into_iter().filter(|(count, _)| *count > 0);
+    warnings.map(|(count, fate)| format!("Kubernetes owns {count} of the backup's resources; {fate}")).collect()
+}
+
+/// Access tokens belong to Sessions, of which a backup has none.
+fn lost_tokens(proposal: &Proposal) -> Vec<String> {
+    let created = proposal.touched.values().filter(|touched| touched.before.is_none());
+    let lost = created.filter_map(|touched| match &touched.after {
+        Some(Object::Credential(credential)) => {
+            let is_access_token = credential.spec.as_ref().is_some_and(|spec| spec.r#type() == Type::AccessToken);
+            is_access_token.then(|| credential.metadata.as_ref().map_or("", |metadata| &metadata.name))
+        }
+        _ => None,
+    });
+    lost.map(|name| format!("the access token of Credential `{name}` isn't valid here: generate a new one")).collect()
+}
+
+/// How many of the first documents fit into one change; at least one.
+fn fitting(documents: &[Document]) -> usize {
+    let mut bytes = 0;
+    let sizes = documents.iter().map(|document| {
+        let own =
+            document.whole.encode().len() + document.draft.secret.as_ref().map_or(0, |secret| secret.len()) + 1024;
+        // An API key brings its Session, which has the same policies.
+        if matches!(&document.whole, Object::Credential(credential) if key::is_key(credential)) { 3 * own } else { own }
+    });
+    sizes
+        .take_while(|size| {
+            bytes += size;
+            bytes <= CHANGE_BYTES_MAX
+        })
+        .count()
+        .max(1)
+}

@@ -1,0 +1,67 @@
+//! Seals everything again with the new key. Nothing is written with the old one any more, so one pass is enough.
+
+use std::sync::Arc;
+
+use octelium_api::Kind;
+use octelium_consensus::{
+    Place, SealingKey, State, Write,
+    seal::{head, sealed_by},
+};
+use octelium_tokens::seal;
+
+use super::{cluster, record::Record};
+use crate::{Inner, change::rejection::Rejection};
+
+/// One change takes no more items, and no further one once it has so many bytes. Other changes get their turns in between.
+const ITEMS_MAX: usize = 500;
+const BYTES_ENOUGH: usize = 1 << 20;
+
+/// What the record's new key hasn't sealed.
+pub fn left<'s>(state: &'s State, record: &Record) -> impl Iterator<Item = (Place, &'s Arc<[u8]>)> + use<'s> {
+    let new = record.sealing_key;
+    let keys = state.keys().filter(move |(_, sealed)| sealed_by(sealed) != new);
+    let resources = Kind::ALL.iter().flat_map(move |kind| state.list(*kind)).filter_map(move |stored| {
+        let sealed = stored.sealed.as_ref().filter(|sealed| sealed_by(sealed) != new)?;
+        Some((Place::Resource(stored.object.kind(), stored.object.uid().to_owned()), sealed))
+    });
+    keys.map(|(name, sealed)| (Place::Key(name.to_owned()), sealed)).chain(resources)
+}
+
+pub async fn run(inner: &Inner, record: &Record) -> Result<(), Rejection> {
+    let (store, actor) = (&inner.store, cluster());
+    let (state, own) = (store.state(), record.clone());
+    let listing = move || left(&state, &own).map(|(place, sealed)| (place, sealed.len())).collect::<Vec<_>>();
+    let all = tokio::task::spawn_blocking(listing).await.map_err(super::failed)?;
+    let mut rest = all.as_slice();
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let fits = |(_, size): &&(Place, usize)| {
+            bytes += size;
+            bytes - size < BYTES_ENOUGH
+        };
+        let (batch, later) = rest.split_at(rest.iter().take(ITEMS_MAX).take_while(fits).count());
+        let resealing = store.change(&actor, |plan| {
+            let state = plan.state().clone();
+            batch.iter().filter_map(|(place, _)| reseal(&state, &store.sealing, place)).for_each(|it| plan.key(it));
+            Ok::<_, Rejection>(())
+        });
+        resealing.await?;
+        rest = later;
+    }
+    Ok(())
+}
+
+/// `None` if it is gone, or damaged: then no key opens it, and the log says so.
+fn reseal(state: &State, sealing: &SealingKey, place: &Place) -> Option<Write> {
+    let (was, sealed) = match place {
+        Place::Key(name) => {
+            let was = state.key(name)?;
+            (was, seal::seal_key(sealing, name, &seal::open_key(sealing, name, was)?))
+        }
+        Place::Resource(kind, uid) => {
+            let stored = state.get(*kind, uid)?;
+            (stored.sealed.as_ref()?, seal::seal_data(sealing, *kind, uid, &seal::open_data(sealing, stored)?))
+        }
+    };
+    Some(Write::Reseal { place: place.clone(), was: head(was).to_vec(), sealed })
+}

@@ -1,0 +1,360 @@
+//! What the state knows of nodes beside Raft's own list: the authority of their certificates, join tokens, and which
+//! nodes are drained.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use octelium_actors::membership::Peer;
+use octelium_api::{
+    Kind, Object,
+    control::{Cluster, Node, node::Role},
+};
+use octelium_consensus::{Member, Replica, SealingKey, State, Status, Write, drained_key, stopping_key};
+use octelium_tokens::seal;
+use subtle::ConstantTimeEq;
+use tonic::Code;
+use zeroize::Zeroizing;
+
+use crate::{
+    Control, Error, Inner,
+    change::{plan::Actor, rejection::Rejection},
+    resources::history::Subject,
+};
+
+/// The key that signs the nodes' certificates, and what belongs to it.
+pub const CA_KEY: &str = "nodes/ca-key";
+/// See [`CA_KEY`].
+pub const CA_CERTIFICATE: &str = "nodes/ca-certificate";
+/// During a rotation: the certificate of the next CA, and then of the last one. Nodes trust it too.
+pub const CA_OTHER: &str = "nodes/ca-other";
+/// The id of the cluster, a UUID.
+pub const CLUSTER_ID: &str = "nodes/cluster-id";
+pub(crate) const JOIN_PREFIX: &str = "join/";
+/// Tokens that wait to be used, at most.
+const TOKENS_MAX: usize = 256;
+
+/// Whether a key of the cluster belongs to this cluster's nodes alone, and so to no backup.
+pub fn is_of_nodes(name: &str) -> bool {
+    ["nodes/", JOIN_PREFIX, "drained/"].iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// When a token ends, and the digest of its secret.
+fn parse(stored: &[u8]) -> Option<(i64, &[u8])> {
+    let (until, digest) = stored.split_first_chunk::<8>()?;
+    Some((i64::from_be_bytes(*until), digest))
+}
+
+/// Opens a key of the cluster while there is no [`Control`] yet.
+pub fn open_key(state: &State, sealing: &SealingKey, name: &str) -> Option<Zeroizing<Vec<u8>>> {
+    seal::open_key(sealing, name, state.key(name)?)
+}
+
+fn actor(operation: &str) -> Actor {
+    Actor { operation: operation.to_owned(), ..Actor::default() }
+}
+
+fn rejected(rejection: Rejection) -> Error {
+    Error::Rejected(rejection.to_string())
+}
+
+impl Control {
+    /// Keeps keys of the cluster, sealed, unless the first of them is there.
+    ///
+    /// # Errors
+    /// If the change can't be committed.
+    pub async fn keep_keys(&self, keys: &[(&str, Zeroizing<Vec<u8>>)]) -> Result<(), Error> {
+        let store = &self.inner.store;
+        let actor = actor("keepKeys");
+        let done = store.change(&actor, |plan| {
+            let is_there = keys.first().is_none_or(|(first, _)| plan.state().key(first).is_some());
+            for (name, key) in keys.iter().filter(|_| !is_there) {
+                plan.key(Write::PutKey { name: (*name).to_owned(), sealed: seal::seal_key(&store.sealing, name, key) });
+            }
+            Ok::<_, Rejection>(())
+        });
+        done.await.map(drop).map_err(rejected)
+    }
+
+    /// Lets one node join that shows a secret with this digest within `ttl`.
+    ///
+    /// # Errors
+    /// If there are too many tokens, or the change can't be committed.
+    pub async fn add_join_token(&self, id: &str, digest: &[u8; 32], ttl: Duration) -> Result<(), Error> {
+        let store = &self.inner.store;
+        let key = format!("{JOIN_PREFIX}{id}");
+        let actor = actor("createJoinToken");
+        let done = store.change(&actor, |plan| {
+            let now = plan.now().unix();
+            let mut waiting = 0;
+            let state = plan.state().clone();
+            for (name, sealed) in state.keys().filter(|(name, _)| name.starts_with(JOIN_PREFIX)) {
+                let opened = seal::open_key(&store.sealing, name, sealed);
+                match opened.as_deref().and_then(|opened| parse(opened)) {
+                    Some((until, _)) if until > plan.now().confirmed().unix() => waiting += 1,
+                    _ => plan.key(Write::DeleteKey { name: name.to_owned() }),
+                }
+            }
+            if waiting >= TOKENS_MAX {
+                return Err(Rejection::new(
+                    Code::ResourceExhausted,
+                    format!("{TOKENS_MAX} join tokens are still unused: wait until one is used or expires"),
+                ));
+            }
+            let until = now.saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
+            let stored = Zeroizing::new([&until.to_be_bytes()[..], digest].concat());
+            plan.key(Write::PutKey { name: key.clone(), sealed: seal::seal_key(&store.sealing, &key, &stored) });
+            Ok(())
+        });
+        done.await.map(drop).map_err(rejected)
+    }
+
+    /// Uses a token up.
+    ///
+    /// # Errors
+    /// If it doesn't exist, was used, has expired or has another secret; or the change can't be committed.
+    pub async fn take_join_token(&self, id: &str, digest: &[u8; 32]) -> Result<(), Error> {
+        let store = &self.inner.store;
+        let key = format!("{JOIN_PREFIX}{id}");
+        let actor = actor("join");
+        let done = store.change(&actor, |plan| {
+            let refuse = |why: &str| Err(Rejection::new(Code::PermissionDenied, why));
+            let opened = plan.state().key(&key).and_then(|sealed| seal::open_key(&store.sealing, &key, sealed));
+            let Some((until, expected)) = opened.as_deref().and_then(|opened| parse(opened)) else {
+                return refuse("the join token is unknown here or was used before: make a new one");
+            };
+            if !bool::from(expected.ct_eq(digest)) {
+                return refuse("the join token is wrong: copy all of it");
+            }
+            if plan.now().unix() >= until {
+                return refuse("the join token has expired: make a new one");
+            }
+            plan.key(Write::TakeKey { name: key.clone() });
+            Ok(())
+        });
+        done.await.map(drop).map_err(rejected)
+    }
+
+    /// Sets and clears marks in one change. A mark is a key whose name says all, so that it is read without the sealing key.
+    ///
+    /// # Errors
+    /// If the change can't be committed.
+    pub async fn change_marks(&self, set: &[String], clear: &[String]) -> Result<(), Error> {
+        let store = &self.inner.store;
+        let actor = actor("markNode");
+        let done = store.change(&actor, |plan| {
+            for name in clear {
+                plan.key(Write::DeleteKey { name: name.clone() });
+            }
+            for name in set {
+                plan.key(Write::PutKey { name: name.clone(), sealed: seal::seal_key(&store.sealing, name, b"") });
+            }
+            Ok::<_, Rejection>(())
+        });
+        done.await.map(drop).map_err(rejected)
+    }
+
+    /// Takes a node out of the cluster, as `octeliumctl cluster remove` does.
+    ///
+    /// # Errors
+    /// If there is no such node, it is the last one, or too few others could decide it.
+    pub async fn remove_node(&self, node: u64) -> Result<(), Error> {
+        remove(&self.inner, &actor("removeNode"), &format!("{node:016x}")).await.map_err(rejected)
+    }
+
+    /// The text of the file with the sealing key, for a node that joins.
+    pub fn reveal_sealing_key(&self) -> Zeroizing<String> {
+        self.inner.store.sealing.reveal()
+    }
+
+    /// The cluster's domain.
+    pub fn domain(&self) -> &str {
+        &self.inner.store.domain
+    }
+}
+
+/// The nodes of the cluster.
+pub(crate) async fn cluster(inner: &Inner) -> Cluster {
+    let (store, peers) = (&inner.store, inner.store.views.peers.all());
+    let (mut cluster, skews) = tokio::join!(look(&store.replica, &peers), store.measure_skews());
+    for node in &mut cluster.nodes {
+        let id = u64::from_str_radix(&node.id, 16).ok();
+        node.clock_skew_milliseconds = id.and_then(|id| skews.of_nodes.get(&id).copied());
+    }
+    cluster
+}
+
+/// The nodes of the cluster, as far as this one can tell: it needs neither a leader nor a majority. `peers`: what gossip says.
+pub async fn look(replica: &Replica, peers: &BTreeMap<u64, Peer>) -> Cluster {
+    let statuses = replica.statuses().await;
+    let told = statuses.into_iter().map(|(member, status)| {
+        let peer = peers.get(&member.id);
+        node(member, status, peer)
+    });
+    let mut nodes: Vec<Node> = told.collect();
+    nodes.sort_by(|a, b| a.id.cmp(&b.id));
+    Cluster { warning: warning(&nodes), nodes }
+}
+
+/// How many of the nodes that vote answer, and how many there are.
+pub fn voters(nodes: &[Node]) -> (usize, usize) {
+    let voters = nodes.iter().filter(|node| matches!(node.role(), Role::Leader | Role::Voter));
+    voters.fold((0, 0), |(answering, all), node| (answering + usize::from(node.is_reachable), all + 1))
+}
+
+/// Why the cluster can't decide anything, and the remedy; empty if it can.
+fn warning(nodes: &[Node]) -> String {
+    let (answering, all) = voters(nodes);
+    if all > 0 && answering <= all / 2 {
+        // A removed node is refused by the others, which still have their majority. `recover` would make it a second
+        // cluster beside them.
+        if nodes.iter().any(|node| node.unreachable_reason.contains("is no member of this cluster")) {
+            return "the other nodes say that this one is no member of their cluster: it was removed, or is yet to join. If it was removed, stop it, \
+                    empty its data directory and let it join again"
+                .to_owned();
+        }
+        let missing = nodes.iter().filter(|node| node.role() != Role::Learner && !node.is_reachable);
+        let missing: Vec<_> = missing.map(|node| format!("{} ({})", node.id, node.address)).collect();
+        return format!(
+            "no majority: {answering} of the {all} nodes that vote can be reached from here, so nothing can be changed; bring back {}, or, if they are \
+             lost for good, run `octelium-node recover`",
+            missing.join(" or ")
+        );
+    }
+    if all > 0 && !nodes.iter().any(|node| node.role() == Role::Leader) {
+        return format!(
+            "no leader: {answering} of the {all} nodes that vote can be reached from here, and are electing one; try again in a few seconds"
+        );
+    }
+    String::new()
+}
+
+fn node(member: Member, status: Result<Status, String>, peer: Option<&Peer>) -> Node {
+    let role = match &member {
+        Member { is_leader: true, .. } => Role::Leader,
+        Member { is_voter: true, .. } => Role::Voter,
+        _ => Role::Learner,
+    };
+    let is_reachable = status.is_ok();
+    let unreachable_reason = status.as_ref().err().cloned().unwrap_or_default();
+    let status = status.unwrap_or_default();
+    Node {
+        id: format!("{:016x}", member.id),
+        address: member.address,
+        role: role.into(),
+        is_drained: member.is_drained,
+        log_index: member.matched,
+        lag: member.lag,
+        silent_milliseconds: member.silent.map(|silent| u64::try_from(silent.as_millis()).unwrap_or(u64::MAX)),
+        is_reachable,
+        version: status.version,
+        applied_index: status.applied,
+        up_seconds: status.up.as_secs(),
+        is_heard: peer.map(|peer| peer.is_live),
+        is_ready: peer.is_some_and(|peer| peer.is_live && peer.is_ready),
+        load: peer.map_or(0, |peer| peer.load),
+        unreachable_reason,
+        clock_skew_milliseconds: None,
+        is_disk_full: status.is_disk_full,
+    }
+}
+
+/// Notes whether a node is to have others lead and vote in its place.
+///
+/// # Errors
+/// If there is no such node, or the change can't be committed.
+pub(crate) async fn set_drained(inner: &Inner, actor: &Actor, id: &str, is_drained: bool) -> Result<(), Rejection> {
+    let node = known(inner, id)?;
+    let store = &inner.store;
+    let key = drained_key(node);
+    let done = store.change(actor, |plan| {
+        match (plan.state().key(&key).is_some(), is_drained) {
+            (false, true) => {
+                plan.key(Write::PutKey { name: key.clone(), sealed: seal::seal_key(&store.sealing, &key, b"") });
+            }
+            (true, false) => plan.key(Write::DeleteKey { name: key.clone() }),
+            _ => {}
+        }
+        plan.record(Subject::Node.act(&[id], if is_drained { "drained" } else { "undrained" }));
+        Ok::<_, Rejection>(())
+    });
+    done.await.map(drop)
+}
+
+/// Takes a node out of the cluster.
+///
+/// # Errors
+/// If there is no such node, it is the last one, or too few others could decide it.
+pub(crate) async fn remove(inner: &Inner, actor: &Actor, id: &str) -> Result<(), Rejection> {
+    let node = known(inner, id)?;
+    tracing::info!(node = id, user = actor.user_uid, "a node is removed");
+    inner.store.replica.remove_member(node).await.map_err(|error| match error {
+        octelium_consensus::Error::Members { reason } => Rejection::new(Code::FailedPrecondition, reason),
+        error => unavailable(error),
+    })?;
+    // A removed id never comes back, so its marks and its Gateway go too. A node that has removed itself can't change
+    // anything any more, and they stay.
+    let done = inner.store.change(actor, |plan| {
+        for name in [drained_key(node), stopping_key(node)] {
+            if plan.state().key(&name).is_some() {
+                plan.key(Write::DeleteKey { name });
+            }
+        }
+        let is_its = |object: &Object| match object {
+            Object::Gateway(gateway) => gateway.status.as_ref().is_some_and(|status| status.id == id),
+            _ => false,
+        };
+        let gateways: Vec<_> =
+            plan.state().list(Kind::Gateway).filter(|stored| is_its(&stored.object)).cloned().collect();
+        gateways.iter().for_each(|gateway| plan.drop(gateway));
+        plan.record(Subject::Node.act(&[id], "removed"));
+        Ok::<_, Rejection>(())
+    });
+    if let Err(rejection) = done.await {
+        tracing::debug!(refusal = ?rejection, "the marks of a removed node can't be deleted now");
+    }
+    Ok(())
+}
+
+fn known(inner: &Inner, id: &str) -> Result<u64, Rejection> {
+    let members = inner.store.replica.known_members();
+    let found = members.iter().map(|member| member.id).find(|member| format!("{member:016x}") == id);
+    found.ok_or_else(|| {
+        let known: Vec<_> = members.iter().map(|member| format!("{:016x}", member.id)).collect();
+        let shown: String = id.chars().take(40).collect::<String>().escape_default().collect();
+        Rejection::new(Code::NotFound, format!("there is no node `{shown}`; the nodes are {}", known.join(", ")))
+    })
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it is the form that `map_err` wants")]
+fn unavailable(error: octelium_consensus::Error) -> Rejection {
+    Rejection::new(Code::Unavailable, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_cluster_lacks_is_said_with_the_remedy() {
+        let node = |id: &str, role: Role, is_reachable| Node {
+            id: id.to_owned(),
+            address: format!("{id}:7443"),
+            role: role.into(),
+            is_reachable,
+            ..Node::default()
+        };
+        let of = |nodes: &[(&str, Role, bool)]| {
+            warning(&nodes.iter().map(|(id, role, is_reachable)| node(id, *role, *is_reachable)).collect::<Vec<_>>())
+        };
+        use Role::{Leader, Learner, Voter};
+        assert_eq!(of(&[]), "", "it belongs to no cluster yet");
+        assert_eq!(of(&[("a", Leader, true)]), "");
+        assert_eq!(of(&[("a", Leader, true), ("b", Voter, true), ("c", Voter, false), ("d", Learner, false)]), "");
+        let lost = of(&[("a", Voter, true), ("b", Voter, false), ("c", Voter, false), ("d", Learner, true)]);
+        assert!(lost.starts_with("no majority: 1 of the 3 nodes that vote"), "{lost}");
+        assert!(lost.contains("bring back b (b:7443) or c (c:7443), or"), "{lost}");
+        assert!(of(&[("a", Learner, true), ("b", Voter, false)]).starts_with("no majority: 0 of the 1"));
+        assert!(
+            of(&[("a", Voter, true), ("b", Voter, true), ("c", Voter, false)]).starts_with("no leader: 2 of the 3")
+        );
+    }
+}

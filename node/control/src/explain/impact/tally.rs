@@ -1,0 +1,177 @@
+//! Decides each record by both states, and counts the differences by User and Service.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap},
+    iter::successors,
+    sync::Arc,
+    time::SystemTime,
+};
+
+use octelium_actors::rehearsal::Reader;
+use octelium_api::{
+    Kind,
+    control::{
+        Impact, ReplayAccessLogResponse,
+        explanation::Verdict,
+        impact::{Effect, Example},
+    },
+    name::parent_policy,
+};
+use octelium_consensus::State;
+use octelium_http::Code;
+
+use crate::{
+    change::lockout::{attached, of_rule},
+    explain::why::{Decided, Recorded, Rights, World},
+    resources::apply::planned::Planned,
+};
+
+/// The most impacts that are told apart, and the most of each effect that are listed.
+const IMPACTS_MAX: usize = 10_000;
+const LISTED_MAX: usize = 100;
+
+pub struct Tally {
+    planned: Planned,
+    before: World,
+    after: World,
+    rights: Rights,
+    /// Whether a Credential or IdentityProvider changes, whose effects on a request can't be traced.
+    changes_callers: bool,
+    /// Whether a Policy changes that Sessions get from their Credential.
+    changes_sessions: bool,
+    requests: u64,
+    period: Option<(SystemTime, SystemTime)>,
+    /// By effect, Service, User and what is unknown.
+    impacts: BTreeMap<(Effect, String, String, Vec<&'static str>), Impact>,
+    /// The requests of each effect, including those of impacts that there was no room for.
+    sums: HashMap<Effect, u64>,
+}
+
+impl Tally {
+    pub fn new(planned: Planned, domain: &str, reader: Arc<dyn Reader>, rights: Rights) -> Self {
+        let before = World::new(planned.before.clone(), domain, reader.clone());
+        let after = World::new(planned.after.clone(), domain, reader);
+        let changes = |kind| planned.changed.iter().any(|(changed, _)| *changed == kind);
+        let changes_callers = changes(Kind::Credential) || changes(Kind::IdentityProvider);
+        let credentials = planned.before.list(Kind::Credential);
+        let policies = credentials.flat_map(|credential| credential.object.attached_policies());
+        let changes_sessions = policies
+            .flat_map(|policy| successors(Some(policy.as_str()), |policy| parent_policy(policy)))
+            .any(|policy| planned.changed.contains(&(Kind::Policy, policy.to_owned())));
+        Self {
+            planned,
+            before,
+            after,
+            rights,
+            changes_callers,
+            changes_sessions,
+            requests: 0,
+            period: None,
+            impacts: BTreeMap::new(),
+            sums: HashMap::new(),
+        }
+    }
+
+    pub fn add(&mut self, recorded: &Recorded) {
+        self.requests += 1;
+        let time = recorded.time();
+        self.period = Some(self.period.map_or((time, time), |(since, until)| (since.min(time), until.max(time))));
+        let case = self.after.replay_after(&self.before, recorded);
+        let (before, mut after) = (self.before.replay(recorded).decide(), case.decide());
+        // The planned state can't tell a Session that the change ends, as by deleting a key, from one that ended long ago.
+        let has_session = |state: &State| state.get(Kind::Session, recorded.session()).is_some();
+        if after.unknown == ["session"] && has_session(&self.planned.before) && !has_session(&self.planned.after) {
+            after = Decided {
+                verdict: Verdict::Denied,
+                reason: Code::Unauthenticated.text(),
+                rule: None,
+                unknown: Vec::new(),
+            };
+        }
+        let Some((effect, unknown)) = self.effect(recorded, &before, &after) else { return };
+        *self.sums.entry(effect).or_default() += 1;
+        let key = (effect, recorded.service().to_owned(), recorded.user().to_owned(), unknown);
+        if let Some(impact) = self.impacts.get_mut(&key) {
+            impact.requests += 1;
+        } else if self.impacts.len() < IMPACTS_MAX {
+            let seen = case.explain(&self.rights);
+            let asked = [seen.model, seen.mcp_name].into_iter().filter(|name| !name.is_empty());
+            let request =
+                asked.fold(format!("{} {}{}", seen.method, seen.host, seen.path), |all, name| format!("{all} {name}"));
+            let example = Example { decision_id: seen.decision_id, request, summary: summary(effect, &before, &after) };
+            let (service, user, unknown) =
+                (key.1.clone(), key.2.clone(), key.3.iter().map(ToString::to_string).collect());
+            self.impacts.insert(
+                key,
+                Impact { effect: effect.into(), user, service, requests: 1, unknown, example: Some(example) },
+            );
+        }
+    }
+
+    /// What the change does to a request, and what is unknown; `None` if it does nothing.
+    fn effect(&self, recorded: &Recorded, before: &Decided, after: &Decided) -> Option<(Effect, Vec<&'static str>)> {
+        let is_open = before.verdict == Verdict::Unknown || after.verdict == Verdict::Unknown;
+        if is_open && !self.concerns(recorded) {
+            return None;
+        }
+        // Where the record lacks something that the present rules read, it still says what they made of it.
+        let was = if before.verdict == Verdict::Unknown {
+            recorded.verdict().unwrap_or(Verdict::Unknown)
+        } else {
+            before.verdict
+        };
+        match (was, after.verdict) {
+            (_, Verdict::Unknown) => Some((Effect::Unknown, after.unknown.clone())),
+            (Verdict::Unknown, _) => Some((Effect::Unknown, before.unknown.clone())),
+            (Verdict::Allowed, Verdict::Allowed) => None,
+            (Verdict::Allowed, _) => Some((Effect::Denied, Vec::new())),
+            (_, Verdict::Allowed) => Some((Effect::Allowed, Vec::new())),
+            _ => None,
+        }
+    }
+
+    /// Whether the change touches anything that decides about this caller's requests to this Service.
+    fn concerns(&self, recorded: &Recorded) -> bool {
+        // Without this, each rule that reads a header would make every change look uncertain.
+        let has_ended =
+            !recorded.session().is_empty() && self.planned.before.get(Kind::Session, recorded.session()).is_none();
+        self.changes_callers
+            || has_ended && self.changes_sessions
+            || [&self.planned.before, &self.planned.after].into_iter().any(|state| {
+                let user = state.by_name(Kind::User, recorded.user()).map_or("", |user| user.object.uid());
+                !attached(state, recorded.service(), user, recorded.session()).is_disjoint(&self.planned.changed)
+            })
+    }
+
+    pub fn finish(self) -> ReplayAccessLogResponse {
+        let mut all: Vec<_> = self.impacts.into_values().collect();
+        all.sort_by_key(|impact| Reverse(impact.requests));
+        let mut impacts = Vec::new();
+        for effect in [Effect::Denied, Effect::Allowed, Effect::Unknown] {
+            let listed: Vec<_> =
+                all.iter().filter(|impact| impact.effect() == effect).take(LISTED_MAX).cloned().collect();
+            let rest = self.sums.get(&effect).unwrap_or(&0) - listed.iter().map(|impact| impact.requests).sum::<u64>();
+            impacts.extend(listed);
+            impacts.extend((rest > 0).then(|| Impact { effect: effect.into(), requests: rest, ..Impact::default() }));
+        }
+        ReplayAccessLogResponse {
+            requests: self.requests,
+            unchanged: self.requests - self.sums.values().sum::<u64>(),
+            impacts,
+            since: self.period.map(|(since, _)| since.into()),
+            until: self.period.map(|(_, until)| until.into()),
+            ..ReplayAccessLogResponse::default()
+        }
+    }
+}
+
+/// What would decide a request, and what has allowed it if nothing would any more.
+fn summary(effect: Effect, before: &Decided, after: &Decided) -> String {
+    match (effect, after.rule.as_deref(), before.rule.as_deref()) {
+        (Effect::Unknown, ..) => String::new(),
+        (_, Some(rule), _) => format!("by {}", of_rule(rule)),
+        (Effect::Denied, None, Some(rule)) => format!("with {}; so far {} allows it", after.reason, of_rule(rule)),
+        _ => format!("with {}", after.reason),
+    }
+}

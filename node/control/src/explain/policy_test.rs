@@ -1,0 +1,152 @@
+//! Runs PolicyTests: each request is decided as `why` decides one that is never sent.
+
+pub mod offline;
+mod samples;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use octelium_actors::rehearsal::Reader;
+use octelium_api::{
+    control::{
+        PolicyTest, PolicyTestResult, TestPoliciesRequest, TestPoliciesResponse, explanation::Verdict,
+        policy_test::Request,
+    },
+    validate::policy_test::{Expectation, REQUESTS_MAX, check},
+};
+use octelium_policy::Origin;
+use tonic::Code;
+
+use self::samples::Callers;
+use crate::{
+    Inner,
+    change::{lockout::of_rule, plan::Actor, rejection::Rejection},
+    explain::{
+        trial,
+        why::{self, Decided, Rights, World},
+    },
+    resources::apply::planned::Planned,
+};
+
+/// A test can describe any caller and name any rule, so its results tell what these methods tell.
+const READS: [&str; 9] = [
+    "GetPolicy",
+    "GetUser",
+    "GetGroup",
+    "GetService",
+    "GetNamespace",
+    "GetClusterConfig",
+    "GetCredential",
+    "GetSession",
+    "GetDevice",
+];
+/// Further failures get no explanation.
+const EXPLAINED_MAX: usize = 100;
+const WARNINGS_MAX: usize = 100;
+/// The time for deciding all requests of a call.
+const WITHIN: Duration = Duration::from_secs(30);
+
+pub(crate) async fn test(
+    inner: &Inner,
+    actor: Actor,
+    rights: Rights,
+    request: TestPoliciesRequest,
+) -> Result<TestPoliciesResponse, Rejection> {
+    let TestPoliciesRequest { tests, changes, take_over } = request;
+    trial::require(&rights, &READS, "testing policies")?;
+    if !changes.is_empty() {
+        trial::require(&rights, &["Apply"], "testing a change")?;
+    }
+    let (domain, reader) = (inner.store.domain.clone(), why::reader(inner)?);
+    let work = move |planned| run(&tests, planned, &domain, reader, &rights);
+    trial::finish(trial::start(inner, Actor { overrides_owner: take_over, ..actor }, changes, work).await?).await
+}
+
+fn run(
+    tests: &[PolicyTest],
+    planned: Planned,
+    domain: &str,
+    reader: Arc<dyn Reader>,
+    rights: &Rights,
+) -> Result<TestPoliciesResponse, Rejection> {
+    validate(tests)?;
+    let Planned { after, now, mut warnings, .. } = planned;
+    let (callers, state) = Callers::add(tests, &after, now)?;
+    let world = World::new(state, domain, reader);
+    let (began, mut explained, mut results) = (Instant::now(), 0, Vec::new());
+    for expectation in tests.iter().flat_map(PolicyTest::expectations) {
+        if began.elapsed() > WITHIN {
+            let message = format!("the tests take more than {} seconds; run fewer at once", WITHIN.as_secs());
+            return Err(Rejection::new(Code::ResourceExhausted, message));
+        }
+        let caller = callers.sample(&expectation);
+        let case =
+            caller.and_then(|caller| world.sample(&caller, &samples::request(expectation.request), now.unix_nanos()));
+        let (message, explanation) = match case {
+            Ok(case) => {
+                let message = failure(&expectation, &case.decide());
+                explained += usize::from(message.is_some());
+                let explanation = (message.is_some() && explained <= EXPLAINED_MAX).then(|| case.explain(rights));
+                (message, explanation)
+            }
+            Err(rejection) => {
+                (Some(rejection.violations.into_iter().map(|violation| violation.message).collect()), None)
+            }
+        };
+        results.push(PolicyTestResult {
+            has_passed: message.is_none(),
+            message: message.unwrap_or_default(),
+            explanation,
+        });
+    }
+    warnings.truncate(WARNINGS_MAX);
+    Ok(TestPoliciesResponse { results, warnings })
+}
+
+fn validate(tests: &[PolicyTest]) -> Result<(), Rejection> {
+    let requests = tests.iter().flat_map(PolicyTest::expectations).take(REQUESTS_MAX + 1).count();
+    if !(1..=REQUESTS_MAX).contains(&requests) {
+        return Err(Rejection::at("tests", format!("expected 1 to {REQUESTS_MAX} requests")));
+    }
+    match tests.iter().enumerate().find_map(|(index, test)| Some((index, check(test).into_iter().next()?))) {
+        Some((index, violation)) => Err(Rejection::at(format!("tests[{index}].{}", violation.path), violation.message)),
+        None => Ok(()),
+    }
+}
+
+/// How the decision differs from what is expected; `None` if it doesn't.
+fn failure(expectation: &Expectation<'_>, decided: &Decided) -> Option<String> {
+    let Request { rule, policy, reason, .. } = expectation.request;
+    let by = decided
+        .rule
+        .as_deref()
+        .map_or_else(|| format!("with {}", decided.reason), |rule| format!("by {}", of_rule(rule)));
+    let outcome = match decided.verdict {
+        Verdict::Allowed => "allowed",
+        Verdict::Denied => "denied",
+        Verdict::Unknown => {
+            return Some(format!("the decision depends on what the test leaves out: {}", decided.unknown.join(", ")));
+        }
+        // Otherwise a misspelt Service would pass for a denial.
+        _ if reason != decided.reason => return Some(format!("it is refused {by} before any rule is asked")),
+        _ => "refused",
+    };
+    if expectation.is_allowed != (decided.verdict == Verdict::Allowed) {
+        return Some(format!("it is {outcome} {by}"));
+    }
+    let deciding_policy = decided.rule.as_ref().and_then(|rule| match &*rule.origin {
+        Origin::Named(policy) => Some(policy.name.as_str()),
+        Origin::Inline { name, .. } => Some(name.as_str()),
+        Origin::BuiltIn(_) => None,
+    });
+    let expected = [
+        ("by the rule", rule, decided.rule.as_ref().map(|rule| rule.name.as_str())),
+        ("by the policy", policy, deciding_policy),
+        ("with", reason, Some(decided.reason)),
+    ];
+    let (what, name, _) =
+        expected.into_iter().find(|(_, name, found)| !name.is_empty() && Some(name.as_str()) != *found)?;
+    Some(format!("it is {outcome} {by}, not {what} `{name}`"))
+}

@@ -1,0 +1,56 @@
+//! Shows the tools of an MCP Service as a User would see them. Only a worker can ask its servers, so the one that has brought
+//! the call does that.
+
+use std::sync::Arc;
+
+use octelium_actors::sessions::{SessionEntry, table};
+use octelium_api::{
+    Kind, Object,
+    control::{PreviewToolsRequest, PreviewToolsResponse},
+};
+use tokio::sync::{mpsc, oneshot};
+use tonic::{Code, Request};
+
+use crate::{
+    Caller, Inner,
+    change::{list, rejection::Rejection},
+    explain::why,
+};
+
+/// What a worker is asked to list.
+pub struct ToolsQuestion {
+    /// The uid of the Service.
+    pub service: String,
+    pub session: Arc<SessionEntry>,
+    /// Takes the tools, or a sentence about the Service.
+    pub reply: oneshot::Sender<Result<PreviewToolsResponse, String>>,
+}
+
+pub(crate) async fn preview(
+    inner: &Inner,
+    request: &Request<PreviewToolsRequest>,
+) -> Result<PreviewToolsResponse, Rejection> {
+    let (state, PreviewToolsRequest { service, user }) = (inner.store.state(), request.get_ref());
+    let service = &list::find(&state, Kind::Service, "", service, "service")?.object;
+    let session = match request.extensions().get::<Caller>().filter(|_| user.is_empty()) {
+        Some(caller) => table::entry(&state, Arc::default(), &caller.session_uid),
+        None => {
+            let user = &list::find(&state, Kind::User, "", user, "user")?.object;
+            let is_public =
+                matches!(service, Object::Service(service) if service.spec.as_ref().is_some_and(|spec| spec.is_public));
+            why::assumed_session(&state, Arc::default(), user, is_public, Vec::new())
+        }
+    };
+    let session = session.ok_or_else(|| Rejection::new(Code::Unauthenticated, "the Session is gone"))?;
+    let (reply, replied) = oneshot::channel();
+    if let Some(worker) = request.extensions().get::<mpsc::Sender<ToolsQuestion>>() {
+        worker.try_send(ToolsQuestion { service: service.uid().to_owned(), session, reply }).ok();
+    } else {
+        drop(reply);
+    }
+    let answer =
+        replied.await.map_err(|_| Rejection::new(Code::Unavailable, "this node can't ask the servers; try again"))?;
+    answer.map_err(|sentence| {
+        Rejection::new(Code::FailedPrecondition, format!("Service `{}`: {sentence}", service.name()))
+    })
+}

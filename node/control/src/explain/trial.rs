@@ -1,0 +1,61 @@
+//! What testing policies and replaying records share: the caller's rights, a turn, and a thread with the planned state.
+
+use std::time::Duration;
+
+use octelium_api::control::Change;
+use tokio::task::JoinHandle;
+use tonic::Code;
+
+use crate::{
+    Inner,
+    change::{plan::Actor, rejection::Rejection},
+    explain::why::Rights,
+    resources::apply::planned::Planned,
+};
+
+/// How long a trial waits for others to end.
+const TURN_WITHIN: Duration = Duration::from_secs(60);
+
+/// Refuses a caller who would learn from a trial what the `methods` tell, and may not call them.
+///
+/// # Errors
+/// PERMISSION_DENIED, with the methods that the caller lacks.
+pub fn require(rights: &Rights, methods: &[&str], purpose: &str) -> Result<(), Rejection> {
+    match methods.iter().copied().filter(|method| !rights.allows(method)).collect::<Vec<_>>().join(", ") {
+        lacking if lacking.is_empty() => Ok(()),
+        lacking => Err(Rejection::new(Code::PermissionDenied, format!("{purpose} needs the right to call {lacking}"))),
+    }
+}
+
+/// Plans `changes` on the newest state, and starts `work` on a blocking thread. A trial holds compiled copies of all
+/// Services, so a node runs one at a time.
+///
+/// # Errors
+/// If the node is busy, or can't confirm that its state is the newest.
+pub async fn start<T: Send + 'static>(
+    inner: &Inner,
+    actor: Actor,
+    changes: Vec<Change>,
+    work: impl FnOnce(Planned) -> Result<T, Rejection> + Send + 'static,
+) -> Result<JoinHandle<Result<T, Rejection>>, Rejection> {
+    let Ok(Ok(turn)) = tokio::time::timeout(TURN_WITHIN, inner.trials.clone().acquire_owned()).await else {
+        return Err(Rejection::new(Code::ResourceExhausted, "other tests and replays are under way; try again"));
+    };
+    inner.store.catch_up().await?;
+    // Nothing is changed, so nobody is locked out.
+    let plan = inner.store.plan(&Actor { allows_lockout: true, ..actor });
+    let (sealing, linter) = (inner.store.sealing.clone(), inner.linter.get().cloned());
+    Ok(tokio::task::spawn_blocking(move || {
+        // The turn ends with the work, also if the caller has left before.
+        let _turn = turn;
+        work(Planned::of(plan, changes, &sealing, linter.as_deref())?)
+    }))
+}
+
+/// The result of [`start`].
+///
+/// # Errors
+/// What is wrong with the changes, and the errors of the work.
+pub async fn finish<T>(work: JoinHandle<Result<T, Rejection>>) -> Result<T, Rejection> {
+    work.await.map_err(|_| Rejection::new(Code::Internal, "the check was interrupted"))?
+}

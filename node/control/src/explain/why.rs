@@ -1,0 +1,161 @@
+//! Explains decisions: that of a recorded request, and that of one which is never sent (`docs/src/why.md`).
+//!
+//! A [`World`] makes a [`Case`] of a [sample](sample) or a [record](recorded). A case is decided by the request path's own
+//! code, and [explained](explanation) with its [rules], in [words], as far as the caller's [`Rights`] reach.
+
+mod case;
+mod explanation;
+mod recorded;
+mod rights;
+mod rules;
+mod sample;
+mod words;
+mod world;
+
+use std::sync::{Arc, OnceLock};
+
+use octelium_actors::{
+    rehearsal::{Question, Reader, Seen},
+    router::Route,
+};
+use octelium_api::{
+    Kind,
+    control::{ExplainDecisionRequest, ExplainRequestRequest, Explanation},
+};
+use octelium_policy::OwnedRequest;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tonic::{Code, Request};
+
+pub(crate) use self::world::assumed_session;
+pub use self::{
+    case::{Case, Decided},
+    recorded::Recorded,
+    rights::Rights,
+    world::World,
+};
+use crate::{
+    Control, Inner,
+    change::{plan::Actor, rejection::Rejection},
+    reports::access_log,
+    resources::history,
+};
+
+/// Explanations that a node works on at once.
+const TURNS: usize = 4;
+
+/// A question for the worker that has brought the call, and what takes its answer.
+pub type WorkerQuestion = (Question, oneshot::Sender<Seen>);
+
+pub(crate) struct Memory {
+    reader: OnceLock<Arc<dyn Reader>>,
+    turns: Arc<Semaphore>,
+}
+
+impl Default for Memory {
+    fn default() -> Self {
+        Self { reader: OnceLock::new(), turns: Arc::new(Semaphore::new(TURNS)) }
+    }
+}
+
+impl Control {
+    /// Sets what reads requests as the request path does.
+    pub fn read_requests_by(&self, reader: Arc<dyn Reader>) {
+        self.inner.why.reader.set(reader).ok(); // once is enough
+    }
+}
+
+pub(crate) fn reader(inner: &Inner) -> Result<Arc<dyn Reader>, Rejection> {
+    inner.why.reader.get().cloned().ok_or_else(|| Rejection::new(Code::Unavailable, "this node is starting; try again"))
+}
+
+pub(crate) async fn decision(
+    inner: &Inner,
+    actor: &Actor,
+    request: &Request<ExplainDecisionRequest>,
+) -> Result<Explanation, Rejection> {
+    let rights = Rights::of(inner, request);
+    rights.require("ReadAccessLog", "a request that was sent")?;
+    let line = access_log::find(inner, &request.get_ref().id).await?;
+    let record =
+        Recorded::parse(line.as_bytes()).ok_or_else(|| Rejection::new(Code::Internal, "the record is damaged"))?;
+    let mut all = explain(inner, reader(inner)?, move |world| Ok(world.replay(&record).explain(&rights))).await?;
+    if !all.changes.is_empty() {
+        all.notes.extend(revisions(inner, actor, &all));
+    }
+    Ok(all)
+}
+
+/// Who has changed the Service, the User and the last Policies that were asked, since the request.
+fn revisions(inner: &Inner, actor: &Actor, all: &Explanation) -> Vec<String> {
+    let policies =
+        all.rules.iter().rev().filter(|rule| rule.kind == "Policy").map(|rule| (Kind::Policy, &rule.resource));
+    let mut resources: Vec<_> =
+        [(Kind::Service, &all.service), (Kind::User, &all.user)].into_iter().chain(policies).collect();
+    resources.dedup();
+    let since = all.time.map_or(0, sample::unix_nanos);
+    let sentences = resources.into_iter().take(5).filter_map(|(kind, name)| {
+        let revision = history::changed_since(inner, actor, kind, name, since)?;
+        Some(format!("{kind} `{name}` was last changed by {}, in revision {}.", revision.who(), revision.id))
+    });
+    sentences.collect()
+}
+
+pub(crate) async fn request(inner: &Inner, request: &Request<ExplainRequestRequest>) -> Result<Explanation, Rejection> {
+    let (rights, asked) = (Rights::of(inner, request), request.get_ref().clone());
+    let (caller, sample) = (asked.caller.unwrap_or_default(), asked.request.unwrap_or_default());
+    // Otherwise the answer would tell who exists, and what they are allowed.
+    let own = request.extensions().get::<crate::Caller>().map_or("", |own| &own.user_name);
+    for (name, kind) in [(&caller.user, Kind::User), (&caller.key, Kind::Credential), (&caller.session, Kind::Session)]
+    {
+        if !name.is_empty() && (kind != Kind::User || name != own) {
+            rights.require(&format!("Get{kind}"), &format!("the requests of a {kind}"))?;
+        }
+    }
+    let mut reader = reader(inner)?;
+    if let Some(worker) =
+        request.extensions().get::<mpsc::Sender<WorkerQuestion>>().filter(|_| rights.allows("PreviewTools"))
+    {
+        reader = Arc::new(Listing { worker: worker.clone(), reader });
+    }
+    let now = inner.store.now().unix_nanos();
+    explain(inner, reader, move |world| Ok(world.sample(&caller, &sample, now)?.explain(&rights))).await
+}
+
+/// Runs `explain` on the present state, on a thread that may block.
+async fn explain(
+    inner: &Inner,
+    reader: Arc<dyn Reader>,
+    explain: impl FnOnce(&World) -> Result<Explanation, Rejection> + Send + 'static,
+) -> Result<Explanation, Rejection> {
+    let stopped = || Rejection::new(Code::Unavailable, "the node stops");
+    let turn = inner.why.turns.clone().acquire_owned().await.map_err(|_| stopped())?;
+    inner.store.catch_up_views().await?;
+    let world = World::present(&inner.store, reader);
+    let explaining = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        explain(&world)
+    });
+    explaining.await.map_err(|_| stopped())?
+}
+
+/// Has a worker read MCP requests, since only workers reach the servers that list tools.
+struct Listing {
+    worker: mpsc::Sender<WorkerQuestion>,
+    reader: Arc<dyn Reader>,
+}
+
+impl Reader for Listing {
+    fn read(&self, question: &Question) -> Seen {
+        let ask = || {
+            let (reply, replied) = oneshot::channel();
+            self.worker.try_send((question.clone(), reply)).ok()?;
+            replied.blocking_recv().ok()
+        };
+        let needs_lists = question.route.mcp.is_some() && question.sample.annotations.is_empty();
+        needs_lists.then(ask).flatten().unwrap_or_else(|| self.reader.read(question))
+    }
+
+    fn reread(&self, request: &mut OwnedRequest, route: &Route) {
+        self.reader.reread(request, route);
+    }
+}

@@ -1,0 +1,291 @@
+//! Puts an explanation together. What became of a recorded request is taken from its record alone, and the present state only
+//! adds rules and values.
+
+use std::sync::Arc;
+
+use octelium_actors::{
+    router::{Access, Choice, EffectiveConfig, Route, Scheme},
+    sessions::{gate, table::key_of},
+    versions,
+};
+use octelium_api::{
+    Kind,
+    control::{ExplainedRule, Explanation, explanation::Verdict},
+};
+use octelium_policy::{LlmField, McpField, Request, Value};
+use prost_types::Timestamp;
+use serde_json::Value as Json;
+
+use super::{
+    Case, Decided, Recorded, Rights,
+    recorded::text,
+    rights::Censor,
+    rules::{self, Rules},
+    words,
+};
+use crate::identity::auth::scope;
+
+impl Case {
+    /// Explains it to a caller with these rights. Whoever gets that of a record must be allowed to read records.
+    pub fn explain(&self, rights: &Rights) -> Explanation {
+        let (decided, mut censor) = (self.decide(), Censor { rights, withheld: Vec::new() });
+        let mut all = Explanation { present: decided.verdict.into(), ..self.request() };
+        self.add_caller(&mut all, &mut censor);
+        let rule = match &self.record {
+            Some(record) => self.add_record(record, &mut all, &mut censor),
+            None => self.add_sample(&decided, &mut all, &mut censor),
+        };
+        let is_asked = self.record.is_none() || words::is_of_rules(&all.reason);
+        if is_asked && self.is_ruled() {
+            let recorded = rule.as_ref().filter(|_| all.is_unchanged && all.reason == "POLICY_MATCH");
+            let explain =
+                self.with_context(|_, policies, context| rules::explain(policies, context, recorded, &mut censor));
+            let Rules { shown, unknown, notes } = explain.unwrap_or_default();
+            all.unknown = unknown.into_iter().map(str::to_owned).collect();
+            all.rules = shown;
+            all.notes.extend(notes);
+        }
+        all.withheld = censor.withheld;
+        words::conclude(&mut all, rule.as_ref(), self.record.as_ref());
+        all
+    }
+
+    /// Whether the request gets to the rules of this state.
+    fn is_ruled(&self) -> bool {
+        let Some(route) = self.route.as_ref().filter(|route| route.access != Access::Anonymous) else { return false };
+        let is_open = self.session.as_ref().map_or(route.access != Access::Session, |session| {
+            gate::closed_for_request(session, route.is_public, &route.reference.name, self.seen.request.grpc())
+                .is_none()
+        });
+        is_open && self.seen.refusal.is_none() && !self.seen.is_preflight
+    }
+
+    fn request(&self) -> Explanation {
+        let request = &self.seen.request;
+        let text = |member| if let Ok(Value::String(text)) = member { text.to_string() } else { String::new() };
+        let (seconds, nanos) =
+            (self.now_unix_nanos.div_euclid(1_000_000_000), self.now_unix_nanos.rem_euclid(1_000_000_000));
+        Explanation {
+            time: Some(Timestamp { seconds, nanos: nanos as i32 }),
+            method: request.method.clone(),
+            host: request.host.clone(),
+            path: request.path.clone(),
+            address: request.ip.clone(),
+            model: text(request.llm(LlmField::Model)),
+            mcp_method: text(request.mcp(McpField::Method)),
+            mcp_name: text(request.mcp(McpField::Name)),
+            ..Explanation::default()
+        }
+    }
+
+    fn add_caller(&self, all: &mut Explanation, censor: &mut Censor<'_>) {
+        let Some(session) = &self.session else { return };
+        // Whoever names a User knows its name.
+        if self.record.is_none() && (self.is_assumed || censor.shows("User")) {
+            all.user.clone_from(&session.user.reference.name);
+        }
+        if censor.shows("User") {
+            all.groups = session.user.groups.names().map(str::to_owned).collect();
+        }
+        if self.is_assumed || censor.shows("Session") {
+            all.scopes = session.scopes.iter().filter_map(scope::text).collect();
+        }
+        if !self.is_assumed && censor.shows("Session") {
+            all.session.clone_from(&session.reference.name);
+            let key = session.status().and_then(key_of).and_then(|uid| self.state.get(Kind::Credential, uid));
+            all.key = key.map(|key| key.object.name().to_owned()).unwrap_or_default();
+        }
+    }
+
+    /// Returns the rule that decides, if it may be named.
+    fn add_sample(&self, decided: &Decided, all: &mut Explanation, censor: &mut Censor<'_>) -> Option<ExplainedRule> {
+        let seen = &self.seen;
+        let ending = seen.refusal.as_ref().or(seen.obstacle.as_ref().filter(|_| decided.verdict == Verdict::Allowed));
+        all.set_verdict(decided.verdict);
+        all.service = self.route.as_ref().map(|route| route.reference.name.clone()).unwrap_or_default();
+        if seen.refusal.is_none() {
+            decided.reason.clone_into(&mut all.reason);
+            all.gates = words::gates(decided.reason, self.session.is_some());
+        }
+        if let Some(ending) = ending {
+            (all.code, all.status) = (ending.code.text().to_owned(), ending.code.status().as_u16().into());
+            if self.route.is_none() || censor.shows("Service") {
+                all.detail.clone_from(&ending.cause);
+            }
+        }
+        if let Some(config) =
+            seen.config.as_ref().filter(|_| decided.verdict == Verdict::Allowed && censor.shows("Service"))
+        {
+            (all.config, all.upstreams) = (config.name.to_string(), self.upstreams(config, &all.model));
+            all.notes.extend(self.route.as_ref().and_then(|route| not_run(route, config)));
+        }
+        if self.is_assumed
+            && self
+                .session
+                .as_ref()
+                .zip(self.route.as_ref())
+                .is_some_and(|(session, route)| (session.reads | route.reads).session)
+        {
+            all.notes.push(
+                "Rules read `ctx.session`, which is an assumed one. Ask about a real Session or key to be sure."
+                    .to_owned(),
+            );
+        }
+        let rule = decided.rule.as_ref().map(|rule| rules::named(&rule.origin, &rule.name, rule.priority));
+        rule.filter(|rule| rule.kind.is_empty() || censor.shows(&rule.kind))
+    }
+
+    /// Returns the rule that the record names.
+    fn add_record(&self, record: &Recorded, all: &mut Explanation, censor: &mut Censor<'_>) -> Option<ExplainedRule> {
+        for (field, pointer) in [
+            (&mut all.decision_id, "/metadata/id"),
+            (&mut all.host, "/host"),
+            (&mut all.user, "/entry/common/userRef/name"),
+            (&mut all.session, "/entry/common/sessionRef/name"),
+            (&mut all.service, "/entry/common/serviceRef/name"),
+            (&mut all.reason, "/entry/common/reason/type"),
+            (&mut all.code, "/error/code"),
+            (&mut all.config, "/config"),
+        ] {
+            record.text(pointer).clone_into(field);
+        }
+        // The cause of a denial only repeats its reason.
+        all.detail =
+            Some(record.text("/error/cause")).filter(|cause| *cause != all.reason).unwrap_or_default().to_owned();
+        all.status = record.http()["response"]["code"].as_u64().unwrap_or_default() as u32;
+        all.plugin = plugin(record).to_owned();
+        all.gates = if all.reason.is_empty() { String::new() } else { words::gates(&all.reason, !all.user.is_empty()) };
+        all.set_verdict(record.verdict().unwrap_or(Verdict::Denied));
+        let is_same_service = self.add_changes(record, all, censor);
+        let attempts = items(record.at("/entry/info/llm/attempts"));
+        all.upstreams =
+            attempts.map(|attempt| format!("{}/{}", text(&attempt["config"]), text(&attempt["model"]))).collect();
+        let config = self.route.as_ref().and_then(|route| named_config(route, &all.config)).filter(|_| is_same_service);
+        if let Some(config) =
+            config.filter(|_| all.model.is_empty() && all.plugin.is_empty() && censor.shows("Service"))
+        {
+            all.upstreams = self.upstreams(config, "");
+        }
+        all.notes.extend(items(record.at("/shadow")).map(shadow));
+        let effect = if all.verdict() == Verdict::Allowed { "ALLOW" } else { "DENY" };
+        rules::of_reason(record.at("/entry/common/reason"))
+            .map(|rule| ExplainedRule { effect: effect.to_owned(), ..rule })
+    }
+
+    /// Returns whether the Service is known to be as it was.
+    fn add_changes(&self, record: &Recorded, all: &mut Explanation, censor: &mut Censor<'_>) -> bool {
+        let Some(route) = &self.route else {
+            all.changes.extend((!all.service.is_empty()).then(|| "the Service is gone".to_owned()));
+            return false;
+        };
+        let Some(then) = record.versions() else {
+            all.notes.extend(
+                (!all.service.is_empty())
+                    .then(|| "The record doesn't tell whether rules have changed since.".to_owned()),
+            );
+            return false;
+        };
+        let [mut rules, service, mut user, mut session] =
+            versions::differences(then, versions::of(route, self.session.as_deref()));
+        if !all.user.is_empty() && self.session.is_none() {
+            // Without a caller, only the Service can be compared.
+            (rules, user, session) = (None, (route.access == Access::Session).then_some("the User is gone"), None);
+        } else if !all.user.is_empty() && self.lost.is_some() {
+            // Its policies are in the digest of the rules, and can't be compared any more.
+            session = Some("the Session is gone, with any Policies and scopes of its own");
+        }
+        let changed = if rules.is_some() { self.changed_policies(record, censor) } else { Vec::new() };
+        let rules =
+            rules.map(
+                |rules| if changed.is_empty() { rules.to_owned() } else { format!("{rules} ({})", changed.join(", ")) },
+            );
+        all.changes =
+            rules.into_iter().chain([service, user, session].into_iter().flatten().map(str::to_owned)).collect();
+        all.is_unchanged = all.changes.is_empty();
+        service.is_none()
+    }
+
+    /// The Policies that apply now, and were written after the request began.
+    fn changed_policies(&self, record: &Recorded, censor: &mut Censor<'_>) -> Vec<String> {
+        let began = Timestamp::from(record.time());
+        let is_newer = |name: &&str| {
+            let metadata = self.state.by_name(Kind::Policy, name).and_then(|stored| stored.object.metadata());
+            let written = metadata.and_then(|metadata| metadata.updated_at.or(metadata.created_at));
+            written.is_some_and(|at| (at.seconds, at.nanos) > (began.seconds, began.nanos))
+        };
+        let names = self.with_context(|_, policies, _| {
+            let owners = policies.iter().filter_map(|policy| rules::owner(policy.origin()));
+            let names = owners.filter(|(kind, _)| *kind == "Policy").map(|(_, name)| name).filter(is_newer);
+            names.take(10).map(|name| format!("Policy `{name}`")).collect::<Vec<_>>()
+        });
+        names.filter(|names| !names.is_empty() && censor.shows("Policy")).unwrap_or_default()
+    }
+
+    fn upstreams(&self, config: &EffectiveConfig, model: &str) -> Vec<String> {
+        if let Some(models) = config.models.as_ref().filter(|_| self.seen.request.llm(LlmField::Protocol).is_ok()) {
+            let targets = models.find(model).into_iter().flat_map(|found| &found.targets);
+            return targets.map(|target| format!("{}/{}", target.config.name, target.model_for(model))).collect();
+        }
+        let config = match (&config.servers, self.seen.request.mcp(McpField::Server)) {
+            (Some(servers), Ok(Value::String(name))) => servers.named(name.as_bytes()).map(|server| &*server.config),
+            _ => Some(config).filter(|config| config.direct.is_none()),
+        };
+        let endpoints = config.map_or(&[][..], |config| match &config.delivery {
+            Some(delivery) => &delivery.endpoints[..],
+            None => config.upstream.as_slice(),
+        });
+        let scheme = |scheme| if scheme == Scheme::Https { "https" } else { "http" };
+        let urls = endpoints
+            .iter()
+            .map(|one| format!("{}://{}", scheme(one.scheme), one.authority.to_str().unwrap_or_default()));
+        urls.take(10).collect()
+    }
+}
+
+fn items(list: &Json) -> impl Iterator<Item = &Json> {
+    list.as_array().into_iter().flatten()
+}
+
+fn named_config<'r>(route: &'r Route, name: &str) -> Option<&'r Arc<EffectiveConfig>> {
+    // One that an expression made may have any name.
+    let named =
+        route.rules.iter().map(|rule| if let Choice::Named(config) = &rule.choice { Some(config) } else { None });
+    named.collect::<Option<Vec<_>>>()?.into_iter().chain([&route.config]).flatten().find(|config| *config.name == *name)
+}
+
+/// The plugin, budget or guard that ended a recorded request.
+fn plugin(record: &Recorded) -> &str {
+    let (code, info) = (record.text("/error/code"), record.at("/entry/info"));
+    let mut guards = items(&info["llm"]["guardrails"]).chain(items(&info["mcp"]["guardrails"]));
+    let verdict = if code == "GUARD_FAILED" { "ERROR" } else { "DENIED" };
+    let guard = guards.find(|guard| code.starts_with("GUARD_") && guard["result"] == verdict);
+    let budget = Some(&info["llm"]["tokenRateLimit"]).filter(|budget| budget["result"] == "DENIED");
+    // A plugin that fails on the response stands only in the cause.
+    let in_cause = || record.text("/error/cause").strip_prefix("plugin `")?.split('`').next();
+    guard.or(budget).map_or(record.at("/plugin"), |one| &one["plugin"]).as_str().or_else(in_cause).unwrap_or_default()
+}
+
+/// A sentence about an item of a record's `shadow`.
+fn shadow(item: &Json) -> String {
+    let (kind, name) = (text(&item["type"]).to_ascii_lowercase().replace('_', " "), text(&item["name"]));
+    let what = match text(&item["result"]) {
+        "DENIED" => "would have refused it",
+        "ALLOWED" => "would have allowed it",
+        "MODIFIED" => "would have changed it",
+        _ => "couldn't judge it",
+    };
+    let name = if name.is_empty() { String::new() } else { format!(" `{name}`") };
+    let cause = item["cause"].as_str().map(|cause| format!(": {}", cause.trim_end_matches('.'))).unwrap_or_default();
+    format!("The shadow {kind}{name} {what}{cause}.")
+}
+
+/// A sentence about what could still refuse a request that is never sent.
+fn not_run(route: &Route, config: &EffectiveConfig) -> Option<String> {
+    let of_models = config.models.iter().flat_map(|models| models.guards.iter());
+    let guards = of_models.chain(config.servers.iter().flat_map(|servers| servers.guards.iter()));
+    let budgets =
+        config.models.iter().flat_map(|models| models.limits.iter()).map(|limit| limit.budget.plugin.to_string());
+    let plugins = route.pre_auth.iter().chain(&config.plugins).map(|plugin| plugin.name.to_string());
+    let names: Vec<_> = plugins.chain(budgets).chain(guards.map(|guard| guard.name.to_string())).take(20).collect();
+    (!names.is_empty()).then(|| format!("Plugins weren't run, and could still refuse it: `{}`.", names.join("`, `")))
+}

@@ -1,0 +1,210 @@
+//! The rules of an explanation, each with its parts.
+
+use std::fmt::Write;
+
+use octelium_api::control::{ExplainedPart, ExplainedRule, explained_rule::Outcome};
+use octelium_policy::{Context, EvalError, Origin, Part, Policy, Reads, Step, Trace, Value, trace};
+
+use super::{recorded::text, rights::Censor};
+
+const RULES_MAX: usize = 50;
+/// The most parts of one rule, and of all but the one that decides.
+const PARTS_MAX: [usize; 2] = [40, 400];
+const VALUE_BYTES_MAX: usize = 200;
+const TEXT_BYTES_MAX: usize = 1000;
+/// Headers and parameters with one of these in their name may hold a credential.
+const SUSPECT: [&str; 7] = ["auth", "cookie", "key", "token", "secret", "password", "signature"];
+
+/// The rules, and what else a trace has to tell.
+#[derive(Default)]
+pub(super) struct Rules {
+    pub shown: Vec<ExplainedRule>,
+    pub unknown: Vec<&'static str>,
+    pub notes: Vec<String>,
+}
+
+/// `recorded`: the rule that is known to have decided.
+pub(super) fn explain(
+    policies: &[&Policy],
+    context: &Context<'_>,
+    recorded: Option<&ExplainedRule>,
+    censor: &mut Censor<'_>,
+) -> Rules {
+    let Trace { mut steps, unknown, reading, .. } = trace(policies, context);
+    let mut rules = Rules { unknown, ..Rules::default() };
+    let other = reading.and_then(|number| context.request?.other_reading(number));
+    rules.notes.extend(other.map(|other| {
+        format!(
+            "Some upstreams read the path as `{}`. Rules must allow every reading, and are shown for this one.",
+            other.path()
+        )
+    }));
+    let context = Context { request: other.or(context.request), ..*context };
+    if let Some(recorded) = recorded {
+        confirm(&mut steps, recorded);
+    }
+    let shadowed = trace(policies, &Context { with_shadows: true, ..context });
+    // Parts are evaluated for this reading alone.
+    let shadows = shadowed.steps.into_iter().filter(|_| shadowed.reading.is_none());
+    steps.extend(shadows.filter(|step| step.rule.is_some_and(|rule| rule.is_shadow)).map(|mut step| {
+        step.is_deciding = false;
+        step
+    }));
+    steps.retain(|step| owner(step.policy.origin()).is_none_or(|(kind, _)| censor.shows(kind)));
+    let (mut parts_left, count) = (PARTS_MAX[1], steps.len());
+    for (_, step) in steps.iter().enumerate().filter(|(at, step)| *at < RULES_MAX - 1 || step.is_deciding) {
+        let parts = step.parts(&context, if step.is_deciding { PARTS_MAX[0] } else { PARTS_MAX[0].min(parts_left) });
+        parts_left = parts_left.saturating_sub(parts.len());
+        rules.shown.push(ExplainedRule { parts: parts.iter().map(|one| part(one, censor)).collect(), ..rule(step) });
+    }
+    let left_out = count - rules.shown.len();
+    rules.notes.extend((left_out > 0).then(|| format!("{left_out} more rules were asked.")));
+    rules
+}
+
+/// A record tells which of the rules that may match has done so, if no other has its name.
+fn confirm(steps: &mut Vec<Step<'_>>, recorded: &ExplainedRule) {
+    let is_it = |one: ExplainedRule| {
+        (&one.policy, &one.name, one.priority, &one.effect)
+            == (&recorded.policy, &recorded.name, recorded.priority, &recorded.effect)
+    };
+    let places: Vec<_> =
+        (0..steps.len()).filter(|at| steps[*at].result != Ok(false) && is_it(rule(&steps[*at]))).collect();
+    if let [at] = places[..] {
+        steps.truncate(at + 1);
+        steps[at].is_deciding = true;
+        if steps[at].result == Err(EvalError::Unknown) && recorded.error.is_empty() {
+            steps[at].result = Ok(true);
+        }
+    }
+}
+
+/// The kind and the name of the resource that has a policy.
+pub(super) fn owner(origin: &Origin) -> Option<(&str, &str)> {
+    match origin {
+        Origin::Named(owner) | Origin::Inline { owner, .. } => Some((&owner.kind, &owner.name)),
+        Origin::BuiltIn(_) => None,
+    }
+}
+
+/// A rule without its outcome and its parts.
+pub(super) fn named(origin: &Origin, name: &str, priority: i32) -> ExplainedRule {
+    let (kind, resource) = owner(origin).unwrap_or_default();
+    let (kind, resource, name) = (kind.to_owned(), resource.to_owned(), name.to_owned());
+    ExplainedRule {
+        kind,
+        resource,
+        name,
+        priority,
+        policy: crate::change::lockout::of_policy(origin),
+        ..ExplainedRule::default()
+    }
+}
+
+/// The same of a `reason` in a record, if that names one.
+pub(super) fn of_reason(reason: &serde_json::Value) -> Option<ExplainedRule> {
+    let rule = reason["details"].get("policyMatch").or(reason["details"].get("policyFailure"))?;
+    let reference = |json: &serde_json::Value| {
+        let (kind, name) = (text(&json["kind"]).to_owned(), text(&json["name"]).to_owned());
+        octelium_api::Reference::from(octelium_api::meta::ObjectReference { kind, name, ..Default::default() })
+    };
+    let origin = match (rule.get("policy"), rule.get("inlinePolicy")) {
+        (Some(policy), _) => Origin::Named(reference(&policy["policyRef"])),
+        (_, Some(inline)) => {
+            Origin::Inline { owner: reference(&inline["resourceRef"]), name: text(&inline["name"]).to_owned() }
+        }
+        _ => Origin::BuiltIn(text(&rule["builtIn"]).to_owned()),
+    };
+    let priority = rule["priority"].as_i64().unwrap_or_default() as i32;
+    Some(ExplainedRule { error: text(&rule["error"]).to_owned(), ..named(&origin, text(&rule["ruleName"]), priority) })
+}
+
+fn rule(step: &Step<'_>) -> ExplainedRule {
+    let (outcome, error) = match step.result {
+        Ok(true) => (Outcome::Matched, String::new()),
+        Ok(false) => (Outcome::NotMatched, String::new()),
+        Err(EvalError::Unknown) => (Outcome::Unknown, String::new()),
+        Err(error) => (Outcome::Failed, error.to_string()),
+    };
+    let (name, priority, is_shadow) =
+        step.rule.map_or(("", 0, false), |rule| (rule.name.as_str(), rule.priority, rule.is_shadow));
+    ExplainedRule {
+        effect: step.effect.to_owned(),
+        outcome: outcome.into(),
+        error,
+        is_deciding: step.is_deciding,
+        is_shadow,
+        ..named(step.policy.origin(), name, priority)
+    }
+}
+
+fn part(part: &Part, censor: &mut Censor<'_>) -> ExplainedPart {
+    let Reads { session, user, groups, device, service, namespace, .. } = part.reads;
+    let kinds = [
+        (session, "Session"),
+        (user, "User"),
+        (groups, "Group"),
+        (device, "Device"),
+        (service, "Service"),
+        (namespace, "Namespace"),
+    ];
+    let hidden = kinds.into_iter().filter(|(is_read, kind)| *is_read && !censor.shows(kind)).count();
+    let value = match &part.value {
+        _ if hidden > 0 => "withheld".to_owned(),
+        Ok(value) if may_hold_credential(part, value) => "withheld".to_owned(),
+        Ok(value) => cut(VALUE_BYTES_MAX, |out| show(value, out)),
+        Err(EvalError::Missing) => "absent".to_owned(),
+        Err(EvalError::Unknown) => "unknown".to_owned(),
+        Err(error) => format!("failed: {error}"),
+    };
+    let text = cut(TEXT_BYTES_MAX, |out| out.write_str(&part.text));
+    ExplainedPart { depth: part.depth, text, value, is_input: part.is_input }
+}
+
+/// The gateway's own credentials are gone before rules see a request, but it may carry an upstream's.
+fn may_hold_credential(Part { text, reads, .. }: &Part, value: &Value) -> bool {
+    let is_suspect = || SUSPECT.iter().any(|word| text.to_ascii_lowercase().contains(word));
+    match value {
+        _ if !(reads.headers || reads.query) => false,
+        Value::Map(_) => true,
+        Value::String(_) | Value::List(_) => is_suspect(),
+        _ => false,
+    }
+}
+
+/// Writes a value as CEL does, but a resource by its name.
+fn show(value: &Value, out: &mut Bounded) -> std::fmt::Result {
+    let member = |of: &Value, name| if let Value::Map(map) = of { map.get(name).cloned() } else { None };
+    match (value, member(value, "kind"), member(value, "metadata").and_then(|metadata| member(&metadata, "name"))) {
+        (_, Some(Value::String(kind)), Some(Value::String(name))) => write!(out, "<{kind} {name}>"),
+        (Value::List(items), ..) => {
+            out.write_char('[')?;
+            for (at, item) in items.iter().enumerate() {
+                out.write_str(if at > 0 { ", " } else { "" })?;
+                show(item, out)?;
+            }
+            out.write_char(']')
+        }
+        _ => write!(out, "{value:?}"),
+    }
+}
+
+/// What `write` writes, as far as it fits.
+fn cut(bytes_max: usize, write: impl FnOnce(&mut Bounded) -> std::fmt::Result) -> String {
+    let mut out = Bounded { text: String::new(), bytes_max };
+    if write(&mut out).is_ok() { out.text } else { out.text + "…" }
+}
+
+/// Fails once it is full, which ends the walk over a large value.
+struct Bounded {
+    text: String,
+    bytes_max: usize,
+}
+
+impl Write for Bounded {
+    fn write_str(&mut self, text: &str) -> std::fmt::Result {
+        let fitting = text.floor_char_boundary(self.bytes_max - self.text.len());
+        self.text.push_str(&text[..fitting]);
+        if fitting == text.len() { Ok(()) } else { Err(std::fmt::Error) }
+    }
+}

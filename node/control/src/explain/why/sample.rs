@@ -1,0 +1,202 @@
+//! Makes a case of a request that is never sent.
+
+use std::{net::IpAddr, sync::Arc};
+
+use http::{HeaderName, HeaderValue, Method};
+use octelium_actors::{
+    rehearsal::Question,
+    router::{Access, Route},
+    sessions::SessionEntry,
+};
+use octelium_api::{
+    Kind, Object,
+    control::{SampleCaller, SampleRequest},
+    name::{self, API_SERVICE},
+    origin,
+};
+use octelium_policy::{OwnedRequest, Value};
+use tonic::Code;
+
+use super::{Case, World};
+use crate::{
+    change::{list, rejection::Rejection},
+    identity::auth::{key, scope},
+};
+
+const HEADERS_MAX: usize = 100;
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// All other texts together.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+
+/// The parts of a sample's URL.
+struct Url<'a> {
+    /// `None` if it has no scheme.
+    is_https: Option<bool>,
+    authority: String,
+    host: String,
+    target: &'a str,
+}
+
+impl World {
+    /// Takes a request up to its decision.
+    ///
+    /// # Errors
+    /// If it is no request, or names a caller that doesn't exist.
+    pub fn sample(
+        &self,
+        caller: &SampleCaller,
+        sample: &SampleRequest,
+        now_unix_nanos: i64,
+    ) -> Result<Case, Rejection> {
+        check(caller, sample)?;
+        let (mut url, headers) = (url(&sample.url)?, headers(&sample.headers)?);
+        let method = Some(sample.method.to_ascii_uppercase()).filter(|method| !method.is_empty());
+        let method = method.map(|method| Method::from_bytes(method.as_bytes())).transpose();
+        let method = method.map_err(|_| Rejection::at("request.method", "is no HTTP method"))?;
+        let claims = object(caller.claims.as_bytes(), "caller.claims")?;
+        let now_unix_nanos = sample.time.map_or(now_unix_nanos, unix_nanos);
+        let route = self.locate(&mut url);
+        let mut case = Case { claims: claims.clone(), ..Case::new(&self.state, route, now_unix_nanos) };
+        let Some(route) = route else {
+            let (method, path) = (sample.method.clone(), url.target.split('?').next().unwrap_or_default().to_owned());
+            case.seen.request = OwnedRequest { method, path, host: url.host, ..OwnedRequest::default() };
+            return Ok(case);
+        };
+        for (name, field, is_served) in
+            [(&sample.model, "model", route.llm.is_some()), (&sample.tool, "tool", route.mcp.is_some())]
+        {
+            if !name.is_empty() && !is_served {
+                return Err(Rejection::at(format!("request.{field}"), format!("the Service serves no {field}s")));
+            }
+        }
+        case.session = self.caller(caller, route)?.filter(|_| route.access == Access::Session);
+        case.is_assumed = !caller.user.is_empty();
+        let is_default_path = url.target == "/" && !(sample.model.is_empty() && sample.tool.is_empty());
+        case.seen = self.reader.read(&Question {
+            routes: self.routes.clone(),
+            route: route.clone(),
+            session: case.session.clone(),
+            is_assumed: case.is_assumed,
+            claims,
+            address: caller.address.clone(),
+            now_unix_nanos,
+            method,
+            // A tunnel carries plain HTTP.
+            is_https: url.is_https.unwrap_or(route.is_public),
+            target: match url.target {
+                _ if is_default_path => String::new(),
+                query if query.starts_with('?') => format!("/{query}"),
+                target => target.to_owned(),
+            },
+            authority: url.authority,
+            host: url.host,
+            headers,
+            sample: sample.clone(),
+        });
+        Ok(case)
+    }
+
+    /// Finds the Service. If the URL has its name, that becomes its usual host.
+    fn locate(&self, url: &mut Url<'_>) -> Option<&Arc<Route>> {
+        let domain = &*self.routes.domain;
+        if url.host.strip_prefix("octelium-api.") == Some(domain) {
+            return self.route(API_SERVICE);
+        }
+        if let Some(route) = self.routes.route(&url.host) {
+            return Some(route);
+        }
+        let route = self.route(&url.host).filter(|_| url.is_https.is_none())?;
+        url.host = match name::hosts(&route.reference.name, domain) {
+            _ if route.reference.name == API_SERVICE => format!("octelium-api.{domain}"),
+            hosts if route.is_public => hosts.public_fqdn,
+            hosts => hosts.private_fqdn,
+        };
+        url.authority.clone_from(&url.host);
+        Some(route)
+    }
+
+    fn caller(&self, caller: &SampleCaller, route: &Route) -> Result<Option<Arc<SessionEntry>>, Rejection> {
+        let find = |kind, name: &str, path| list::find(&self.state, kind, "", name, path).map(|stored| &stored.object);
+        let entry = match caller {
+            SampleCaller { user, scopes, .. } if !user.is_empty() => {
+                let scopes = scope::parse_all(scopes).map_err(|message| Rejection::at("caller.scopes", message))?;
+                self.assumed(find(Kind::User, user, "caller.user")?.uid(), route, scopes)
+            }
+            SampleCaller { key, .. } if !key.is_empty() => {
+                let found = find(Kind::Credential, key, "caller.key")?;
+                if !matches!(found, Object::Credential(credential) if key::is_key(credential)) {
+                    return Err(Rejection::at("caller.key", format!("Credential `{key}` is no API key")));
+                }
+                // The others are those of tokens that it has replaced.
+                let newest = self.state.owned_by(Kind::Session, found.uid()).max_by_key(|stored| stored.created_index);
+                newest.and_then(|stored| self.session(stored.object.uid()))
+            }
+            SampleCaller { session, .. } if !session.is_empty() => {
+                self.session(find(Kind::Session, session, "caller.session")?.uid())
+            }
+            _ => return Ok(None),
+        };
+        entry.map(Some).ok_or_else(|| Rejection::new(Code::FailedPrecondition, "the caller has no valid token"))
+    }
+}
+
+pub(super) fn unix_nanos(time: prost_types::Timestamp) -> i64 {
+    time.seconds.saturating_mul(1_000_000_000).saturating_add(time.nanos.into())
+}
+
+fn check(caller: &SampleCaller, sample: &SampleRequest) -> Result<(), Rejection> {
+    let SampleRequest { method, url, headers, body, model, tool, annotations, .. } = sample;
+    let named = [&caller.user, &caller.key, &caller.session].into_iter().filter(|name| !name.is_empty()).count();
+    let head = [method, url, model, tool, annotations, &caller.claims].into_iter().chain(headers).map(String::len);
+    let is_address = caller.address.is_empty() || caller.address.parse::<IpAddr>().is_ok();
+    let faults = [
+        (named > 1, "caller", "has more than one of `user`, `key` and `session`"),
+        (!caller.scopes.is_empty() && caller.user.is_empty(), "caller.scopes", "needs `user`"),
+        (!is_address, "caller.address", "is no IP address"),
+        (headers.len() > HEADERS_MAX, "request.headers", "at most 100"),
+        (head.sum::<usize>() > HEAD_BYTES_MAX, "request", "has more than 64 KiB beside its body"),
+        (body.len() > BODY_BYTES_MAX, "request.body", "at most 1 MiB"),
+        (!(model.is_empty() || tool.is_empty() && body.is_empty()), "request.model", "excludes `tool` and `body`"),
+        (!annotations.is_empty() && tool.is_empty(), "request.annotations", "needs `tool`"),
+    ];
+    if let Some((_, path, message)) = faults.into_iter().find(|(is_so, ..)| *is_so) {
+        return Err(Rejection::at(path, message));
+    }
+    object(annotations.as_bytes(), "request.annotations")?;
+    object(if tool.is_empty() { &[] } else { &body[..] }, "request.body").map(drop)
+}
+
+/// `None` for an empty text.
+fn object(json: &[u8], path: &str) -> Result<Option<Value>, Rejection> {
+    (!json.is_empty()).then(|| Value::parse_object(json)).transpose().map_err(|error| Rejection::at(path, error))
+}
+
+/// Leaves the path as it is written. A library would remove the dot segments that the question may be about.
+fn url(text: &str) -> Result<Url<'_>, Rejection> {
+    let invalid = || {
+        Rejection::at(
+            "request.url",
+            "is neither a URL nor a Service's name with a path; percent-encode other characters",
+        )
+    };
+    let (is_https, rest) = match (text.strip_prefix("https://"), text.strip_prefix("http://")) {
+        (Some(rest), _) => (Some(true), rest),
+        (_, Some(rest)) => (Some(false), rest),
+        _ => (None, text),
+    };
+    let rest = rest.split('#').next().unwrap_or_default();
+    let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let authority = authority.to_ascii_lowercase();
+    let host = origin::split_port(&authority).ok_or_else(invalid)?.0.trim_end_matches('.').to_owned();
+    let is_valid = !host.is_empty() && !host.contains('@') && rest.bytes().all(|byte| byte.is_ascii_graphic());
+    is_valid.then_some(Url { is_https, authority, host, target }).ok_or_else(invalid)
+}
+
+fn headers(lines: &[String]) -> Result<Vec<(HeaderName, HeaderValue)>, Rejection> {
+    let header = |line: &str| {
+        let (name, value) = line.split_once(':')?;
+        Some((name.parse().ok()?, HeaderValue::from_bytes(value.trim().as_bytes()).ok()?))
+    };
+    let invalid = |at| Rejection::at(format!("request.headers[{at}]"), "is not `Name: value`");
+    lines.iter().enumerate().map(|(at, line)| header(line).ok_or_else(|| invalid(at))).collect()
+}

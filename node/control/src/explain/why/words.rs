@@ -1,0 +1,254 @@
+//! Says what has decided a request, and what to do about it.
+
+use octelium_api::control::{
+    ExplainedRule, Explanation,
+    explanation::{Cause, Verdict},
+};
+use octelium_http::Code;
+
+use super::Recorded;
+
+/// Each gate's reason, what it means, and what opens it. `USER` and `SESSION` stand for names.
+const GATES: [(&str, &str, &str); 10] = [
+    (
+        "SESSION_NOT_ACTIVE",
+        "The Session waits for approval, or was rejected.",
+        "Set its `spec.state` to `ACTIVE`: `octeliumctl edit session SESSION`.",
+    ),
+    ("SESSION_LOCKED", "The Session is locked.", "Lift the lock with `octeliumctl unlock session SESSION`."),
+    ("USER_LOCKED", "The User is locked.", "Lift the lock with `octeliumctl unlock user USER`."),
+    (
+        "USER_DEACTIVATED",
+        "The User is disabled.",
+        "Remove its `spec.isDisabled`, or activate it at the provider that provisions it.",
+    ),
+    (
+        "AUTHENTICATOR_AUTHENTICATION_REQUIRED",
+        "The Session hasn't shown its second factor.",
+        "The person must log in again, and show it.",
+    ),
+    (
+        "AUTHENTICATOR_REGISTRATION_REQUIRED",
+        "The User must register a second factor first.",
+        "The person can do that by logging in again.",
+    ),
+    (
+        "DEVICE_NOT_ACTIVE",
+        "The Session's Device waits for approval, or was rejected.",
+        "Approve it with `octeliumctl update device NAME --approve`.",
+    ),
+    ("DEVICE_LOCKED", "The Session's Device is locked.", "Lift the lock with `octeliumctl unlock device NAME`."),
+    (
+        "SESSION_CLIENT_TYPE_INVALID",
+        "The Service is private, and the Session isn't a client's.",
+        "Call it through `octelium connect`, or give the Service `isPublic: true`.",
+    ),
+    (
+        "SCOPE_UNAUTHORIZED",
+        "The Session's scopes don't cover this Service or method.",
+        "Use a key or a Session with a scope that does. No Policy can widen a scope.",
+    ),
+];
+
+/// `open` or the closed gate. Only a caller with a Session meets gates.
+pub(super) fn gates(reason: &str, has_session: bool) -> String {
+    let closed = GATES.iter().find(|(name, ..)| *name == reason);
+    closed.map_or(if has_session { "open" } else { "" }, |(name, ..)| name).to_owned()
+}
+
+/// Whether rules were asked in a decision with this reason.
+pub(super) fn is_of_rules(reason: &str) -> bool {
+    matches!(reason, "POLICY_MATCH" | "NO_POLICY_MATCH" | "POLICY_BUDGET" | "MODEL_LIST" | "MCP_HANDSHAKE")
+}
+
+type Words = (Verdict, Cause, String, String);
+
+/// Sets the verdict, its cause, the summary and the advice. So far, the verdict is that of gates and rules.
+pub(super) fn conclude(all: &mut Explanation, rule: Option<&ExplainedRule>, record: Option<&Recorded>) {
+    let code = Code::ALL.iter().copied().find(|code| code.text() == all.code);
+    let is_decided = !all.reason.is_empty() && all.verdict() == Verdict::Denied;
+    let (verdict, cause, summary, advice) = match code {
+        _ if is_decided => denial(all, rule),
+        Some(code) => ending(all, code, record),
+        None if all.verdict() == Verdict::Unknown => {
+            let summary = format!("It depends on what the question leaves out: {}.", all.unknown.join(", "));
+            (Verdict::Unknown, Cause::Policy, summary, "Ask again with that.".to_owned())
+        }
+        None if all.reason.is_empty() => {
+            (Verdict::Unknown, Cause::None, "The request ended before it was decided.".to_owned(), String::new())
+        }
+        None => passing(all, rule),
+    };
+    all.set_verdict(verdict);
+    all.set_cause(cause);
+    (all.summary, all.advice) = (summary, advice);
+}
+
+/// "The rule `x` of Policy `y`", or as much of that as may be told.
+fn the_rule(rule: Option<&ExplainedRule>) -> String {
+    match rule {
+        Some(rule) if !rule.name.is_empty() => format!("The rule `{}` of {}", rule.name, rule.policy),
+        Some(rule) => format!("A rule of {}", rule.policy),
+        None => "A rule".to_owned(),
+    }
+}
+
+fn denial(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
+    if let Some((name, summary, advice)) = GATES.iter().find(|(name, ..)| *name == all.reason) {
+        let mut advice = (*advice).to_owned();
+        for (word, name) in
+            [("SESSION", &all.session), ("USER", &all.user)].into_iter().filter(|(_, name)| !name.is_empty())
+        {
+            advice = advice.replace(word, name);
+        }
+        let cause = if *name == "SCOPE_UNAUTHORIZED" { Cause::Scope } else { Cause::Gate };
+        return (Verdict::Denied, cause, (*summary).to_owned(), advice);
+    }
+    let deciding = rule.filter(|rule| !rule.error.is_empty()).or(all
+        .rules
+        .iter()
+        .find(|rule| rule.is_deciding)
+        .filter(|_| all.decision_id.is_empty()));
+    let error = deciding.map_or("", |rule| &rule.error);
+    let subject = the_rule(rule);
+    let (summary, advice) = match (all.reason.as_str(), rule) {
+        ("POLICY_BUDGET", _) => (
+            "The rules cost too much to evaluate.".to_owned(),
+            "Make the last rule that was asked, or those before it, cheaper.".to_owned(),
+        ),
+        ("NO_POLICY_MATCH", Some(_)) => {
+            (format!("No rule allows it. {subject} could have, but fails: {error}."), "Correct that rule.".to_owned())
+        }
+        ("NO_POLICY_MATCH", None) => (
+            "No rule allows it.".to_owned(),
+            "If it should pass, attach a Policy that allows it to the Service, the User or one of its Groups."
+                .to_owned(),
+        ),
+        (_, Some(rule)) if rule.kind.is_empty() => {
+            (format!("It is denied by {}.", rule.policy), "Restore what is missing, or correct it.".to_owned())
+        }
+        _ if !error.is_empty() => {
+            (format!("{subject} fails, and so denies it: {error}."), "Correct that rule.".to_owned())
+        }
+        (_, Some(rule)) => (
+            format!("{subject} denies it."),
+            format!(
+                "If it should pass, change that rule: `octeliumctl edit {} {}`.",
+                rule.kind.to_ascii_lowercase(),
+                rule.resource
+            ),
+        ),
+        (_, None) => (format!("{subject} denies it."), "Ask an administrator.".to_owned()),
+    };
+    (Verdict::Denied, Cause::Policy, summary, advice)
+}
+
+/// An allowed request for which the gateway has no error of its own.
+fn passing(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
+    let Explanation { plugin, status, service, .. } = all;
+    let verdict = if *status >= 500 { Verdict::Failed } else { Verdict::Refused };
+    if !plugin.is_empty() {
+        let advice = format!("See what that plugin asks of a request: `octeliumctl get service {service} -o yaml`.");
+        return (
+            verdict,
+            Cause::Plugin,
+            format!("The plugin `{plugin}` answered it with the status {status}."),
+            advice,
+        );
+    }
+    if *status >= 400 && !all.upstreams.is_empty() {
+        let summary = format!("The gateway let it pass, and the upstream answered with the status {status}.");
+        return (verdict, Cause::Upstream, summary, "Look for the request in the upstream's own log.".to_owned());
+    }
+    let summary = match all.reason.as_str() {
+        "POLICY_MATCH" => format!("{} allows it.", the_rule(rule)),
+        "CORS_PREFLIGHT" => "It is a CORS preflight, which the gateway answers itself.".to_owned(),
+        "MODEL_LIST" => "The list of models needs no rule, as the caller may use some of them.".to_owned(),
+        "MCP_HANDSHAKE" => "This MCP request needs no rule, as the caller may make some calls.".to_owned(),
+        _ => "It needs no credential and no rule.".to_owned(),
+    };
+    (Verdict::Allowed, Cause::None, summary, String::new())
+}
+
+/// A request that something other than gates and rules has ended.
+fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
+    let Explanation { plugin, service, .. } = all;
+    let the = |kind: &str| if plugin.is_empty() { format!("A {kind}") } else { format!("The {kind} `{plugin}`") };
+    let counters = format!("`octeliumctl ratelimit get {service}`");
+    let (sentence, edit) =
+        (code.sentence().replace("SERVICE", service), format!("`octeliumctl edit service {service}`"));
+    let see = || format!("The manual explains `{}` on its page of errors.", code.text());
+    let step = record.map_or("", |record| record.text("/login/reason"));
+    let (cause, summary, advice) = match code {
+        _ if !step.is_empty() => {
+            (Cause::Login, login(step, record), "Correct what the detail names, and log in again.".to_owned())
+        }
+        Code::Unauthenticated => {
+            (Cause::Login, sentence, "Log in again, or send a valid key as `Authorization: Bearer KEY`.".to_owned())
+        }
+        Code::StepUpRequired => {
+            (Cause::Login, sentence, format!("Or lower `authentication.minAAL` or `maxAge`: {edit}."))
+        }
+        Code::LoginFailed | Code::SessionRevoked | Code::SessionExpired | Code::IssuerUnavailable => {
+            (Cause::Login, sentence, see())
+        }
+        Code::Denied if all.reason.is_empty() => (Cause::Login, "The log-in was refused.".to_owned(), see()),
+        Code::Denied | Code::AccessWithdrawn => (Cause::Policy, sentence, see()),
+        Code::RateLimited => (
+            Cause::RateLimit,
+            format!("{} is used up.", the("rate limit")),
+            format!("Wait for `Retry-After`, or raise the limit: {edit}."),
+        ),
+        Code::RateLimitUnavailable => (Cause::RateLimit, sentence, see()),
+        Code::BudgetExceeded => (
+            Cause::Budget,
+            format!("{} has too little left.", the("budget")),
+            format!("See what is used with {counters}. Wait, ask for fewer tokens, or raise the budget."),
+        ),
+        Code::Unbounded | Code::Unpriced => (Cause::Budget, sentence, see()),
+        Code::GuardDenied => (
+            Cause::Guard,
+            format!("{} refused the request.", the("guard")),
+            format!("Send it without what the guard found, or change the guard: {edit}."),
+        ),
+        Code::GuardBlocked => (
+            Cause::Guard,
+            format!("{} withheld the response.", the("guard")),
+            format!("If it should pass, change the guard: {edit}."),
+        ),
+        Code::GuardFailed => (Cause::Guard, sentence, see()),
+        Code::BodyMismatch => (
+            Cause::Schema,
+            format!("The body doesn't match the schema of `{plugin}`."),
+            format!("Correct the body, or the schema: {edit}."),
+        ),
+        Code::ScriptFailed => {
+            (Cause::Plugin, format!("{} failed.", the("Lua script")), format!("Correct the script: {edit}."))
+        }
+        Code::ProcessorFailed | Code::ConditionFailed | Code::EditRefused => (Cause::Plugin, sentence, see()),
+        Code::UpstreamMissing => (Cause::Gateway, sentence, format!("Give it one: {edit}.")),
+        Code::UpstreamUnreachable | Code::UpstreamClosed | Code::UpstreamTimeout => (
+            Cause::Upstream,
+            sentence,
+            "Check that the upstream runs, and that the nodes reach it at this address.".to_owned(),
+        ),
+        _ if code.text().starts_with("UPSTREAM_") => (Cause::Upstream, sentence, see()),
+        _ if code.status().is_client_error() => (Cause::Request, sentence, see()),
+        _ => (Cause::Gateway, sentence, see()),
+    };
+    let verdict = match cause {
+        _ if code == Code::GuardBlocked => Verdict::Refused,
+        _ if code.status().is_server_error() || all.status >= 500 && cause == Cause::Login => Verdict::Failed,
+        Cause::Login | Cause::Policy => Verdict::Denied,
+        _ => Verdict::Refused,
+    };
+    (verdict, cause, summary, advice)
+}
+
+fn login(reason: &str, record: Option<&Recorded>) -> String {
+    let provider = record.map_or("", |record| record.text("/login/provider"));
+    let through = if provider.is_empty() { String::new() } else { format!(" through `{provider}`") };
+    let known = crate::identity::login::Reason::ALL.iter().find(|known| known.text() == reason);
+    let first = known.and_then(|known| known.sentence().split_inclusive('.').next()).unwrap_or_default();
+    format!("The log-in{through} failed with `{reason}`. {first}").trim_end().to_owned()
+}

@@ -1,0 +1,107 @@
+//! One state, compiled as the request path needs it.
+
+use std::{cell::RefCell, collections::HashMap, sync::Arc};
+
+use octelium_actors::{
+    policies::PolicyCache,
+    rehearsal::Reader,
+    router::{Route, Routes, table::Table},
+    sessions::{SessionEntry, Sessions, table},
+};
+use octelium_api::{
+    Kind, Object,
+    core::{Scope, Session, session},
+    meta::Metadata,
+    name::{self, API_SERVICE},
+};
+use octelium_consensus::{State, Stored};
+use uuid::Uuid;
+
+use crate::change::store::Store;
+
+/// The most entries of Sessions that are kept.
+const ENTRIES_MAX: usize = 10_000;
+
+type Entry = Option<Arc<SessionEntry>>;
+
+/// The present state or a planned one. Its methods may block.
+pub struct World {
+    pub(super) state: Arc<State>,
+    pub(super) routes: Arc<Routes>,
+    pub(super) reader: Arc<dyn Reader>,
+    policies: Arc<PolicyCache>,
+    /// The view of Sessions, if the state is the present one.
+    view: Option<Arc<Sessions>>,
+    /// By the uid of a Session, or by that of a User and whether the Service is public.
+    entries: RefCell<HashMap<(String, bool), Entry>>,
+}
+
+impl World {
+    /// Compiles all Services of `state`.
+    pub fn new(state: Arc<State>, domain: &str, reader: Arc<dyn Reader>) -> Self {
+        let policies = Arc::<PolicyCache>::default();
+        let routes = Table::build(domain, policies.clone(), &state).view();
+        Self { state, routes, reader, policies, view: None, entries: RefCell::default() }
+    }
+
+    /// Takes the views by which requests are decided now.
+    pub(crate) fn present(store: &Store, reader: Arc<dyn Reader>) -> Self {
+        let (state, routes, view) = (store.state(), store.views.routes.load_full(), Some(store.views.sessions.clone()));
+        Self { state, routes, reader, policies: Arc::default(), view, entries: RefCell::default() }
+    }
+
+    /// The Service of this name, in either form.
+    pub(super) fn route(&self, service: &str) -> Option<&Arc<Route>> {
+        match name::canonical_service(service) {
+            full if full == API_SERVICE => self.routes.api.as_ref(),
+            full => self.routes.route(&format!("{full}.local.{}", self.routes.domain)),
+        }
+    }
+
+    pub(super) fn session(&self, uid: &str) -> Entry {
+        match &self.view {
+            Some(view) => view.get(Uuid::parse_str(uid).ok()?.as_u128()),
+            None => self.kept((uid.to_owned(), false), || table::entry(&self.state, self.policies.clone(), uid)),
+        }
+    }
+
+    /// See [`assumed_session`].
+    pub(super) fn assumed(&self, user_uid: &str, route: &Route, scopes: Vec<Scope>) -> Entry {
+        let user = &self.state.get(Kind::User, user_uid)?.object;
+        let make = |scopes| assumed_session(&self.state, self.policies.clone(), user, route.is_public, scopes);
+        if scopes.is_empty() {
+            self.kept((user_uid.to_owned(), route.is_public), || make(Vec::new()))
+        } else {
+            make(scopes)
+        }
+    }
+
+    fn kept(&self, key: (String, bool), make: impl FnOnce() -> Entry) -> Entry {
+        let mut entries = self.entries.borrow_mut();
+        if entries.len() >= ENTRIES_MAX {
+            entries.clear();
+        }
+        entries.entry(key).or_insert_with(make).clone()
+    }
+}
+
+/// An active Session of a User, of the type that reaches a public Service or a private one. It is never stored, and has no token.
+pub(crate) fn assumed_session(
+    state: &State,
+    policies: Arc<PolicyCache>,
+    user: &Object,
+    is_public: bool,
+    scopes: Vec<Scope>,
+) -> Entry {
+    let kind = if is_public { session::status::Type::Clientless } else { session::status::Type::Client };
+    let (uid, name) = (Uuid::new_v4().to_string(), format!("{}-preview", user.name()));
+    let status =
+        session::Status { user_ref: Some(user.reference()), r#type: kind.into(), scopes, ..Default::default() };
+    let object = Object::Session(Session {
+        metadata: Some(Metadata { uid, name, ..Metadata::default() }),
+        spec: Some(session::Spec { state: session::spec::State::Active.into(), ..Default::default() }),
+        status: Some(status),
+        ..Session::default()
+    });
+    table::entry_of(state, policies, &Arc::new(Stored { object, sealed: None, created_index: 0 }))
+}

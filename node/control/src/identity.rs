@@ -1,0 +1,9 @@
+//! Who calls: provisioning, log-ins, Sessions, and the tokens and tunnels that belong to a User.
+
+pub(crate) mod auth;
+pub mod connect;
+pub mod login;
+pub(crate) mod new_user;
+pub mod oauth2;
+pub mod scim;
+pub mod user_tokens;

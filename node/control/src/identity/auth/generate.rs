@@ -1,0 +1,194 @@
+//! New tokens for Credentials: `GenerateCredentialToken`.
+
+use std::time::Duration;
+
+use octelium_api::{
+    Kind, Object,
+    core::{
+        self, Credential, CredentialToken, Session, User,
+        credential::spec::Type,
+        credential_token::{self, AccessToken, AuthenticationToken, OAuth2Credentials},
+    },
+    meta::ObjectReference,
+};
+use octelium_tokens::{Token, TokenKeys, TokenKind};
+use tonic::{Code, Status};
+use uuid::Uuid;
+
+use super::{LoginError, credential, key, session};
+use crate::{
+    ClientInfo, Inner,
+    change::{
+        list,
+        plan::{Actor, Id, Plan},
+        rejection::Rejection,
+    },
+};
+
+/// Replaces the Credential's token; the old one stops working at once. `end_sessions`: so do the Sessions that it made.
+/// `overlap`: how long the old token of an API key still works.
+pub async fn credential_token(
+    inner: &Inner,
+    reference: &ObjectReference,
+    end_sessions: bool,
+    overlap: Option<Duration>,
+    actor: &Actor,
+) -> Result<CredentialToken, Status> {
+    let keys = inner.token_keys();
+    // This may end the caller's own Session. That is no lock-out: the new token logs in again.
+    let actor = &Actor { allows_lockout: true, ..actor.clone() };
+    let done = inner.store.change(actor, |plan| {
+        let path = "credentialRef";
+        let stored = list::find(plan.state(), Kind::Credential, &reference.uid, &reference.name, path)?.clone();
+        let Object::Credential(mut credential) = stored.object.clone() else {
+            return Err(Rejection::not_found(Kind::Credential, &reference.name));
+        };
+        let spec = credential.spec.clone().unwrap_or_default();
+        let status = credential.status.get_or_insert_default();
+        let reason = match () {
+            () if spec.is_disabled => Some("disabled"),
+            () if status.is_locked => Some("locked"),
+            () if credential::is_expired(&spec, plan.now()) => Some("expired"),
+            () => None,
+        };
+        if let Some(reason) = reason {
+            return Err(Rejection::at(path, format!("the Credential is {reason}")));
+        }
+        if overlap.is_some() && (end_sessions || spec.r#type() != Type::ApiKey) {
+            return Err(Rejection::at("overlap", "applies only to API keys, and not with end-sessions"));
+        }
+        renew(status, plan);
+        if end_sessions {
+            let state = plan.state().clone();
+            state.owned_by(Kind::Session, stored.object.uid()).for_each(|session| plan.drop(session));
+        }
+        let made = match spec.r#type() {
+            Type::AccessToken => Some(access_session(plan, &credential)?),
+            Type::ApiKey => {
+                let owner = owner(plan, &spec)?;
+                Some(key::rotate(plan, &credential, &owner, overlap)?)
+            }
+            Type::AuthToken | Type::Invitation | Type::Oauth2 | Type::Unknown => None,
+        };
+        plan.edit(&stored, credential.clone());
+        Ok((credential, made))
+    });
+    let done = done.await?;
+    let (credential, made) = &done.value;
+    let token = match made {
+        Some(id) => {
+            let session = credential::session_of(done.object(id));
+            session.and_then(|session| session::tokens(session, &keys)).map(|tokens| tokens.access)
+        }
+        None => mint(credential, &keys),
+    };
+    let token = token.ok_or_else(|| Status::unavailable("the token can't be made now"))?;
+    Ok(answer(credential, token))
+}
+
+/// A token for the Credential as it is.
+pub fn mint(credential: &Credential, keys: &TokenKeys) -> Option<String> {
+    let uid = Uuid::parse_str(&credential.metadata.as_ref()?.uid).ok()?;
+    let id = Uuid::parse_str(&credential.status.as_ref()?.token_id).ok()?;
+    let expires = credential.spec.as_ref()?.expires_at.as_ref();
+    let expires_unix = expires.map_or(0, |at| at.seconds);
+    let token = Token { kind: TokenKind::Credential, subject: uid.as_u128(), id: id.as_u128(), expires_unix };
+    let made = credential.status.as_ref()?.last_rotation_at.as_ref().map_or(i64::MAX, |at| at.seconds);
+    Some(keys.mint_at(&token, made)).filter(|text| !text.is_empty())
+}
+
+pub fn renew(status: &mut core::credential::Status, plan: &Plan) {
+    status.token_id = Uuid::new_v4().to_string();
+    status.last_rotation_at = Some(plan.now().timestamp());
+    status.token_expires_at = None;
+    status.total_rotations = status.total_rotations.saturating_add(1);
+}
+
+fn answer(credential: &Credential, token: String) -> CredentialToken {
+    let r#type = match credential.spec.clone().unwrap_or_default().r#type() {
+        Type::Oauth2 => credential_token::Type::Oauth2Credentials(OAuth2Credentials {
+            client_id: credential.status.as_ref().map(|status| status.id.clone()).unwrap_or_default(),
+            client_secret: token,
+        }),
+        Type::AccessToken | Type::ApiKey => credential_token::Type::AccessToken(AccessToken { access_token: token }),
+        Type::AuthToken | Type::Invitation | Type::Unknown => {
+            credential_token::Type::AuthenticationToken(AuthenticationToken { authentication_token: token })
+        }
+    };
+    CredentialToken { r#type: Some(r#type) }
+}
+
+/// Gives the Session of an ACCESS_TOKEN Credential a new authentication, or makes a Session if it has none that is
+/// valid.
+fn access_session(plan: &mut Plan, credential: &Credential) -> Result<Id, Rejection> {
+    let client = ClientInfo::default();
+    let uid = credential.metadata.as_ref().map_or("", |metadata| &metadata.uid);
+    let state = plan.state().clone();
+    let owned = state.owned_by(Kind::Session, uid).find(|stored| match &stored.object {
+        // A Session that this very change ends can't be reused.
+        Object::Session(session) => {
+            plan.get(Kind::Session, stored.object.uid()).is_some()
+                && belongs_to(session, uid)
+                && session::is_unexpired(session, plan.now())
+        }
+        _ => false,
+    });
+    if let Some(stored) = owned.cloned() {
+        let Object::Session(mut session) = stored.object.clone() else { return Err(gone()) };
+        if session::is_blocked(&session) {
+            return Err(Rejection::at("credentialRef", "the Credential's Session is locked or rejected"));
+        }
+        let info = session::info_of_credential(plan.state(), credential, &client);
+        session::reauthenticate(&mut session, info, plan.now());
+        // The replaced token stops working at once: it may be replaced because it has leaked.
+        let status = session.status.get_or_insert_default();
+        status.last_authentications.iter_mut().for_each(|earlier| earlier.token_id.clear());
+        return plan.edit(&stored, session).ok_or_else(gone);
+    }
+    // If they only seem expired because the clock is wrong, the replaced token would work again.
+    for stored in state.owned_by(Kind::Session, uid) {
+        if plan.get(Kind::Session, stored.object.uid()).is_some() {
+            plan.drop(stored);
+        }
+    }
+    let spec = credential.spec.clone().unwrap_or_default();
+    let user = owner(plan, &spec)?;
+    let kind = match spec.session_type() {
+        core::session::status::Type::Unknown => core::session::status::Type::Clientless,
+        chosen => chosen,
+    };
+    let new = session::New {
+        user: &user,
+        by: session::By::Credential(credential),
+        kind,
+        scopes: Vec::new(),
+        life_max: None,
+        client: &client,
+    };
+    let session = session::make(plan, new).map_err(|error| match error {
+        LoginError::Rejected(rejection) => rejection,
+        _ => {
+            Rejection::new(Code::PermissionDenied, format!("User `{}` has as many Sessions as it may have", spec.user))
+        }
+    })?;
+    Ok(plan.make(session))
+}
+
+/// The Credential's User, if it may have a Session.
+fn owner(plan: &Plan, spec: &core::credential::Spec) -> Result<User, Rejection> {
+    let refuse = |reason: &str| Err(Rejection::at("credentialRef", format!("its User `{}` is {reason}", spec.user)));
+    match plan.by_name(Kind::User, &spec.user) {
+        Some(Object::User(user)) if session::is_off(user) => refuse("disabled or locked"),
+        Some(Object::User(user)) => Ok(user.clone()),
+        _ => refuse("gone"),
+    }
+}
+
+fn belongs_to(session: &Session, credential_uid: &str) -> bool {
+    let by = session.status.as_ref().and_then(|status| status.credential_ref.as_ref());
+    by.is_some_and(|by| by.uid == credential_uid)
+}
+
+fn gone() -> Rejection {
+    Rejection::new(Code::Unavailable, "the Session changed meanwhile")
+}

@@ -1,0 +1,124 @@
+//! API keys: Credentials whose token is shown to Services until the Credential expires.
+//!
+//! Each token of a key has a Session of its own, whose uid is the token's id. So requests check a key as they check any
+//! access token, a replaced key ends with its Session, and a restore can make the Session again from the Credential.
+
+use std::time::Duration;
+
+use octelium_actors::sessions::table::key_of;
+use octelium_api::{
+    Kind, Object,
+    core::{
+        Credential, Session, User,
+        credential::spec::Type,
+        session::{Spec, Status, spec, status},
+    },
+    duration,
+    meta::Metadata,
+};
+use prost_types::Timestamp;
+
+use super::session;
+use crate::{
+    ClientInfo,
+    change::{
+        plan::{Id, Plan, lasting_reference},
+        rejection::Rejection,
+    },
+};
+
+/// The token outlives every Credential, so that its Session alone ends it and a later `expiresAt` needs no new token.
+const TOKEN_LIFE: Duration = Duration::from_secs(36_500 * 24 * 60 * 60);
+/// The most replaced tokens of one key that still work.
+const REPLACED_MAX: usize = 8;
+
+/// Whether the Credential is an API key.
+pub fn is_key(credential: &Credential) -> bool {
+    credential.spec.as_ref().is_some_and(|spec| spec.r#type() == Type::ApiKey)
+}
+
+/// Whether the Session is that of an API key.
+pub fn is_of_key(session: &Session) -> bool {
+    session.status.as_ref().and_then(key_of).is_some()
+}
+
+/// Only personal keys have scopes of their own.
+pub fn is_personal(credential: &Credential) -> bool {
+    credential.status.as_ref().is_some_and(|status| !status.scopes.is_empty())
+}
+
+/// Makes the Session of the key's new token. Its earlier tokens end at once, or after `overlap` at the latest.
+pub fn rotate(plan: &mut Plan, key: &Credential, owner: &User, overlap: Option<Duration>) -> Result<Id, Rejection> {
+    let (state, now) = (plan.state().clone(), plan.now());
+    let end = overlap.map(|overlap| now.later(overlap));
+    let mut replaced = 0;
+    for stored in state.owned_by(Kind::Session, key.metadata.as_ref().map_or("", |metadata| &metadata.uid)) {
+        let Object::Session(session) = &stored.object else { continue };
+        match end.filter(|_| session::is_unexpired(session, now)) {
+            None => plan.drop(stored),
+            Some(end) => {
+                replaced += 1;
+                let mut session = session.clone();
+                let spec = session.spec.get_or_insert_default();
+                spec.expires_at = earlier(spec.expires_at, Some(end));
+                plan.edit(stored, session);
+            }
+        }
+    }
+    if replaced > REPLACED_MAX {
+        let message =
+            format!("{REPLACED_MAX} replaced keys still work: wait until one ends, or rotate without an overlap");
+        return Err(Rejection::at("overlap", message));
+    }
+    Ok(plan.make(session_of(plan, key, owner)))
+}
+
+/// The Session of the key's present token; it isn't in the plan yet. The settings of Sessions don't apply to it: an
+/// administrator has approved it, and has said how long it lasts.
+pub fn session_of(plan: &Plan, key: &Credential, owner: &User) -> Session {
+    let of_key = key.status.clone().unwrap_or_default();
+    let authentication = status::Authentication {
+        info: Some(session::info_of_credential(plan.state(), key, &ClientInfo::default())),
+        // This time says which signing key has to be kept.
+        set_at: of_key.last_rotation_at,
+        token_id: of_key.token_id.clone(),
+        access_token_duration: Some(duration::from_std(TOKEN_LIFE)),
+        refresh_token_duration: None,
+    };
+    let mut session = Session {
+        metadata: Some(Metadata { name: session::name(plan, owner), uid: of_key.token_id, ..Metadata::default() }),
+        spec: Some(Spec { state: spec::State::Active.into(), ..Spec::default() }),
+        status: Some(Status {
+            user_ref: Some(lasting_reference(&Object::User(owner.clone()))),
+            initial_authentication: Some(authentication.clone()),
+            authentication: Some(authentication),
+            credential_ref: Some(lasting_reference(&Object::Credential(key.clone()))),
+            total_authentications: 1,
+            scopes: of_key.scopes,
+            ..Status::default()
+        }),
+        ..Session::default()
+    };
+    follow(&mut session, key);
+    session
+}
+
+/// Gives one of a key's Sessions the key's policies, type and end. That of a replaced token is never extended.
+pub fn follow(session: &mut Session, key: &Credential) {
+    let uid = session.metadata.as_ref().map(|metadata| &metadata.uid);
+    let is_present = key.status.as_ref().map(|status| &status.token_id) == uid;
+    let wanted = key.spec.clone().unwrap_or_default();
+    session.status.get_or_insert_default().set_type(match wanted.session_type() {
+        status::Type::Unknown => status::Type::Clientless,
+        chosen => chosen,
+    });
+    let spec = session.spec.get_or_insert_default();
+    spec.expires_at = if is_present { wanted.expires_at } else { earlier(spec.expires_at, wanted.expires_at) };
+    spec.authorization = wanted
+        .authorization
+        .map(|copied| spec::Authorization { policies: copied.policies, inline_policies: copied.inline_policies });
+}
+
+fn earlier(one: Option<Timestamp>, other: Option<Timestamp>) -> Option<Timestamp> {
+    one.into_iter().chain(other).min_by_key(|at| at.seconds)
+}

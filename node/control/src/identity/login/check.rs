@@ -1,0 +1,209 @@
+//! Tests an IdentityProvider before any person does.
+
+use octelium_api::{
+    Kind,
+    control::{
+        CheckIdentityProviderRequest, CheckIdentityProviderResponse,
+        check_identity_provider_response::{Check, check::State},
+    },
+};
+use octelium_login::{
+    github::Github,
+    jwt::SKEW_SECONDS,
+    oauth::{Client, Grant, ProviderError, Tokens},
+    oidc::{self, Metadata},
+};
+use octelium_tokens::browser::random;
+use serde::{Deserialize, Serialize};
+
+use super::{Callback, Logins, Reason, Refusal, providers::Provider, recheck, record::Record};
+use crate::change::{list, rejection::Rejection};
+
+const TRIAL_SECONDS: i64 = 5 * 60;
+
+/// An administrator's permission for a log-in that stores nothing.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Trial {
+    /// Its name.
+    pub provider: String,
+    pub callback: Option<Callback>,
+    expires_unix: i64,
+}
+
+impl Trial {
+    pub fn open(logins: &Logins, text: &str) -> Result<Self, Refusal> {
+        let trial =
+            logins.sealer().unpack::<Self>("trial", text).filter(|trial| logins.now_unix() < trial.expires_unix);
+        trial.ok_or_else(|| Reason::Expired.because("the trial's URL is damaged or has expired"))
+    }
+}
+
+pub(super) fn check(name: &str, state: State, message: impl ToString) -> Check {
+    Check { name: name.to_owned(), state: state.into(), message: message.to_string() }
+}
+
+impl Logins {
+    pub(crate) async fn check(
+        &self,
+        request: &CheckIdentityProviderRequest,
+    ) -> Result<CheckIdentityProviderResponse, Rejection> {
+        self.0.store.catch_up_views().await?;
+        if let Some(checked) = self.check_issuer(request).await {
+            return checked;
+        }
+        let stored = list::find(&self.0.store.state(), Kind::IdentityProvider, "", &request.name, "name")?.clone();
+        let origin = self.origin();
+        let mut response =
+            CheckIdentityProviderResponse { redirect_uri: format!("{origin}/callback"), ..Default::default() };
+        if !self.0.public_url.starts_with("https://") {
+            response.checks.push(check("public URL", State::Failed, "log-in needs HTTPS; set the nodes' `publicUrl`"));
+        }
+        if octelium_actors::login::offered(&stored).is_none() {
+            response.checks.push(check(
+                "state",
+                State::Warning,
+                "it is disabled or locked, so nobody can log in with it",
+            ));
+        }
+        match self.provider(&stored) {
+            Err(refusal) => response.checks.push(check("settings", State::Failed, refusal.cause)),
+            Ok(provider) => {
+                if provider.oidc().is_some_and(|oidc| oidc.log_out_at_provider) {
+                    response.post_logout_redirect_uri = format!("{origin}/logout");
+                }
+                if provider.oidc().is_some() {
+                    response.back_channel_logout_uri = format!("{origin}/logout/{}", stored.object.name());
+                }
+                self.test(&provider, &mut response.checks).await;
+            }
+        }
+        if let Some(asked) = &request.trial {
+            let callback = Callback::new(asked.callback_port, &asked.callback_suffix);
+            if callback.is_none() && asked.callback_port != 0 {
+                return Err(Rejection::at(
+                    "trial",
+                    "needs a port from 10000 on, and a suffix of 4 to 8 letters or digits",
+                ));
+            }
+            if !self.routes().offers_login {
+                return Err(Rejection::at("trial", "needs the log-in pages, which are off: enable the provider first"));
+            }
+            let now = self.now_unix();
+            let trial = Trial { provider: request.name.clone(), callback, expires_unix: now + TRIAL_SECONDS };
+            response.trial_url = format!("{origin}/login/start?trial={}", self.sealer().pack("trial", &trial, now));
+        }
+        Ok(response)
+    }
+
+    /// Fetches everything anew, whatever this node remembers.
+    async fn test(&self, provider: &Provider, checks: &mut Vec<Check>) {
+        let client = provider.client();
+        let Some(spec) = provider.oidc() else {
+            return checks.extend([test_secret(provider, None).await, self.test_rechecks(provider, None)]);
+        };
+        let (metadata, date) = match oidc::discover(client.http, provider.issuer()).await {
+            Ok(found) => found,
+            Err(error) => {
+                let is_tls = error.to_string().contains("certificate");
+                let remedy = if is_tls { "; `spec.tls.trustedCAs` takes a private CA" } else { "" };
+                return checks.push(check("discovery", State::Failed, format!("{error}{remedy}")));
+            }
+        };
+        let skew = date.map(|date| date - self.now_unix());
+        checks.push(check("discovery", State::Passed, format!("the issuer is {}", metadata.issuer)));
+        checks.push(match metadata.keys(client.http).await {
+            Ok(keys) => check("keys", State::Passed, format!("{} for signatures", keys.count())),
+            Err(error) => check("keys", State::Failed, error),
+        });
+        checks.push(match skew {
+            None => {
+                check("clock", State::Warning, "the provider sends no `Date`, so its clock is unknown; try `--login`")
+            }
+            Some(skew) if skew.abs() <= SKEW_SECONDS / 2 => {
+                check("clock", State::Passed, format!("within {} s of this node's", skew.abs().max(1)))
+            }
+            Some(skew) => {
+                let state = if skew.abs() > SKEW_SECONDS { State::Failed } else { State::Warning };
+                let side = if skew > 0 { "ahead of" } else { "behind" };
+                check(
+                    "clock",
+                    state,
+                    format!("the provider's is {} s {side} this node's, and {SKEW_SECONDS} s are allowed", skew.abs()),
+                )
+            }
+        });
+        checks.push(test_secret(provider, Some(&metadata)).await);
+        checks.push(self.test_rechecks(provider, metadata.refresh_obstacle(spec)));
+        if spec.log_out_at_provider && metadata.end_session.is_none() {
+            checks.push(check(
+                "log-out",
+                State::Warning,
+                "the provider has no `end_session_endpoint` for `logOutAtProvider`",
+            ));
+        }
+    }
+
+    /// Only a log-in shows for certain whether the provider gives refresh tokens, so this looks at those that are stored.
+    fn test_rechecks(&self, provider: &Provider, obstacle: Option<&str>) -> Check {
+        let (state, prefix) = (self.0.store.state(), provider.login_prefix());
+        let (mut all, mut unchecked, mut failing) = (0, 0, 0);
+        for record in state.key_names(&prefix).filter_map(|name| Record::read(&self.0, &state, name)) {
+            all += 1;
+            unchecked += usize::from(!record.can_be_rechecked());
+            failing += usize::from(record.has_failed);
+        }
+        let every = format!("every {} s", recheck::interval(&provider.spec).as_secs());
+        let (result, message) = match obstacle {
+            Some(obstacle) => (State::Warning, format!("nothing can be rechecked: {obstacle}")),
+            None if unchecked > 0 => (
+                State::Warning,
+                format!(
+                    "{unchecked} of {all} log-ins have no refresh token, and aren't rechecked; try the scope `offline_access`"
+                ),
+            ),
+            None if failing > 0 => (
+                State::Warning,
+                format!("the last one has failed for {failing} of {all} log-ins; see the leader's log"),
+            ),
+            None if all == 0 && provider.oidc().is_some() => {
+                (State::Passed, format!("{every}, if the provider gives refresh tokens; `--login` tells"))
+            }
+            None => (State::Passed, every),
+        };
+        check("rechecks", result, message)
+    }
+}
+
+/// Redeems a made-up code: a provider that objects to the code has accepted the client, unless it does the same for a
+/// made-up secret.
+async fn test_secret(provider: &Provider, metadata: Option<&Metadata>) -> Check {
+    const NAME: &str = "client secret";
+    let (client, made_up) = (provider.client(), random());
+    match redeem(provider, metadata, &client, &made_up).await {
+        Err(ProviderError::Grant(_)) => {
+            match redeem(provider, metadata, &Client { secret: &made_up, ..client }, &made_up).await {
+                Err(ProviderError::Grant(_)) => {
+                    check(NAME, State::Warning, "the provider checks it only with a real code; try `--login`")
+                }
+                _ => check(NAME, State::Passed, "the provider accepts it"),
+            }
+        }
+        Err(error @ ProviderError::Refused(_)) => {
+            check(NAME, State::Warning, format!("{error}, which doesn't tell; try `--login`"))
+        }
+        Err(error) => check(NAME, State::Failed, error),
+        Ok(_) => check(NAME, State::Failed, "the provider has accepted a made-up code"),
+    }
+}
+
+async fn redeem(
+    provider: &Provider,
+    metadata: Option<&Metadata>,
+    client: &Client<'_>,
+    code: &str,
+) -> Result<Tokens, ProviderError> {
+    match metadata {
+        Some(metadata) => metadata.redeem(client, Grant::Code { code, verifier: code }).await,
+        None => Github(provider.issuer()).redeem(client, Grant::Code { code, verifier: code }).await,
+    }
+}

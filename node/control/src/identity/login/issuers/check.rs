@@ -1,0 +1,66 @@
+//! Tests an issuer of tokens before any program does.
+
+use octelium_actors::issuers::{Issuer, settings};
+use octelium_api::{
+    Kind,
+    control::{
+        CheckIdentityProviderRequest, CheckIdentityProviderResponse,
+        check_identity_provider_response::{Check, check::State},
+    },
+    validate,
+};
+
+use crate::{
+    change::rejection::Rejection,
+    identity::login::{Logins, check::check},
+};
+
+impl Logins {
+    /// `None` unless the provider is of type `oidcIdentityToken`.
+    pub(in crate::identity::login) async fn check_issuer(
+        &self,
+        request: &CheckIdentityProviderRequest,
+    ) -> Option<Result<CheckIdentityProviderResponse, Rejection>> {
+        let issuers = self.issuers();
+        let issuer = issuers.get(&request.name)?;
+        if request.trial.is_some() {
+            return Some(Err(Rejection::at("trial", "this provider is for programs, and has no log-in page")));
+        }
+        let mut checks = Vec::new();
+        if issuer.is_off {
+            checks.push(check("state", State::Warning, "it is disabled or locked, so its tokens are refused"));
+        }
+        checks.push(self.check_keys(issuer).await);
+        let (claim, audience) = self.audience(issuer);
+        checks.push(check("audience", State::Passed, format!("tokens need `{audience}` in `{claim}`")));
+        let rules = settings(issuer.object()).map_or(0, |(spec, ..)| spec.user_rules.len());
+        checks.push(match (issuers.count_identities(issuer.name()), rules) {
+            (0, 0) => check("users", State::Warning, "no User has an identity here, and there are no `userRules`"),
+            (identities, rules) => check("users", State::Passed, format!("identities: {identities}, rules: {rules}")),
+        });
+        let state = self.0.store.state();
+        let is_it = |to: &validate::Reference| to.kind == Kind::IdentityProvider && to.name == request.name;
+        let mut services = state.list(Kind::Service).map(|service| validate::references(&service.object));
+        if issuer.block.is_bearer_only && !services.any(|references| references.iter().any(is_it)) {
+            checks.push(check("services", State::Warning, "no Service lists it in `bearerProviders`"));
+        }
+        Some(Ok(CheckIdentityProviderResponse { checks, ..Default::default() }))
+    }
+
+    /// Fetches them anew, whatever this node remembers.
+    async fn check_keys(&self, issuer: &Issuer) -> Check {
+        let fetched = match self.signer(issuer) {
+            Ok(cached) => cached.fetch_anew().await.map_err(|error| error.to_string()),
+            Err(refusal) => Err(refusal.cause),
+        };
+        match fetched {
+            Ok(signer) => {
+                check("keys", State::Passed, format!("{} for signatures by {}", signer.keys.count(), signer.issuer))
+            }
+            Err(error) if error.contains("certificate") => {
+                check("keys", State::Failed, format!("{error}; `spec.tls.trustedCAs` takes a private CA"))
+            }
+            Err(error) => check("keys", State::Failed, error),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! What the portal shows a person about themselves: Services, Sessions, usage and budgets.
+
+use std::sync::Arc;
+
+use octelium_actors::sessions::{SessionEntry, gate};
+use octelium_api::{
+    Kind, Object,
+    control::{self, RateLimit, SummarizeUsageRequest},
+    core::{Service, Session},
+};
+use uuid::Uuid;
+
+use super::{Holder, Logins, Reason, Refusal};
+use crate::{
+    identity::auth::{key, session},
+    reports::{rate_limits, usage},
+    rpc::user_service::CallerView,
+};
+
+/// A person's requests to models.
+pub struct Usage {
+    /// Like `December 2026`.
+    pub month: String,
+    /// In that month, by Service and model.
+    pub rows: Vec<control::Usage>,
+    pub total: control::Usage,
+    pub budgets: Vec<RateLimit>,
+}
+
+impl Logins {
+    /// The Services that some request of the Session could reach.
+    pub async fn services(&self, session: &Arc<SessionEntry>) -> Result<Vec<Service>, Refusal> {
+        let view = CallerView::of(&self.0, session.clone());
+        let listing = self
+            .0
+            .one_listing(move || view.services().filter_map(|stored| stored.object.clone().try_into().ok()).collect());
+        listing.await.map_err(|status| Reason::Unavailable.because(status.message()))
+    }
+
+    /// The User's Sessions that can still be used, without those of API keys.
+    pub fn sessions(&self, of: &SessionEntry) -> Vec<Session> {
+        let (state, now) = (self.0.store.state(), self.0.store.now());
+        let is_live = |session: &Session, uid: &str| {
+            let entry = Uuid::parse_str(uid).ok().and_then(|uid| self.0.store.views.sessions.get(uid.as_u128()));
+            session::is_live(session, now) && entry.is_some_and(|entry| gate::ended(&entry, now.unix()).is_none())
+        };
+        let live = state.owned_by(Kind::Session, &of.user.reference.uid).filter_map(|stored| match &stored.object {
+            Object::Session(session) if !key::is_of_key(session) && is_live(session, stored.object.uid()) => {
+                Some(session.clone())
+            }
+            _ => None,
+        });
+        live.collect()
+    }
+
+    /// Ends the User's Session of this name, or else all of them. API keys stay, and so does what an administrator has blocked.
+    pub async fn end_sessions(&self, of: &SessionEntry, name: Option<&str>) -> Result<(), Refusal> {
+        let done = self.change(|plan| {
+            let (holder, state) = (Holder::complete(plan, of)?, plan.state().clone());
+            for stored in state.owned_by(Kind::Session, holder.stored_user.object.uid()) {
+                if matches!(&stored.object, Object::Session(session) if !key::is_of_key(session) && !session::is_blocked(session))
+                    && name.is_none_or(|name| name == stored.object.name())
+                {
+                    plan.drop(stored);
+                }
+            }
+            Ok(())
+        });
+        done.await.map(drop)
+    }
+
+    pub async fn usage(&self, session: &SessionEntry) -> Result<Usage, Refusal> {
+        let _turn = self.0.listings.acquire().await.map_err(|error| Reason::Unavailable.because(error))?;
+        let time = |unix| jiff::Timestamp::from_second(unix).unwrap_or_default();
+        let now = time(self.now_unix());
+        // Usage is kept by name, and a deleted User's name can be given to another person.
+        let made = session.user.resource().and_then(|user| user.metadata.as_ref()?.created_at).unwrap_or_default();
+        let request = SummarizeUsageRequest {
+            by: ["service", "model"].map(str::to_owned).into(),
+            since: now.strftime("%Y-%m-01").to_string().max(time(made.seconds).strftime("%Y-%m-%d").to_string()),
+            user: session.user.reference.name.clone(),
+            ..SummarizeUsageRequest::default()
+        };
+        let summary = usage::get(&self.0, request).await?;
+        let mut budgets = rate_limits::budgets_of(&self.0, &session.user.reference.uid);
+        budgets.sort_by(|one, other| (&one.service, &one.plugin).cmp(&(&other.service, &other.plugin)));
+        let month = now.strftime("%B %Y").to_string();
+        Ok(Usage { month, rows: summary.rows, total: summary.total.unwrap_or_default(), budgets })
+    }
+}

@@ -1,0 +1,373 @@
+//! From a provider's claims to a User: admission, the link, Groups and the last rules.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use octelium_actors::login::{add_groups, source};
+use octelium_api::{
+    Kind, Object,
+    control::UnlinkUserRequest,
+    core::{
+        Condition, User,
+        identity_provider::spec::{group_rule, post_authentication_rule::Effect},
+        login_context,
+        session::status::authentication::{
+            Info,
+            info::{self, Aal, Details},
+        },
+        user::{
+            self,
+            status::{Link, link::Origin},
+        },
+    },
+    kubernetes, login,
+};
+use octelium_consensus::{Stored, state::Term};
+use octelium_login::{
+    claims::{Address, Person},
+    jwt::Claims,
+};
+use octelium_policy::Value;
+use tonic::Code;
+
+use super::{Logins, Reason, Refusal, providers::Provider};
+use crate::{
+    Inner,
+    change::{
+        list,
+        plan::{Actor, Plan, derive_user, lasting_reference},
+        rejection::Rejection,
+    },
+    identity::{
+        auth::session,
+        new_user::NewUser,
+        scim::{Claimed, is_made_by, users},
+    },
+};
+
+pub(super) struct Admitted {
+    /// With all their Groups.
+    pub user: User,
+    pub is_new: bool,
+    pub info: Info,
+}
+
+/// A person at one provider.
+struct Account<'a> {
+    person: Person<'a>,
+    /// The provider's name.
+    provider: &'a str,
+    issuer: &'a str,
+    subject: &'a str,
+    /// Its `status.type`.
+    r#type: i32,
+    assertion_map: Value,
+    /// What `admission` and the conditions of Groups and levels see.
+    ctx: Value,
+    /// Whether SCIM's groups are the input of `from`, in place of the claim.
+    is_provisioned: bool,
+}
+
+/// Finds or makes the person's User, and writes their link into the plan. `issuer` has vouched for the claims.
+pub(super) fn admit(
+    inner: &Inner,
+    plan: &mut Plan,
+    stored: &Stored,
+    issuer: &str,
+    claims: &Claims,
+) -> Result<Admitted, Refusal> {
+    let mut account = Account::new(stored, issuer, claims)?;
+    let found = account.find(plan);
+    if let Ok((Some(user), _)) = &found {
+        account.note_provision(user);
+    }
+    let (spec, subject) = (account.person.spec, account.subject);
+    let (rules, now) = (&inner.login.rules, plan.now());
+    account.check_groups_are_whole()?;
+    if account.person.fails_email_check() {
+        return Err(Reason::EmailUnverified.because(format!("`checkEmailVerified` refuses {account}")));
+    }
+    account.check_admission(inner, plan)?;
+    let groups = account.groups(inner, plan)?;
+
+    let (found, origin) = found?;
+    let mut user = match found.as_ref().map(|stored| &stored.object) {
+        Some(Object::User(user)) => user.clone(),
+        _ => account.new_user(plan, stored),
+    };
+    if session::is_off(&user) || user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Human) {
+        return Err(Reason::Blocked.because(format!("the User of {account} is disabled, locked or not HUMAN")));
+    }
+    if origin == Origin::Created && found.as_ref().is_none_or(|stored| kubernetes::owner(&stored.object).is_none()) {
+        account.update_address(plan, &mut user);
+    }
+    let links = &mut user.status.get_or_insert_default().links;
+    links.retain(|link| login::provider_of(link) != account.provider);
+    links.push(Link {
+        identity_provider_ref: Some(lasting_reference(&stored.object)),
+        subject: subject.to_owned(),
+        groups,
+        checked_at: Some(now.timestamp()),
+        issuer: issuer.to_owned(),
+        origin: origin.into(),
+    });
+    match &found {
+        Some(before) => drop(plan.edit(before, user.clone())),
+        None => {
+            plan.record_as_self_service(user.metadata.as_ref().map_or("", |metadata| &metadata.name));
+            plan.make(user.clone());
+        }
+    }
+    add_groups(plan.state(), &mut user);
+
+    let levels = spec.aal_rules.iter().map(|rule| (rule.condition.as_ref(), false));
+    let level = rules.first::<login_context::Assertion>(levels, &account.ctx, now);
+    let details = info::IdentityProvider {
+        identity_provider_ref: Some(lasting_reference(&stored.object)),
+        r#type: account.r#type,
+        identifier: account.person.identifier().unwrap_or_else(|| subject.to_owned()),
+        email: account.verified_address().unwrap_or_default(),
+        ..Default::default()
+    };
+    let info = Info {
+        r#type: info::Type::IdentityProvider.into(),
+        details: Some(Details::IdentityProvider(details)),
+        aal: level.map_or(Aal::Aal1.into(), |index| spec.aal_rules[index].aal),
+        ..Info::default()
+    };
+    let last = &spec.post_authentication_rules;
+    if !last.is_empty() {
+        let ctx = Value::map([
+            ("user", Value::from_generated(&user)),
+            ("identityProvider", Value::from_object(&stored.object)),
+            ("authenticationInfo", Value::from_generated(&info)),
+            ("assertionMap", account.assertion_map.clone()),
+        ]);
+        let denies = |index: usize| last[index].effect() != Effect::Allow;
+        let conditions = last.iter().enumerate().map(|(index, rule)| (rule.condition.as_ref(), denies(index)));
+        if let Some(index) = rules.first::<login_context::Person>(conditions, &ctx, now).filter(|index| denies(*index))
+        {
+            return Err(Reason::NotAdmitted.because(format!("postAuthenticationRules[{index}] denies {account}")));
+        }
+    }
+    Ok(Admitted { user, is_new: found.is_none(), info })
+}
+
+/// Judges the claims of a recheck, and replaces the Groups in the User's link. `NotAdmitted` ends the log-in.
+pub(super) fn readmit(
+    inner: &Inner,
+    plan: &mut Plan,
+    provider: &Provider,
+    user_uid: &str,
+    claims: &Claims,
+) -> Result<(), Refusal> {
+    let present = |kind, uid: &str| plan.state().get(kind, uid).cloned();
+    let both = present(Kind::IdentityProvider, provider.stored.object.uid()).zip(present(Kind::User, user_uid));
+    // UserInfo was asked, or not, for the rules of that version.
+    let both = both.filter(|(stored, _)| stored.object.resource_version() == provider.stored.object.resource_version());
+    let (stored, before) = both.ok_or_else(|| Reason::Expired.because("the provider or User was changed meanwhile"))?;
+    let mut account = Account::new(&stored, provider.issuer(), claims)?;
+    account.note_provision(&before);
+    account.check_groups_are_whole()?;
+    account.check_admission(inner, plan).map_err(|refusal| Reason::NotAdmitted.because(refusal.cause))?;
+    let groups = account.groups(inner, plan)?;
+    let mut user = User::try_from(before.object.clone()).unwrap_or_default();
+    let mut links = user.status.iter_mut().flat_map(|status| &mut status.links);
+    let link = links.find(|link| account.is_of_provider(link) && link.subject == account.subject);
+    if let Some(link) = link.filter(|link| link.groups != groups) {
+        (link.groups, link.checked_at) = (groups, Some(plan.now().timestamp()));
+        plan.edit(&before, user);
+    }
+    Ok(())
+}
+
+impl std::fmt::Display for Account<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the subject {:?}", self.subject)?;
+        self.person.address().map_or(Ok(()), |address| write!(f, " ({})", address.text))
+    }
+}
+
+fn with_address<'p>(plan: &'p Plan, address: &str) -> Option<(&'p Arc<Stored>, &'p User)> {
+    users(plan.state(), Term::Address(address)).next()
+}
+
+impl<'a> Account<'a> {
+    fn new(stored: &'a Stored, issuer: &'a str, claims: &'a Claims) -> Result<Self, Refusal> {
+        let changed = || Reason::Expired.because("the provider was changed meanwhile");
+        let Object::IdentityProvider(provider) = &stored.object else { return Err(changed()) };
+        let spec = provider.spec.as_ref().filter(|spec| login::issuer(spec) == issuer).ok_or_else(changed)?;
+        let person = Person { spec, claims };
+        let json = serde_json::Value::Object(person.assertion_map());
+        let assertion_map = Value::from_json(&json);
+        Ok(Self {
+            subject: person.text("sub").unwrap_or_default(),
+            provider: stored.object.name(),
+            r#type: provider.status.as_ref().map_or(0, |status| status.r#type),
+            ctx: Value::map([("assertionMap", assertion_map.clone()), ("assertion", Value::string(json.to_string()))]),
+            person,
+            issuer,
+            assertion_map,
+            is_provisioned: false,
+        })
+    }
+
+    fn note_provision(&mut self, user: &Stored) {
+        self.is_provisioned = self.person.spec.scim.is_some()
+            && matches!(&user.object, Object::User(user) if login::provision(user, self.provider).is_some());
+    }
+
+    fn holds(&self, inner: &Inner, plan: &Plan, path: &str, condition: &Condition) -> Result<bool, Refusal> {
+        let holds = inner.login.rules.holds::<login_context::Assertion>(Some(condition), &self.ctx, plan.now());
+        holds.map_err(|error| Reason::RuleFailed.because(format!("{path}: {error}")))
+    }
+
+    fn check_groups_are_whole(&self) -> Result<(), Refusal> {
+        let is_missed_by_conditions = || {
+            let mut spec = self.person.spec.clone();
+            spec.group_rules.retain(|rule| source(rule).is_none());
+            Person { spec: &spec, claims: self.person.claims }.has_too_many_groups()
+        };
+        if self.person.has_too_many_groups() && (!self.is_provisioned || is_missed_by_conditions()) {
+            let cause = "the token only points to the person's groups; set a group filter at the provider, such as \"groups assigned to the application\", or provision the person by SCIM and read groups only in `from`";
+            return Err(Reason::TooManyGroups.because(cause));
+        }
+        Ok(())
+    }
+
+    fn check_admission(&self, inner: &Inner, plan: &Plan) -> Result<(), Refusal> {
+        match &self.person.spec.admission {
+            Some(admission) if !self.holds(inner, plan, "admission", admission)? => {
+                Err(Reason::NotAdmitted.because(format!("`admission` doesn't hold for {self}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Those that `groupRules` give, sorted.
+    fn groups(&self, inner: &Inner, plan: &Plan) -> Result<Vec<String>, Refusal> {
+        let mut groups = BTreeSet::new();
+        for (index, rule) in self.person.spec.group_rules.iter().enumerate() {
+            let is_member = match &rule.r#type {
+                Some(group_rule::Type::From(group)) => !self.is_provisioned && self.person.is_in(group),
+                Some(group_rule::Type::Condition(condition)) => {
+                    self.holds(inner, plan, &format!("groupRules[{index}]"), condition)?
+                }
+                None => false,
+            };
+            groups.extend(is_member.then(|| rule.group.clone()));
+        }
+        Ok(groups.into_iter().collect())
+    }
+
+    fn is_of_provider(&self, link: &Link) -> bool {
+        login::provider_of(link) == self.provider && link.issuer == self.issuer
+    }
+
+    fn verified_address(&self) -> Option<String> {
+        self.person.address().filter(|address| address.is_verified).map(|address| address.text)
+    }
+
+    fn link_of<'u>(&self, user: &'u User) -> Option<&'u Link> {
+        login::links(user).iter().find(|link| self.is_of_provider(link))
+    }
+
+    /// The User, and what led to it; none if one is to be made.
+    fn find(&self, plan: &Plan) -> Result<(Option<Arc<Stored>>, Origin), Refusal> {
+        let linked = users(plan.state(), Term::Subject(self.provider, self.subject));
+        let mut links = linked.filter_map(|(stored, user)| Some((stored, self.link_of(user)?)));
+        if let Some((stored, link)) = links.find(|(_, link)| link.subject == self.subject) {
+            return Ok((Some(stored.clone()), link.origin()));
+        }
+        let is_named = |user: &User, identifier: &str| {
+            login::identifier(user, self.provider).is_some_and(|listed| {
+                listed == identifier || self.person.ignores_case() && listed.eq_ignore_ascii_case(identifier)
+            })
+        };
+        let by_identity = |identifier: &str| {
+            users(plan.state(), Term::Identity(self.provider, identifier)).find(|(_, user)| is_named(user, identifier))
+        };
+        let by_address =
+            |address: &str| with_address(plan, address).filter(|_| !self.person.spec.disable_email_as_identity);
+        let claimed =
+            Claimed { subject: self.subject, identifier: self.person.identifier(), address: self.verified_address() };
+        let identified = claimed.identifier.as_deref().and_then(by_identity).map(|found| (found, Origin::Identity));
+        let provisioned = claimed.provisioned(plan.state(), self.provider);
+        let made =
+            provisioned.filter(|(_, user)| is_made_by(user, self.provider)).map(|found| (found, Origin::Created));
+        let addressed = || Some((by_address(&self.verified_address()?)?, Origin::Email));
+        match (identified.or(made).or_else(addressed), self.person.address()) {
+            (Some(((stored, user), _)), _) if self.link_of(user).is_some() => Err(Reason::LinkedToAnother.because(format!(
+                "{self} leads to User `{user}`, who is linked to another subject; `octeliumctl update user {user} --unlink {}` removes that link",
+                self.provider,
+                user = stored.object.name(),
+            ))),
+            (Some(((stored, _), origin)), _) => Ok((Some(stored.clone()), origin)),
+            // The same sentence whether or not somebody has the address, unless a second User would be made.
+            (None, Some(Address { text, is_verified: false }))
+                if !self.person.spec.create_users || by_address(&text).or_else(|| by_identity(&text)).is_some() =>
+            {
+                let cause = format!("the address of {self} isn't verified: see `email_verified` and `trustedEmailDomains`");
+                Err(Reason::EmailUnverified.because(cause))
+            }
+            // A second User would escape the provider's deactivation.
+            (None, _) if let Some((stored, _)) = provisioned => Err(Reason::NoUser.because(format!(
+                "SCIM knows {self} as User `{}`; give that User the person's address or identity",
+                stored.object.name()
+            ))),
+            (None, _) if self.person.spec.create_users => Ok((None, Origin::Created)),
+            (None, _) => Err(Reason::NoUser.because(format!("no User has the identity or the address of {self}"))),
+        }
+    }
+
+    fn new_user(&self, plan: &Plan, provider: &Stored) -> User {
+        let address = self.person.address();
+        let local = address.as_ref().and_then(|address| address.text.split('@').next());
+        let new = NewUser {
+            provider,
+            wish: local.or(self.person.text("preferred_username")).or(self.person.text("login")).unwrap_or_default(),
+            is_verified: self.verified_address().is_some(),
+            account: &format!("{} {}", self.issuer, self.subject),
+            display_name: self.person.text("name").unwrap_or_default(),
+        };
+        new.make(plan)
+    }
+
+    /// A User that this provider made follows the person's verified address, unless another User has it.
+    fn update_address(&self, plan: &Plan, user: &mut User) {
+        let (is_first, verified) = (self.link_of(user).is_none(), self.verified_address());
+        let spec = user.spec.get_or_insert_default();
+        match verified.filter(|address| *address == spec.email || with_address(plan, address).is_none()) {
+            Some(address) => spec.email = address,
+            // SCIM has set it, and this log-in doesn't bear it out.
+            None if is_first => spec.email.clear(),
+            None => {}
+        }
+        derive_user(user);
+    }
+}
+
+impl Logins {
+    /// Removes a link, and ends the Sessions that came through its provider. Also forgets that it has deactivated the User.
+    pub(crate) async fn unlink(&self, actor: &Actor, request: &UnlinkUserRequest) -> Result<(), Rejection> {
+        let done = self.0.store.change(actor, |plan| {
+            let state = plan.state().clone();
+            let stored = list::find(&state, Kind::User, "", &request.user, "user")?;
+            let mut user = User::try_from(stored.object.clone()).unwrap_or_default();
+            let user::Status { links, provisions, .. } = user.status.get_or_insert_default();
+            let count = links.len() + provisions.len();
+            links.retain(|link| login::provider_of(link) != request.identity_provider);
+            provisions.retain(|one| one.identity_provider != request.identity_provider || !one.is_deactivated);
+            if links.len() + provisions.len() == count {
+                let provider = request.identity_provider.escape_default();
+                return Err(Rejection::new(
+                    Code::NotFound,
+                    format!("User `{}` has no link to `{provider}`", request.user),
+                ));
+            }
+            plan.edit(stored, user);
+            plan.end_access_through(&request.identity_provider, stored.object.uid());
+            Ok(())
+        });
+        done.await.map(drop)
+    }
+}

@@ -1,0 +1,106 @@
+//! API keys that people make for themselves, for chosen Services.
+
+use std::time::Duration;
+
+use octelium_actors::{login::settings, sessions::SessionEntry};
+use octelium_api::{
+    Kind, Object,
+    core::{
+        Credential, Scope, credential,
+        scope::{self, service::Filter},
+    },
+    duration,
+    meta::Metadata,
+    name,
+};
+use octelium_consensus::State;
+use uuid::Uuid;
+
+use super::{Holder, Logins, Reason, Refusal, factors::display_name};
+use crate::{
+    change::random,
+    identity::auth::{credential::session_of, generate, key, session},
+};
+
+const PER_USER_MAX: usize = 32;
+const SERVICES_MAX: usize = 64;
+
+fn life(state: &State) -> Option<Duration> {
+    duration::to_std(settings(state)?.authentication.as_ref()?.personal_key_duration.as_ref()?)
+}
+
+fn scope_of(service: &str) -> Scope {
+    let (name, namespace) = name::split_service(service);
+    let filter = Filter { names: vec![name.to_owned()], namespaces: vec![namespace.to_owned()] };
+    Scope { r#type: Some(scope::Type::Service(scope::Service { r#type: Some(scope::service::Type::Filter(filter)) })) }
+}
+
+fn keys_of(state: &State, session: &SessionEntry) -> Vec<Credential> {
+    let owned = state.owned_by(Kind::Credential, &session.user.reference.uid);
+    owned.filter_map(|stored| Credential::try_from(stored.object.clone()).ok()).filter(key::is_key).collect()
+}
+
+impl Logins {
+    /// How long a personal key lasts; `None` if people can't make any.
+    pub fn personal_key_life(&self) -> Option<Duration> {
+        life(&self.0.store.state())
+    }
+
+    /// All API keys of the Session's User, also those that an administrator made.
+    pub fn keys(&self, session: &SessionEntry) -> Vec<Credential> {
+        keys_of(&self.0.store.state(), session)
+    }
+
+    /// Returns the key's token. `services` are stored names.
+    pub async fn create_key(&self, session: &SessionEntry, label: &str, services: &[&str]) -> Result<String, Refusal> {
+        if !(1..=SERVICES_MAX).contains(&services.len()) || !services.iter().all(|service| name::is_service(service)) {
+            return Err(Reason::Invalid.because(format!("a key needs 1 to {SERVICES_MAX} Services")));
+        }
+        let done = self.change(|plan| {
+            let life =
+                life(plan.state()).ok_or_else(|| Reason::NotOffered.because("`personalKeyDuration` isn't set"))?;
+            let holder = Holder::complete(plan, session)?.recent(plan.now())?;
+            if keys_of(plan.state(), session).iter().filter(|key| key::is_personal(key)).count() >= PER_USER_MAX {
+                return Err(Reason::LimitReached.because(format!("the User has {PER_USER_MAX} personal keys")));
+            }
+            let mut status =
+                credential::Status { scopes: services.iter().copied().map(scope_of).collect(), ..Default::default() };
+            generate::renew(&mut status, plan);
+            let (name, uid) = (format!("personal-{}", random::alphanumeric(10)), Uuid::new_v4().to_string());
+            let mut credential = Credential {
+                metadata: Some(Metadata { name, uid, display_name: display_name(label), ..Metadata::default() }),
+                spec: Some(credential::Spec {
+                    r#type: credential::spec::Type::ApiKey.into(),
+                    user: session.user.reference.name.clone(),
+                    expires_at: Some(plan.now().later(life)),
+                    ..credential::Spec::default()
+                }),
+                status: Some(status),
+                ..Credential::default()
+            };
+            plan.derive_credential(&mut credential);
+            plan.record_as_self_service(holder.stored_user.object.name());
+            plan.make(credential.clone());
+            Ok(plan.make(key::session_of(plan, &credential, &holder.user)))
+        });
+        let done = done.await?;
+        let tokens =
+            session_of(done.object(&done.value)).and_then(|session| session::tokens(session, &self.0.token_keys()));
+        tokens.map(|tokens| tokens.access).ok_or_else(|| Reason::Unavailable.because("there is no key for tokens"))
+    }
+
+    pub async fn delete_key(&self, session: &SessionEntry, name: &str) -> Result<(), Refusal> {
+        let done = self.change(|plan| {
+            let (holder, state) = (Holder::complete(plan, session)?, plan.state().clone());
+            let mut owned = state.owned_by(Kind::Credential, holder.stored_user.object.uid());
+            let key = owned.find(|it| {
+                it.object.name() == name && matches!(&it.object, Object::Credential(key) if key::is_personal(key))
+            });
+            let key = key.ok_or_else(|| Reason::NotFound.because("you have no such personal key"))?;
+            plan.record_as_self_service(holder.stored_user.object.name());
+            state.owned_by(Kind::Session, key.object.uid()).chain([key]).for_each(|stored| plan.drop(stored));
+            Ok(())
+        });
+        done.await.map(drop)
+    }
+}

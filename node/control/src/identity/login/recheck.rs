@@ -1,0 +1,110 @@
+//! One recheck: asks the provider whether a person may stay logged in, and plans what follows from its response.
+
+use std::{sync::Arc, time::Duration};
+
+use http::StatusCode;
+use octelium_actors::login::user_of_login;
+use octelium_api::{core::identity_provider::Spec, duration};
+use octelium_consensus::Write;
+use octelium_login::{
+    claims::Person,
+    github::Github,
+    jwt::{Claims, JwtError},
+    oauth::{Grant, ProviderError},
+};
+
+use super::{
+    Reason, Refusal, people,
+    providers::Provider,
+    record::{self, Record},
+};
+use crate::{Inner, change::plan::Plan};
+
+const INTERVAL_DEFAULT: Duration = Duration::from_secs(15 * 60);
+
+pub(super) fn interval(spec: &Spec) -> Duration {
+    spec.recheck_interval.as_ref().and_then(duration::to_std).unwrap_or(INTERVAL_DEFAULT)
+}
+
+/// What a provider has said about a log-in.
+pub(super) struct Rechecked {
+    name: String,
+    /// The log-in as it was stored before.
+    sealed: Arc<[u8]>,
+    /// With the newest tokens, also if a later step has failed.
+    record: Record,
+    /// `None`: it has renewed the token, and tells nothing about the person.
+    claims: Result<Option<Claims>, ProviderError>,
+}
+
+impl Rechecked {
+    pub async fn ask(provider: &Provider, name: String, sealed: Arc<[u8]>, mut record: Record, now_unix: i64) -> Self {
+        let claims = match provider.oidc() {
+            Some(_) => ask_oidc(provider, &mut record, now_unix).await,
+            None => ask_github(provider, &mut record).await.map(Some),
+        };
+        let is_another = |claims: &Claims| claims.get("sub") != record.claims.get("sub");
+        let claims = match claims {
+            Ok(Some(claims)) if is_another(&claims) => Err(JwtError::Missing("sub").into()),
+            claims => claims,
+        };
+        Self { name, sealed, record, claims }
+    }
+
+    /// Ends the log-in, or stores its tokens and Groups. The error tells why the recheck has decided nothing.
+    pub fn plan(&mut self, inner: &Inner, plan: &mut Plan, provider: &Provider) -> Result<(), Refusal> {
+        // It has ended meanwhile, or the person has logged in again. A rotation only changes how it is sealed.
+        let open = |sealed: &Arc<[u8]>| octelium_tokens::seal::open_key(&inner.store.sealing, &self.name, sealed);
+        if plan.state().key(&self.name).is_none_or(|present| open(present) != open(&self.sealed)) {
+            return Ok(());
+        }
+        let user_uid = user_of_login(&self.name).unwrap_or_default();
+        let outcome = match &self.claims {
+            Ok(Some(claims)) => people::readmit(inner, plan, provider, user_uid, claims),
+            Ok(None) => Ok(()),
+            Err(refused @ ProviderError::Grant(_)) => Err(Reason::NotAdmitted.because(refused)),
+            Err(error) => Err(error.clone().into()),
+        };
+        if let Err(Refusal { reason: Reason::NotAdmitted, cause, .. }) = &outcome {
+            record::end(plan, &self.name, cause);
+            return Ok(());
+        }
+        (self.record.asked_unix, self.record.has_failed) = (plan.now().unix(), outcome.is_err());
+        // A log-in that another node ends at this moment must not come back.
+        plan.key(Write::TakeKey { name: self.name.clone() });
+        self.record.write(inner, plan, &self.name);
+        outcome
+    }
+}
+
+async fn ask_oidc(provider: &Provider, record: &mut Record, now_unix: i64) -> Result<Option<Claims>, ProviderError> {
+    let (known, client) = (provider.discovered().await?, provider.client());
+    let tokens = known.metadata.redeem(&client, Grant::Refresh(&record.refresh_token)).await?;
+    record.take(provider, &tokens);
+    let mut claims = record.claims.clone();
+    // A refresh needn't give an ID token (OpenID Connect Core §12.2).
+    if !tokens.id.is_empty() {
+        let expected = (client.id, None);
+        let verified = provider.verified(|known| known.metadata.verify(&known.keys, &tokens.id, expected, now_unix));
+        claims.extend(verified.await?);
+    } else if !known.metadata.has_user_info() {
+        return Ok(None);
+    }
+    if tokens.id.is_empty() || (Person { spec: &provider.spec, claims: &claims }).needs_user_info() {
+        known.metadata.add_user_info(client.http, &tokens.access, &mut claims).await?;
+    }
+    Ok(Some(claims))
+}
+
+async fn ask_github(provider: &Provider, record: &mut Record) -> Result<Claims, ProviderError> {
+    let (github, client) = (Github(provider.issuer()), provider.client());
+    // Only tokens that expire come with one.
+    if !record.refresh_token.is_empty() {
+        let tokens = github.redeem(&client, Grant::Refresh(&record.refresh_token)).await?;
+        record.take(provider, &tokens);
+    }
+    github.claims(&client, &record.access_token).await.map_err(|error| match error {
+        ProviderError::Status { status: StatusCode::UNAUTHORIZED, .. } => ProviderError::Grant(error.to_string()),
+        error => error,
+    })
+}

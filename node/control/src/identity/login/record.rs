@@ -1,0 +1,151 @@
+//! A log-in at a provider, as it is stored: the one place of the provider's tokens.
+//!
+//! The browser's Session and all that it approves name it in their `proof`, and are valid only while it exists. Its ID is
+//! `USER.SUBJECT.SESSION`: the User's uid and two digests, so that a log-out finds it without opening any.
+
+use std::sync::Arc;
+
+use octelium_actors::login::{LOGIN_PREFIX, login_key, user_of_login};
+use octelium_api::{Kind, Object, core::session::status::Proof};
+use octelium_consensus::{State, Stored, Write};
+use octelium_login::{
+    jwt::{Claims, TOKEN_BYTES_MAX},
+    logout::Logout,
+    oauth::Tokens,
+};
+use octelium_tokens::{browser::derive, seal};
+use serde::{Deserialize, Serialize};
+
+use super::providers::Provider;
+use crate::{Inner, change::plan::Plan, cluster::nodes};
+
+/// What stays true of a log-in, and what a refresh may leave out.
+const LASTING_CLAIMS: [&str; 6] = ["iss", "aud", "sub", "auth_time", "acr", "amr"];
+/// Begins the last part of an ID if the provider has named no session.
+const OF_BROWSER: char = '~';
+const SWEPT_AT_ONCE_MAX: usize = 10_000;
+
+/// A token that isn't needed or wasn't given is empty.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Record {
+    /// Its tokens go to no other.
+    pub issuer: String,
+    pub claims: Claims,
+    pub refresh_token: String,
+    /// Only GitHub's.
+    pub access_token: String,
+    /// Only for `logOutAtProvider`.
+    pub id_token: String,
+    /// When the provider was last asked.
+    pub asked_unix: i64,
+    /// Whether that has decided nothing.
+    pub has_failed: bool,
+}
+
+fn digest(issuer: &str, text: &str) -> String {
+    derive("log-in", format!("{issuer} {text}").as_bytes())[..22].to_owned()
+}
+
+/// The same for all log-ins of one session at the provider, or else of one browser. Their newest tokens serve them all.
+pub(super) fn id(user_uid: &str, issuer: &str, claims: &Claims, browser_id: &str) -> String {
+    let of = |claim: &str| Some(digest(issuer, claims.get(claim)?.as_str()?));
+    let session = of("sid").unwrap_or_else(|| format!("{OF_BROWSER}{}", digest(issuer, browser_id)));
+    format!("{user_uid}.{}.{session}", of("sub").unwrap_or_default())
+}
+
+/// The names of the provider's log-ins that a log-out is about. One without a `sid` could be any of its person's.
+pub(super) fn ended_by(state: &State, provider: &Provider, logout: &Logout) -> Vec<String> {
+    let [subject, session] =
+        [&logout.subject, &logout.session].map(|text| text.as_ref().map(|text| digest(provider.issuer(), text)));
+    let is_meant = |name: &&str| {
+        let mut parts = name.rsplit('.');
+        let (own_session, own_subject) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let could_be_any = subject.is_some() && own_session.starts_with(OF_BROWSER);
+        subject.as_ref().is_none_or(|subject| subject == own_subject)
+            && (could_be_any || session.as_ref().is_none_or(|session| session == own_session))
+    };
+    state.key_names(&provider.login_prefix()).filter(is_meant).map(str::to_owned).collect()
+}
+
+/// The name of the log-in that a proof rests on.
+pub(super) fn name_of(proof: &Proof) -> Option<String> {
+    Some(login_key(&proof.identity_provider_ref.as_ref()?.uid, &proof.login_id))
+}
+
+/// The Sessions of a log-in, or its Credentials: a command line gets one that it has yet to redeem.
+pub(super) fn holders<'s>(state: &'s State, kind: Kind, name: &'s str) -> impl Iterator<Item = &'s Arc<Stored>> {
+    state.owned_by(kind, user_of_login(name).unwrap_or_default()).filter(move |stored| {
+        let proof = match &stored.object {
+            Object::Session(session) => session.status.as_ref().and_then(|status| status.proof.as_ref()),
+            Object::Credential(credential) => credential.status.as_ref().and_then(|status| status.proof.as_ref()),
+            _ => None,
+        };
+        proof.and_then(name_of).is_some_and(|of| of == name)
+    })
+}
+
+/// Ends a log-in with all that rests on it.
+pub(super) fn end(plan: &mut Plan, name: &str, cause: &str) {
+    let state = plan.state().clone();
+    let ended = [Kind::Session, Kind::Credential].into_iter().flat_map(|kind| holders(&state, kind, name));
+    for stored in ended {
+        tracing::info!(kind = %stored.object.kind(), name = stored.object.name(), cause, "a provider ends a log-in");
+        plan.drop(stored);
+    }
+    plan.key(Write::DeleteKey { name: name.to_owned() });
+}
+
+/// Forgets the log-ins on which nothing rests any more.
+pub(super) fn sweep(plan: &mut Plan) {
+    let state = plan.state().clone();
+    let is_unused = |name: &&str| {
+        [Kind::Session, Kind::Credential].into_iter().all(|kind| holders(&state, kind, name).next().is_none())
+    };
+    for name in state.key_names(LOGIN_PREFIX).filter(is_unused).take(SWEPT_AT_ONCE_MAX) {
+        plan.key(Write::DeleteKey { name: name.to_owned() });
+    }
+}
+
+impl Provider {
+    /// Begins the names of its log-ins.
+    pub(super) fn login_prefix(&self) -> String {
+        login_key(self.stored.object.uid(), "")
+    }
+}
+
+impl Record {
+    pub fn read(inner: &Inner, state: &State, name: &str) -> Option<Self> {
+        serde_json::from_slice(&nodes::open_key(state, &inner.store.sealing, name)?).ok()
+    }
+
+    pub fn write(&self, inner: &Inner, plan: &mut Plan, name: &str) {
+        let bytes = serde_json::to_vec(self).expect("it has only JSON's types");
+        plan.key(Write::PutKey { name: name.to_owned(), sealed: seal::seal_key(&inner.store.sealing, name, &bytes) });
+    }
+
+    /// Notes a new log-in. Google gives a refresh token only at the first, so an earlier one stays.
+    pub fn renewed(mut self, provider: &Provider, claims: &Claims, tokens: &Tokens, now_unix: i64) -> Self {
+        self.take(provider, tokens);
+        let lasting = LASTING_CLAIMS.iter().filter_map(|name| Some(((*name).to_owned(), claims.get(*name)?.clone())));
+        let (issuer, claims) = (provider.issuer().to_owned(), lasting.collect());
+        Self { issuer, claims, asked_unix: now_unix, has_failed: false, ..self }
+    }
+
+    /// Keeps those of the tokens that are needed later.
+    pub fn take(&mut self, provider: &Provider, tokens: &Tokens) {
+        let all = [
+            (&mut self.refresh_token, &tokens.refresh, true),
+            (&mut self.access_token, &tokens.access, provider.oidc().is_none()),
+            (&mut self.id_token, &tokens.id, provider.oidc().is_some_and(|oidc| oidc.log_out_at_provider)),
+        ];
+        for (kept, new, is_needed) in all {
+            if is_needed && (1..=TOKEN_BYTES_MAX).contains(&new.len()) {
+                kept.clone_from(new);
+            }
+        }
+    }
+
+    pub fn can_be_rechecked(&self) -> bool {
+        !self.refresh_token.is_empty() || !self.access_token.is_empty()
+    }
+}

@@ -1,0 +1,242 @@
+//! When log-ins are rechecked: by the leader, in rounds of one provider each, at most one a second.
+//!
+//! Providers may punish a refresh token that is sent twice. So a round first puts a claim into the log, and removes it in the
+//! entry that stores the new tokens. A node that loses the lead finishes its round, and the next leader waits for that.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use octelium_actors::login::offered;
+use octelium_api::{Kind, Object};
+use octelium_consensus::{State, Write};
+use octelium_login::jwt::SKEW_SECONDS;
+use octelium_tokens::{browser::random, seal};
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::{Instant, Interval, MissedTickBehavior, sleep, timeout},
+};
+
+use super::{
+    Logins, Refusal,
+    providers::Provider,
+    recheck::{self, Rechecked},
+    record::{self, Record},
+};
+use crate::{change::plan::Plan, identity::auth::session};
+
+const CLAIM_PREFIX: &str = "login/recheck/";
+const TICK: Duration = Duration::from_secs(1);
+/// Half of the requests that a provider's client runs at once. The others are left to people who log in.
+const ROUND_MAX: usize = 32;
+/// How long a node tries to store its round, and how long the next leader waits for that.
+const CLAIM_LIFE: Duration = Duration::from_secs(60);
+/// When a recheck that has decided nothing is repeated, and how often all log-ins are read. A shorter interval replaces it.
+const AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// The pause after a provider's discovery, or all of a full round, has failed. A shorter interval replaces it.
+const PAUSE: Duration = Duration::from_secs(10);
+/// How long a node that stops waits for its rounds.
+const FINISH_WITHIN: Duration = Duration::from_secs(15);
+
+/// The rechecks of one provider.
+struct Rounds {
+    logins: Logins,
+    provider_uid: String,
+    /// The name of this task's claims.
+    claim: String,
+    /// When each log-in is due, with its name, the earliest first.
+    queue: VecDeque<(i64, String)>,
+    /// When the queue was made, and for which interval.
+    queued: Option<(Instant, Duration)>,
+    /// Since when the claims of others are known.
+    waits: HashMap<String, Instant>,
+}
+
+fn ticks() -> Interval {
+    let mut ticks = tokio::time::interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+/// Removes the claims that a crash has left for providers which were then deleted.
+pub(super) fn sweep(plan: &mut Plan) {
+    let state = plan.state().clone();
+    for name in state.key_names(CLAIM_PREFIX) {
+        if state.get(Kind::IdentityProvider, name[CLAIM_PREFIX.len()..].split('/').next().unwrap_or_default()).is_none()
+        {
+            plan.key(Write::DeleteKey { name: name.to_owned() });
+        }
+    }
+}
+
+impl Logins {
+    /// Rechecks log-ins whenever this node leads. Goes on until it is dropped.
+    pub async fn run_rechecks(self) {
+        let (mut tasks, mut ticks) = (JoinSet::new(), ticks());
+        let mut running: HashMap<String, AbortHandle> = HashMap::new();
+        loop {
+            ticks.tick().await;
+            while tasks.try_join_next().is_some() {}
+            running.retain(|_, task| !task.is_finished());
+            if !self.0.store.replica.is_leader() {
+                continue;
+            }
+            for stored in self.0.store.state().list(Kind::IdentityProvider).filter(|it| offered(it).is_some()) {
+                let uid = stored.object.uid();
+                running.entry(uid.to_owned()).or_insert_with(|| tasks.spawn(Rounds::new(self.clone(), uid).run()));
+            }
+        }
+    }
+
+    /// Waits for the rounds that are under way, and begins no more.
+    pub async fn finish_rechecks(self) {
+        if let Ok(mut has_stopped) = timeout(FINISH_WITHIN, self.0.login.has_stopped_rechecks.write()).await {
+            *has_stopped = true;
+        }
+    }
+}
+
+impl Rounds {
+    fn new(logins: Logins, provider_uid: &str) -> Self {
+        let (claim, provider_uid) = (format!("{CLAIM_PREFIX}{provider_uid}/{}", random()), provider_uid.to_owned());
+        Self { logins, provider_uid, claim, queue: VecDeque::new(), queued: None, waits: HashMap::new() }
+    }
+
+    /// Ends, between two rounds, when this node loses the lead or the provider is off.
+    async fn run(mut self) {
+        let mut ticks = ticks();
+        loop {
+            ticks.tick().await;
+            let store = &self.logins.0.store;
+            let stored = store.state().get(Kind::IdentityProvider, &self.provider_uid).cloned();
+            let Some(stored) = stored.filter(|_| store.replica.is_leader()) else { return };
+            let Some(interval) = offered(&stored).and_then(|it| it.spec.as_ref()).map(recheck::interval) else {
+                return;
+            };
+            if self.must_wait() {
+                continue;
+            }
+            let names = self.take_due(interval);
+            if names.is_empty() {
+                continue;
+            }
+            let done = match self.logins.provider(&stored) {
+                Ok(provider) => self.round(&Arc::new(provider), &names).await,
+                Err(refusal) => Err(refusal),
+            };
+            if let Err(refusal) = done {
+                tracing::warn!(provider = stored.object.name(), %refusal, "log-ins can't be rechecked now");
+                sleep(PAUSE.min(interval)).await;
+            }
+        }
+    }
+
+    fn others(&self, state: &State) -> Vec<String> {
+        let prefix = format!("{CLAIM_PREFIX}{}/", self.provider_uid);
+        state.key_names(&prefix).filter(|name| **name != *self.claim).map(str::to_owned).collect()
+    }
+
+    /// Whether an earlier leader may still store its round.
+    fn must_wait(&mut self) -> bool {
+        let since = |name: String| {
+            let since = self.waits.get(&name).copied().unwrap_or_else(Instant::now);
+            (name, since)
+        };
+        self.waits = self.others(&self.logins.0.store.state()).into_iter().map(since).collect();
+        self.waits.values().any(|since| since.elapsed() < CLAIM_LIFE)
+    }
+
+    /// When a log-in is due, and its record; `None` if it is never due.
+    fn due(&self, state: &State, name: &str, interval: Duration) -> Option<(i64, Record)> {
+        let now = self.logins.0.store.now();
+        record::holders(state, Kind::Session, name)
+            .find(|stored| matches!(&stored.object, Object::Session(it) if session::is_live(it, now)))?;
+        let record = Record::read(&self.logins.0, state, name).filter(Record::can_be_rechecked)?;
+        let provider = offered(state.get(Kind::IdentityProvider, &self.provider_uid)?)?;
+        provider.spec.as_ref().filter(|spec| octelium_api::login::issuer(spec) == record.issuer)?;
+        let wait = if record.has_failed { interval.min(AGAIN_AFTER) } else { interval };
+        let is_misdated = record.asked_unix > now.unix() + SKEW_SECONDS;
+        Some((if is_misdated { 0 } else { record.asked_unix + wait.as_secs().cast_signed() }, record))
+    }
+
+    /// The names for the next round.
+    fn take_due(&mut self, interval: Duration) -> Vec<String> {
+        if self.queued.is_none_or(|(at, of)| of != interval || at.elapsed() + TICK / 2 >= interval.min(AGAIN_AFTER)) {
+            let (state, prefix) =
+                (self.logins.0.store.state(), octelium_actors::login::login_key(&self.provider_uid, ""));
+            let due = |name: &str| Some((self.due(&state, name, interval)?.0, name.to_owned()));
+            let mut all: Vec<_> = state.key_names(&prefix).filter_map(due).collect();
+            all.sort_unstable();
+            (self.queue, self.queued) = (all.into(), Some((Instant::now(), interval)));
+        }
+        let now = self.logins.now_unix();
+        let count = self.queue.iter().take(ROUND_MAX).take_while(|(due, _)| *due <= now).count();
+        self.queue.drain(..count).map(|(_, name)| name).collect()
+    }
+
+    /// An error means that the next round would hardly fare better.
+    async fn round(&self, provider: &Arc<Provider>, names: &[String]) -> Result<(), Refusal> {
+        if provider.oidc().is_some() {
+            provider.discovered().await?;
+        }
+        let has_stopped = self.logins.0.login.has_stopped_rechecks.read().await;
+        if *has_stopped {
+            return Ok(());
+        }
+        let claimed = self.put_claim().await;
+        let state = self.logins.0.store.state();
+        // Of two nodes that both believe that they lead, the later one sees the other's claim, or its new tokens.
+        let is_alone = claimed.is_ok() && state.key(&self.claim).is_some() && self.others(&state).is_empty();
+        let mut all = if is_alone { self.ask(provider, &state, names).await } else { Vec::new() };
+        let failures = self.store(provider, &mut all).await?;
+        match failures.first() {
+            Some(first) if failures.len() == ROUND_MAX => return Err(first.clone()),
+            Some(first) => {
+                let (provider, count) = (provider.stored.object.name(), failures.len());
+                tracing::warn!(provider, count, %first, "rechecks have failed, and will be repeated");
+            }
+            None => {}
+        }
+        claimed
+    }
+
+    async fn put_claim(&self) -> Result<(), Refusal> {
+        let claiming = self.logins.change(|plan| {
+            self.waits.keys().for_each(|name| plan.key(Write::DeleteKey { name: name.clone() }));
+            let sealed = seal::seal_key(&self.logins.0.store.sealing, &self.claim, &[]);
+            plan.key(Write::PutKey { name: self.claim.clone(), sealed });
+            Ok(())
+        });
+        claiming.await.map(drop)
+    }
+
+    async fn ask(&self, provider: &Arc<Provider>, state: &State, names: &[String]) -> Vec<Rechecked> {
+        let (mut asking, now) = (JoinSet::new(), self.logins.now_unix());
+        for name in names {
+            let due = self.due(state, name, recheck::interval(&provider.spec));
+            let due = due.filter(|(due, record)| *due <= now && record.issuer == provider.issuer());
+            if let Some(((_, record), sealed)) = due.zip(state.key(name).cloned()) {
+                let (provider, name) = (provider.clone(), name.clone());
+                asking.spawn(async move { Rechecked::ask(&provider, name, sealed, record, now).await });
+            }
+        }
+        asking.join_all().await
+    }
+
+    /// Stores a round and removes its claim, through whichever node leads by then. Returns why rechecks have decided nothing.
+    async fn store(&self, provider: &Provider, all: &mut [Rechecked]) -> Result<Vec<Refusal>, Refusal> {
+        let began = Instant::now();
+        loop {
+            let storing = self.logins.change(|plan| {
+                plan.key(Write::DeleteKey { name: self.claim.clone() });
+                Ok(all.iter_mut().filter_map(|one| one.plan(&self.logins.0, plan, provider).err()).collect::<Vec<_>>())
+            });
+            match storing.await {
+                Err(_) if began.elapsed() < CLAIM_LIFE => sleep(TICK).await,
+                done => return done.map(|done| done.value),
+            }
+        }
+    }
+}

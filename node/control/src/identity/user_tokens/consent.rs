@@ -1,0 +1,240 @@
+//! The portal's side: a person who is logged in connects their account at a provider, and sees and ends their connections.
+//!
+//! What has only begun is stored nowhere. It travels in the OAuth `state`, sealed for one User in one browser.
+
+use octelium_actors::{
+    access,
+    router::user_token::{Name, PREFIX, UserClient},
+    sessions::SessionEntry,
+};
+use octelium_api::{Kind, control::UserConnection, name, validate::url::protected};
+use octelium_login::{
+    connect::Server,
+    oauth::{Grant, ProviderError},
+};
+use octelium_tokens::browser::{derive, random};
+use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{Record, SERVICE_REQUESTS_MAX, client_secret, describe, end, find, host_of, replace};
+use crate::{
+    identity::login::{Browser, Holder, Logins, ProviderResponse, Reason, Refusal},
+    rpc::user_service,
+};
+
+/// Begins the path of each redirect URI.
+pub const CALLBACK_PREFIX: &str = "/connect/callback/";
+const STATE_SECONDS: i64 = 15 * 60;
+const CODE_BYTES_MAX: usize = 8192;
+/// A longer way back is dropped, because providers limit the `state`.
+const REDIRECT_BYTES_MAX: usize = 512;
+
+/// What a person is asked to agree to.
+pub struct Offer {
+    /// The Service's name.
+    pub service: String,
+    /// The URL that gets the token.
+    pub upstream: String,
+    /// The hosts at which the person agrees, and at which the gateway gets tokens.
+    pub provider: String,
+    pub token_host: String,
+    pub scopes: Vec<String>,
+    pub is_connected: bool,
+    /// The authorization request.
+    pub url: String,
+}
+
+/// The OAuth `state`, opened. Its members have short names for the same reason.
+#[derive(Serialize, Deserialize)]
+pub struct Connecting {
+    /// The Service's name.
+    #[serde(rename = "s")]
+    pub service: String,
+    #[serde(rename = "b")]
+    pub binding: String,
+    /// Where the person came from, unchecked.
+    #[serde(rename = "r")]
+    pub redirect: String,
+    /// The PKCE verifier and the connection's ID follow from it.
+    #[serde(rename = "v")]
+    secret: String,
+    /// A hash of the provider that the person was shown.
+    #[serde(rename = "p")]
+    server: String,
+    #[serde(rename = "e")]
+    expires_unix: i64,
+}
+
+/// A connection that is about to be made.
+struct Draft {
+    prefix: String,
+    binding: String,
+    record: Record,
+    _turns: [OwnedSemaphorePermit; 2],
+}
+
+fn state_binding(browser: &Browser, session: &SessionEntry) -> String {
+    format!("connect {} {}", session.user.reference.uid, browser.id)
+}
+
+fn fingerprint(server: &Server) -> String {
+    derive("provider", [&server.issuer, &server.authorization, &server.token].map(String::as_str).join(" ").as_bytes())
+}
+
+/// Names the host that gets the code. A provider sends its codes only to the redirect URI that is registered there, so
+/// no other provider can have them by forwarding the person to it (RFC 9700 §4.4.2.2).
+fn callback_path(server: &Server) -> String {
+    let token = url::Url::parse(&server.token).ok();
+    format!("{CALLBACK_PREFIX}{}", token.as_ref().and_then(url::Url::host_str).unwrap_or_default())
+}
+
+impl Logins {
+    fn callback_uri(&self, server: &Server) -> String {
+        format!("{}{}", self.origin(), callback_path(server))
+    }
+
+    /// Finds the upstream with this binding, or else the Service's first, and its provider.
+    async fn draft(&self, session: &SessionEntry, service: &str, binding: Option<&str>) -> Result<Draft, Refusal> {
+        let (state, routes, memory) = (self.0.store.state(), self.routes(), &self.0.user_tokens);
+        // A Service that the person may not use is as if it weren't there.
+        let may_use = user_service::route(&routes, service).is_some_and(|route| {
+            let context = octelium_actors::context_of(route, Some(session), None, self.0.store.now().unix_nanos());
+            !route.is_disabled && access::could_allow(route, Some(session), &context)
+        });
+        let missing =
+            || Reason::NotFound.because("policies let the person use no such Service or upstream with `userToken`");
+        let stored = state.by_name(Kind::Service, service).filter(|_| may_use).ok_or_else(missing)?;
+        let client = UserClient::all(&stored.object)
+            .into_iter()
+            .find(|one| binding.is_none_or(|binding| binding == one.binding));
+        let client = client.ok_or_else(missing)?;
+        let prefix = client.prefix(&session.user.reference.uid, stored.object.uid());
+        let unavailable = |cause| Reason::ProviderUnavailable.because(cause);
+        let own = memory.turn(&prefix, 1).await.map_err(unavailable)?;
+        let shared = memory.turn(stored.object.uid(), SERVICE_REQUESTS_MAX).await.map_err(unavailable)?;
+        let UserClient { binding, block, upstream, is_tunneled, .. } = client;
+        let asked = protected(&upstream).ok().filter(|_| !is_tunneled);
+        let server = Box::pin(Server::find(memory.http().map_err(unavailable)?, &block, asked.as_ref())).await?;
+        let secret = client_secret(&self.0, block.client_secret.as_ref().map_or("", |it| &it.from_secret));
+        let secret = secret.map_err(|cause| Reason::ProviderInvalid.because(cause))?;
+        let record =
+            Record { server, secret, upstream, client_id: block.client_id, scopes: block.scopes, ..Record::default() };
+        Ok(Draft { prefix, binding, record, _turns: [own, shared] })
+    }
+
+    /// Begins to connect the Session's User to an upstream of `service`.
+    pub async fn offer(
+        &self,
+        (browser, session): (&Browser, &SessionEntry),
+        (service, binding): (&str, Option<&str>),
+        redirect: &str,
+    ) -> Result<Offer, Refusal> {
+        let service = name::canonical_service(service);
+        let Draft { prefix, binding, record, .. } = self.draft(session, &service, binding).await?;
+        let connecting = Connecting {
+            service,
+            binding,
+            redirect: if redirect.len() <= REDIRECT_BYTES_MAX { redirect.to_owned() } else { String::new() },
+            secret: random(),
+            server: fingerprint(&record.server),
+            expires_unix: self.now_unix() + STATE_SECONDS,
+        };
+        let state = self.sealer().pack(&state_binding(browser, session), &connecting, self.now_unix());
+        let (verifier, callback) =
+            (derive("verifier", connecting.secret.as_bytes()), self.callback_uri(&record.server));
+        let http = self.0.user_tokens.http().map_err(|cause| Reason::Unavailable.because(cause))?;
+        let url = record.server.authorization(&record.client(http, &callback), &record.scopes, (&state, &verifier))?;
+        Ok(Offer {
+            service: connecting.service,
+            provider: host_of(&record.server.authorization),
+            token_host: host_of(&record.server.token),
+            upstream: record.upstream,
+            scopes: record.scopes,
+            is_connected: self.0.store.state().key_names(&prefix).next().is_some(),
+            url: url.into(),
+        })
+    }
+
+    /// Opens the `state` of a callback.
+    pub fn connecting(&self, browser: &Browser, session: &SessionEntry, state: &str) -> Result<Connecting, Refusal> {
+        let opened = self.sealer().unpack(&state_binding(browser, session), state);
+        opened.ok_or_else(|| Reason::OtherUser.because("the state is damaged, or that of another User or browser"))
+    }
+
+    /// Gets the person's tokens, and keeps them in place of earlier ones. `path` is where the response has arrived.
+    pub async fn connect(
+        &self,
+        session: &SessionEntry,
+        connecting: &Connecting,
+        path: &str,
+        response: ProviderResponse<'_>,
+    ) -> Result<(), Refusal> {
+        if self.now_unix() > connecting.expires_unix {
+            return Err(Reason::Expired.because("the state has expired"));
+        }
+        if let Some(error) = response.error {
+            return Err(Reason::ProviderRefused.because(error));
+        }
+        let code = response.code.filter(|code| code.len() <= CODE_BYTES_MAX);
+        let code = code.ok_or_else(|| Reason::Invalid.because("the callback has no code"))?;
+        let mut draft = self.draft(session, &connecting.service, Some(&connecting.binding)).await?;
+        let (prefix, record) = (draft.prefix.as_str(), &mut draft.record);
+        if fingerprint(&record.server) != connecting.server
+            || path != callback_path(&record.server)
+            || !record.server.has_sent(response.issuer)
+        {
+            return Err(
+                Reason::TokenInvalid.because("the response isn't that of the provider which the person was shown")
+            );
+        }
+        // A provider may end the grant of a code that comes twice, as it does when the page is loaded again.
+        record.id = derive("connection", connecting.secret.as_bytes());
+        self.0.store.catch_up().await?;
+        if find(&self.0, &self.0.store.state(), prefix).is_some_and(|(_, present)| present.id == record.id) {
+            return Ok(());
+        }
+        let http = self.0.user_tokens.http().map_err(|cause| Reason::Unavailable.because(cause))?;
+        let (verifier, callback) =
+            (derive("verifier", connecting.secret.as_bytes()), self.callback_uri(&record.server));
+        let grant = Grant::Code { code, verifier: &verifier };
+        record.created_unix = self.now_unix();
+        let mut issued = record.server.redeem(&record.client(http, &callback), grant).await;
+        // A provider without metadata doesn't say where it wants the client's secret.
+        if matches!(issued, Err(ProviderError::Client(_))) && record.server.issuer.is_empty() {
+            record.server.is_basic = false;
+            issued = record.server.redeem(&record.client(http, &callback), grant).await;
+        }
+        record.take(issued?, record.created_unix);
+        // The earlier token isn't revoked: at some providers that would end the new one too.
+        let record = &*record;
+        let storing = self.change(|plan| {
+            Holder::complete(plan, session)?;
+            Ok(replace(&self.0, plan, prefix, record))
+        });
+        storing.await.map(drop)
+    }
+
+    /// The User's connections, each with what [`Self::disconnect`] takes.
+    pub fn connections(&self, session: &SessionEntry) -> Vec<(String, UserConnection)> {
+        let (state, prefix) = (self.0.store.state(), format!("{PREFIX}{}/", session.user.reference.uid));
+        let row = |key: &str| Some((handle(key)?, describe(&self.0, &state, key)?));
+        state.key_names(&prefix).filter_map(row).collect()
+    }
+
+    /// Ends one of the User's connections.
+    pub async fn disconnect(&self, session: &SessionEntry, which: &str) -> Result<(), Refusal> {
+        let prefix = format!("{PREFIX}{}/", session.user.reference.uid);
+        let ending = self.change(|plan| {
+            Holder::complete(plan, session)?;
+            let key =
+                plan.state().key_names(&prefix).find(|key| handle(key).as_deref() == Some(which)).map(str::to_owned);
+            Ok(key.is_some_and(|key| end(&self.0, plan, &key)))
+        });
+        ending.await.map(drop)
+    }
+}
+
+/// Tells one User's connections apart, through all their versions.
+fn handle(key: &str) -> Option<String> {
+    Name::parse(key).map(|name| format!("{}.{}", name.service, name.binding))
+}

@@ -1,0 +1,8 @@
+//! What the nodes have recorded or counted: the questions to all nodes, their answers, and the calls that reset a count.
+
+pub mod access_log;
+pub(crate) mod cache;
+pub(crate) mod models;
+pub(crate) mod rate_limits;
+pub(crate) mod traffic;
+pub(crate) mod usage;

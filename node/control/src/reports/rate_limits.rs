@@ -1,0 +1,372 @@
+//! The counters of strict rate limits: how full they are, and how to empty them. How full is known from the log; what a counter
+//! counts is known to the nodes that met requests of it, since the log has only a digest. Of budgets, the log has both.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use octelium_actors::{
+    Views,
+    rate_limiter::{CounterId, SHADOW_SUFFIX, counter_name},
+};
+use octelium_api::{
+    Kind, Object,
+    control::{
+        ListRateLimitsRequest, ListRateLimitsResponse, RateLimit, RateLimitSelector, ResetRateLimitsRequest,
+        ResetRateLimitsResponse, rate_limit,
+    },
+    core::service::spec::config::{self, llm},
+};
+use octelium_consensus::{
+    RESETS_MAX, State, Write,
+    state::{
+        budgets::{Account, Unit},
+        grants::{Counter, CounterDigest},
+    },
+};
+use prost::Message;
+use uuid::Uuid;
+
+use crate::{
+    Inner,
+    change::{list, plan::Actor, rejection::Rejection},
+    reports::usage,
+    resources::history::Subject,
+};
+
+/// A list is no longer.
+const LIST_MAX: u32 = 1_000;
+const LIST_DEFAULT: u32 = 100;
+/// Nodes are asked for the names of so many counters at once: question and answer must fit into their limits.
+const NAMES_AT_ONCE: usize = 2_000;
+
+/// What a node answers: the counters of the question that it knows.
+#[derive(Clone, PartialEq, Message)]
+struct Names {
+    #[prost(message, repeated, tag = "1")]
+    names: Vec<Named>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Named {
+    #[prost(bytes = "vec", tag = "1")]
+    id: Vec<u8>,
+    #[prost(string, tag = "2")]
+    service_uid: String,
+    #[prost(string, tag = "3")]
+    plugin: String,
+    #[prost(string, tag = "4")]
+    key: String,
+    /// Of a budget that Services share.
+    #[prost(string, tag = "5")]
+    shared_as: String,
+}
+
+/// Answers a question of this module on another node: ids, one after the other.
+pub(crate) fn answer(views: &Views, question: &[u8]) -> Vec<u8> {
+    let counters = views.limiter.counters();
+    let (ids, _) = question.as_chunks::<16>();
+    let named = |id: &CounterDigest| {
+        let counter = counters.get(&CounterId::from_digest(*id))?;
+        let name = counter.name.as_ref()?;
+        Some(Named {
+            id: id.to_vec(),
+            service_uid: name.service_uid.to_string(),
+            plugin: name.plugin.to_string(),
+            key: name.key.to_string(),
+            shared_as: String::new(),
+        })
+    };
+    Names { names: ids.iter().take(NAMES_AT_ONCE).filter_map(named).collect() }.encode_to_vec()
+}
+
+/// The counters that were asked for, the fullest first.
+///
+/// # Errors
+/// If there is no such Service.
+pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Result<ListRateLimitsResponse, Rejection> {
+    let limit = match request.limit {
+        0 => LIST_DEFAULT,
+        some if some <= LIST_MAX => some,
+        some => return Err(Rejection::at("limit", format!("{some} is more than {LIST_MAX}"))),
+    };
+    if !request.only_budgets {
+        flush_budgets(inner).await;
+    }
+    let (state, now) = (inner.store.replica.state(), inner.store.replica.about_log_time());
+    let selector = Selector::of(&state, request.selector.as_ref())?;
+    let of_requests = state.grants().counters().take_while(|_| !request.only_budgets);
+    let mut counters: Vec<(CounterDigest, RateLimit)> =
+        of_requests.map(|(id, counter)| (*id, shown(id, counter, now))).collect();
+    let in_force = request.only_budgets.then(|| budgets_in_force(inner));
+    let is_wanted = |Account { name, .. }: &Account| {
+        in_force.as_ref().is_none_or(|all| all.get(&*name.plugin).is_some_and(|periods| periods.contains(&name.period)))
+    };
+    let budgets = state.budgets().iter().filter(|(_, account)| is_wanted(account));
+    counters.extend(budgets.map(|(id, account)| (*id, shown_budget(id, account, now))));
+    counters.retain(|(_, shown)| shown.used > 0 || shown.held > 0);
+    counters.sort_by(|(_, a), (_, b)| fullness(b).total_cmp(&fullness(a)).then_with(|| b.used.cmp(&a.used)));
+    let (mut total, mut rate_limits) = (0, Vec::new());
+    let is_everything = selector.is_empty();
+    let (mut unnamed, mut silent) = (0, BTreeSet::new());
+    for batch in counters.chunks_mut(NAMES_AT_ONCE) {
+        let room = (limit as usize).saturating_sub(rate_limits.len());
+        if is_everything && room == 0 {
+            // Nobody asks what the others are.
+            total += batch.len() as u64;
+            continue;
+        }
+        let ids: Vec<CounterDigest> = batch.iter().map(|(id, _)| *id).collect();
+        let mut names = names(inner, &state, &ids, &mut silent).await;
+        for (id, shown) in batch {
+            let named = names.remove(id);
+            unnamed += u64::from(named.is_none());
+            if !selector.matches(&state, named.as_ref()) {
+                continue;
+            }
+            total += 1;
+            if rate_limits.len() < limit as usize {
+                let named = named.unwrap_or_default();
+                let mut shown = std::mem::take(shown);
+                shown.service = name_of(&state, Kind::Service, &named.service_uid);
+                shown.key = readable(&state, &named.key);
+                shown.plugin = match named.shared_as.as_str() {
+                    "" => named.plugin,
+                    shared_as => format!("{} (shared as {shared_as})", named.plugin),
+                };
+                rate_limits.push(shown);
+            }
+        }
+    }
+    // Only older nodes leave counters out.
+    Ok(ListRateLimitsResponse { rate_limits, total, is_partial: false, unnamed })
+}
+
+/// The real budgets that count one User's requests, with the names of their Services and plugins.
+pub(crate) fn budgets_of(inner: &Inner, user_uid: &str) -> Vec<RateLimit> {
+    let (state, now) = (inner.store.replica.state(), inner.store.replica.about_log_time());
+    let own = state.budgets().iter().filter(|(_, account)| account.name.key.strip_prefix("user:") == Some(user_uid));
+    let named = |(id, account): (&CounterDigest, &Account)| RateLimit {
+        service: name_of(&state, Kind::Service, &account.name.service_uid),
+        plugin: account.name.plugin.clone(),
+        ..shown_budget(id, account, now)
+    };
+    own.map(named)
+        .filter(|budget| (budget.used > 0 || budget.held > 0) && !budget.plugin.ends_with(SHADOW_SUFFIX))
+        .collect()
+}
+
+/// The present periods of the budgets that can refuse a request, by the names of their plugins. The log keeps a period long after its end.
+fn budgets_in_force(inner: &Inner) -> HashMap<Arc<str>, BTreeSet<String>> {
+    let (routes, now) = (inner.store.views.routes.load_full(), inner.store.now().unix_nanos());
+    let mut all = HashMap::<_, BTreeSet<_>>::new();
+    for limit in routes.hosts.values().flat_map(|route| route.models()).flat_map(|models| &models.limits) {
+        all.entry(limit.budget.plugin.clone()).or_default().insert(limit.budget.period.name_at(now));
+    }
+    all
+}
+
+/// Empties the counters that were asked for.
+///
+/// # Errors
+/// If there is no such Service, nothing was asked for, or the change can't be committed.
+pub(crate) async fn reset(
+    inner: &Inner,
+    actor: &Actor,
+    request: &ResetRateLimitsRequest,
+) -> Result<ResetRateLimitsResponse, Rejection> {
+    flush_budgets(inner).await;
+    let state = inner.store.replica.state();
+    let selector = Selector::of(&state, request.selector.as_ref())?;
+    match (selector.is_empty(), request.all) {
+        (true, false) => return Err(Rejection::at("selector", "say which counters, or that it is all of them")),
+        (false, true) => return Err(Rejection::at("all", "either all counters, or those that are selected")),
+        _ => {}
+    }
+    let ids: Vec<CounterDigest> =
+        state.grants().counters().map(|(id, _)| *id).chain(state.budgets().iter().map(|(id, _)| *id)).collect();
+    let mut selected = Vec::new();
+    let (mut unnamed, mut silent) = (0, BTreeSet::new());
+    match request.all {
+        true => selected = ids,
+        false => {
+            for batch in ids.chunks(NAMES_AT_ONCE) {
+                let names = names(inner, &state, batch, &mut silent).await;
+                unnamed += batch.iter().filter(|id| !names.contains_key(*id)).count() as u64;
+                selected.extend(batch.iter().filter(|id| selector.matches(&state, names.get(*id))));
+            }
+        }
+    }
+    let (mut index, named) = (0, request.selector.clone().unwrap_or_default());
+    for part in selected.chunks(RESETS_MAX) {
+        let done = inner.store.change(actor, |plan| {
+            plan.key(Write::ResetCounters { counters: part.to_vec() });
+            plan.record(Subject::RateLimit.act(&[&named.service, &named.plugin, &named.key], "reset"));
+            Ok::<_, Rejection>(())
+        });
+        index = done.await?.index;
+    }
+    let count = selected.len() as u64;
+    tracing::info!(count, user = actor.user_uid, "counters of rate limits were reset");
+    Ok(ResetRateLimitsResponse { count, index, unnamed })
+}
+
+/// Nodes report what was used of a budget up to a second later.
+async fn flush_budgets(inner: &Inner) {
+    if inner.store.state().budgets().iter().next().is_some() {
+        usage::flush(inner).await;
+    }
+}
+
+/// What these counters count. For rate limits it asks all nodes, but for those that didn't answer before.
+async fn names(
+    inner: &Inner,
+    state: &State,
+    ids: &[CounterDigest],
+    silent: &mut BTreeSet<u64>,
+) -> HashMap<CounterDigest, Named> {
+    let mut known = HashMap::new();
+    let mut question = Vec::new();
+    for id in ids {
+        let Some(Account { name, .. }) = state.budgets().get(id) else {
+            question.extend(id);
+            continue;
+        };
+        let [service_uid, plugin, key, shared_as] =
+            [&name.service_uid, &name.plugin, &name.key, &name.shared_as].map(String::clone);
+        known.insert(*id, Named { id: id.to_vec(), service_uid, plugin, key, shared_as });
+    }
+    if question.is_empty() {
+        return known;
+    }
+    for answer in inner.store.replica.inspect(&question, silent).await {
+        // What a node of another version answers isn't read.
+        let Ok(answer) = Names::decode(answer) else { continue };
+        for named in answer.names {
+            if let Ok(id) = CounterDigest::try_from(named.id.as_slice()) {
+                known.entry(id).or_insert(named);
+            }
+        }
+    }
+    known
+}
+
+/// Which counters are meant.
+struct Selector {
+    /// Of the Service.
+    uid: Option<String>,
+    plugin: String,
+    key: String,
+    /// The shared budgets of the selected plugins. The log names only the Service that used one first.
+    shared: BTreeSet<String>,
+}
+
+impl Selector {
+    fn of(state: &State, selector: Option<&RateLimitSelector>) -> Result<Self, Rejection> {
+        let RateLimitSelector { service, plugin, key } = selector.cloned().unwrap_or_default();
+        let uid = match service.as_str() {
+            "" => None,
+            name => Some(list::find(state, Kind::Service, "", name, "selector.service")?.object.uid().to_owned()),
+        };
+        let services =
+            state.list(Kind::Service).filter(|stored| uid.as_ref().is_none_or(|uid| uid == stored.object.uid()));
+        let shared = services.flat_map(|stored| shared_budgets(&stored.object, &plugin)).collect();
+        Ok(Self { uid, plugin, key, shared })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.uid.is_none() && self.plugin.is_empty() && self.key.is_empty()
+    }
+
+    fn matches(&self, state: &State, named: Option<&Named>) -> bool {
+        let Some(named) = named else { return self.is_empty() };
+        let is_plugin = self.plugin.is_empty()
+            || [&named.plugin, &named.shared_as]
+                .iter()
+                .any(|name| self.plugin == **name || self.plugin == name.trim_end_matches(SHADOW_SUFFIX));
+        let is_key = || {
+            let shown = readable(state, &named.key);
+            self.key == named.key || self.key == shown || shown.split_once(':').is_some_and(|(_, key)| key == self.key)
+        };
+        (self.uid.as_ref().is_none_or(|uid| *uid == named.service_uid) && is_plugin
+            || self.shared.contains(&named.shared_as))
+            && (self.key.is_empty() || is_key())
+    }
+}
+
+fn shown(id: &CounterDigest, counter: &Counter, now: u64) -> RateLimit {
+    let usage = counter.usage(now);
+    RateLimit {
+        id: format!("{:032x}", u128::from_be_bytes(*id)),
+        limit: counter.limit,
+        window_milliseconds: counter.window / 1_000_000,
+        used: usage.spent,
+        held: usage.held,
+        back_in_milliseconds: usage.back_at.map(|at| at.saturating_sub(now).div_ceil(1_000_000)),
+        ..RateLimit::default()
+    }
+}
+
+fn shown_budget(id: &CounterDigest, account: &Account, now: u64) -> RateLimit {
+    let (name, used) = (&account.name, account.used(now));
+    let unit = match name.unit() {
+        Unit::Tokens => rate_limit::Unit::Tokens,
+        Unit::MicroDollars => rate_limit::Unit::MicroDollars,
+    };
+    let is_window = name.period.is_empty();
+    let back_at = (is_window && used > 0).then(|| account.used_at_most_at(used - 1));
+    RateLimit {
+        id: format!("{:032x}", u128::from_be_bytes(*id)),
+        limit: account.limit,
+        window_milliseconds: if is_window { name.window / 1_000_000 } else { 0 },
+        used,
+        held: account.held(now),
+        back_in_milliseconds: back_at.map(|at| at.saturating_sub(now).div_ceil(1_000_000)),
+        unit: unit.into(),
+        period: name.period.clone(),
+        ..RateLimit::default()
+    }
+}
+
+/// The `sharedAs` of a Service's plugins with this name, or of all if it is empty.
+fn shared_budgets(object: &Object, name: &str) -> Vec<String> {
+    let Object::Service(service) = object else { return Vec::new() };
+    let Some(spec) = &service.spec else { return Vec::new() };
+    let configs = spec.config.iter().chain(spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.configs));
+    let llms = configs.filter_map(|config| match config.r#type.as_ref()? {
+        config::Type::Llm(llm) => Some(llm),
+        config::Type::Http(http) => http.llm.as_ref(),
+        _ => None,
+    });
+    let plugins = llms.flat_map(|llm| &llm.plugins).filter(|plugin| name.is_empty() || plugin.name == name);
+    let shared = plugins.filter_map(|plugin| match plugin.r#type.as_ref()? {
+        llm::plugin::Type::TokenRateLimit(budget) if !budget.shared_as.is_empty() => {
+            Some(counter_name(&budget.shared_as, plugin.is_shadow).to_string())
+        }
+        _ => None,
+    });
+    shared.collect()
+}
+
+#[allow(clippy::cast_precision_loss, reason = "it only orders them")]
+fn fullness(of: &RateLimit) -> f64 {
+    of.used.saturating_add(of.held) as f64 / of.limit.max(1) as f64
+}
+
+fn name_of(state: &State, kind: Kind, uid: &str) -> String {
+    state.get(kind, uid).map_or_else(|| uid.to_owned(), |stored| stored.object.name().to_owned())
+}
+
+/// Names in place of uids.
+fn readable(state: &State, key: &str) -> String {
+    match key.split_once(':') {
+        Some(("user", uid)) => format!("user:{}", name_of(state, Kind::User, uid)),
+        Some(("session", hex)) => {
+            let uid =
+                u128::from_str_radix(hex, 16).map_or_else(|_| hex.to_owned(), |uid| Uuid::from_u128(uid).to_string());
+            format!("session:{}", name_of(state, Kind::Session, &uid))
+        }
+        _ => key.to_owned(),
+    }
+}

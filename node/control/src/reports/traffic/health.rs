@@ -1,0 +1,108 @@
+//! Judges Services by their recent requests, and by the endpoints and targets that nodes leave out. It sends no request of its own.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, HashSet},
+};
+
+use octelium_actors::{Views, router::Route, traffic::Avoided};
+use octelium_api::control::{
+    ListServiceHealthRequest, ListServiceHealthResponse, ServiceHealth, service_health::State,
+};
+
+use super::report::{Problem, Question, ROWS_MAX, Sum};
+use crate::{Inner, change::rejection::Rejection, reports::models};
+
+const WINDOW_SECONDS: u64 = 300;
+/// A Service is degraded from this share of errors on.
+const ERRORS_PERCENT: u64 = 5;
+/// Of each Service, so that one with many targets leaves room for others.
+const PROBLEMS_MAX: usize = 4;
+
+/// What this node leaves out, of these Services or of all.
+pub(super) fn problems(views: &Views, services: &[String]) -> Vec<Problem> {
+    let (routes, avoided) = (views.routes.load_full(), views.traffic.avoided());
+    let wanted: HashSet<&String> = services.iter().collect();
+    let may_have = |route: &Route| route.llm.is_some() || !avoided.is_empty();
+    let asked = routes
+        .hosts
+        .values()
+        .filter(|route| may_have(route) && (wanted.is_empty() || wanted.contains(&route.reference.name)));
+    let all = asked.flat_map(|route| {
+        let sentences: BTreeSet<_> = endpoints(route, &avoided).chain(targets(route)).collect();
+        sentences
+            .into_iter()
+            .take(PROBLEMS_MAX)
+            .map(|sentence| Problem { service: route.reference.name.clone(), sentence })
+    });
+    all.take(ROWS_MAX * PROBLEMS_MAX).collect()
+}
+
+fn endpoints(route: &Route, avoided: &Avoided) -> impl Iterator<Item = String> {
+    let endpoints =
+        route.configs().filter_map(|config| config.delivery.as_ref()).flat_map(|delivery| &delivery.endpoints);
+    endpoints.filter_map(move |upstream| {
+        // A pool key begins with the origin.
+        let origin = upstream.pool_key.split(' ').next()?;
+        let (_, reason) = avoided.range((origin.to_owned(), "")..).next().filter(|(known, _)| known == origin)?;
+        let fault = if *reason == "ejected" { "can't be reached" } else { "fails its health check" };
+        Some(format!("The endpoint {origin} {fault}."))
+    })
+}
+
+fn targets(route: &Route) -> impl Iterator<Item = String> {
+    let cooling = models::states_of(route).filter(|target| target.cooling_nodes > 0);
+    cooling.map(|target| format!("The target {}/{} is left out after a failure.", target.config, target.model))
+}
+
+/// The health of the Services that were asked for, or of those that aren't healthy.
+///
+/// # Errors
+/// If it asks for too many.
+pub(crate) async fn list(
+    inner: &Inner,
+    request: &ListServiceHealthRequest,
+) -> Result<ListServiceHealthResponse, Rejection> {
+    let question = super::question(inner.store.now().unix(), WINDOW_SECONDS, &request.services)?;
+    let question = Question { is_about_health: true, ..question };
+    let (report, missing_nodes) = super::ask(inner, &question).await;
+    let of_services = report.sums.iter().filter(|sum| !sum.row.service.is_empty());
+    let mut all: BTreeMap<_, _> = of_services.map(|sum| (sum.row.service.clone(), judge(sum))).collect();
+    let idle = |service: &String| ServiceHealth { service: service.clone(), ..ServiceHealth::default() };
+    for Problem { service, sentence } in report.problems {
+        let health = all.entry(service).or_insert_with_key(idle);
+        health.set_state(health.state().max(State::Degraded));
+        health.problems.extend((health.problems.len() <= PROBLEMS_MAX).then_some(sentence));
+    }
+    let services = if question.services.is_empty() {
+        let mut unhealthy: Vec<_> = all.into_values().filter(|health| health.state() >= State::Degraded).collect();
+        unhealthy.sort_by_key(|health| Reverse((health.state, health.errors)));
+        unhealthy.truncate(ROWS_MAX);
+        unhealthy
+    } else {
+        question.services.iter().map(|name| all.get(name).cloned().unwrap_or_else(|| idle(name))).collect()
+    };
+    Ok(ListServiceHealthResponse { services, missing_nodes })
+}
+
+fn judge(Sum { row, last_served, last_error, .. }: &Sum) -> ServiceHealth {
+    let (requests, errors) = (row.tally.requests - row.tally.refused, row.tally.errors);
+    let state = match requests {
+        0 => State::Idle,
+        _ if errors * 100 < requests * ERRORS_PERCENT => State::Healthy,
+        _ if last_error > last_served => State::Failing,
+        _ => State::Degraded,
+    };
+    let cause = row.causes.iter().filter(|cause| cause.is_error).max_by_key(|cause| cause.requests);
+    let problem = (state >= State::Degraded).then(|| {
+        let cause = cause.map(|cause| format!(", mostly with {}", cause.code)).unwrap_or_default();
+        format!("{errors} of {requests} requests failed in the last five minutes{cause}.")
+    });
+    ServiceHealth {
+        service: row.service.clone(),
+        state: state.into(),
+        problems: problem.into_iter().collect(),
+        requests,
+        errors,
+    }
+}

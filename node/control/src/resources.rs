@@ -1,0 +1,10 @@
+//! What administrators and controllers do with resources: apply, own, lock, list and roll back, and report their status.
+
+pub(crate) mod apply;
+pub mod certificates;
+pub mod containers;
+pub mod history;
+pub(crate) mod lock;
+pub mod owned;
+pub(crate) mod paging;
+pub(crate) mod wait;

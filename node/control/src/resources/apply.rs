@@ -1,0 +1,368 @@
+//! Many resources as one change.
+
+mod parts;
+pub mod planned;
+
+use std::{str::FromStr, sync::Arc};
+
+use aws_lc_rs::digest;
+use octelium_api::{
+    Kind,
+    control::{ApplyRequest, ApplyResponse, Change, Result as ChangeResult, change, result::Operation},
+    meta::ObjectReference,
+};
+use octelium_consensus::{Expected, Outcome, State, Write};
+use octelium_tokens::seal;
+use prost::Message;
+use tonic::{Code, Status};
+
+use crate::{
+    Inner,
+    change::{
+        clock::Now,
+        draft::Draft,
+        lint::{Applied, Linter},
+        list,
+        plan::{Actor, Id, Mode, Plan, Proposal, parse_expected},
+        rejection::{Rejection, Violation},
+    },
+};
+
+const CHANGES_MAX: usize = 100_000;
+const REQUEST_ID_BYTES_MAX: usize = 64;
+/// Checking stops at this many violations: nobody reads more.
+const VIOLATIONS_MAX: usize = 1_000;
+/// A change of at most this size is made as one; a log entry has 16 MiB.
+pub const CHANGE_BYTES_MAX: usize = 12 << 20;
+/// Changes that are checked at once, before their violations are counted.
+const CHECKED_AT_ONCE: usize = 4_096;
+/// The answers of so many changes are kept, for callers that repeat one because they didn't hear the answer.
+const ANSWERS_MAX: usize = 64;
+/// An answer larger than this is kept without the resources before and after.
+const ANSWER_BYTES_MAX: usize = 32 * 1024;
+/// Answers are kept among the cluster's keys, so that they are stored together with their change or not at all.
+pub const ANSWER_PREFIX: &str = "answer/";
+
+/// A change that was read and checked on its own.
+enum Prepared {
+    Put(Box<Draft>, Option<Expected>),
+    Delete { path: String, kind: Kind, reference: ObjectReference, expected: Option<Expected> },
+}
+
+/// One change of a request, or what is wrong with it.
+type PreparedChange = Result<Prepared, Violation>;
+
+/// Why a change isn't made now.
+enum ApplyError {
+    Rejected(Rejection),
+    /// It was made before, with this answer.
+    AlreadyApplied(ApplyResponse),
+}
+
+impl From<Rejection> for ApplyError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
+    }
+}
+
+/// The answer to a change, as it is kept for callers that repeat it.
+#[derive(Clone, PartialEq, prost::Message)]
+struct StoredAnswer {
+    #[prost(int64, tag = "1")]
+    at_unix_nanos: i64,
+    /// Of the caller's User and the changes; see [`fingerprint`].
+    #[prost(bytes = "vec", tag = "2")]
+    digest: Vec<u8>,
+    /// Without its index, which isn't known before.
+    #[prost(message, optional, tag = "3")]
+    answer: Option<ApplyResponse>,
+}
+
+/// Makes all changes of the request, or none.
+pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Result<ApplyResponse, Status> {
+    let ApplyRequest { request_id, dry_run, changes, allow_lockout, may_divide, take_over } = request;
+    let actor =
+        &Actor { allows_lockout: actor.allows_lockout || allow_lockout, overrides_owner: take_over, ..actor.clone() };
+    if request_id.len() > REQUEST_ID_BYTES_MAX {
+        return Err(Rejection::at("requestID", format!("longer than {REQUEST_ID_BYTES_MAX} bytes")).into());
+    }
+    if changes.len() > CHANGES_MAX {
+        return Err(Rejection::at("changes", format!("{} changes; at most {CHANGES_MAX}", changes.len())).into());
+    }
+    let digest = fingerprint(&actor.user_uid, &changes);
+    let store = &inner.store;
+    let now = store.now();
+    // Checking thousands of documents takes time; other calls go on meanwhile.
+    let linter = inner.linter.get().cloned();
+    let checking = tokio::task::spawn_blocking(move || {
+        let prepared = prepare(changes, now, linter.as_deref());
+        (warnings_of(&prepared, linter.as_deref()), Arc::new(prepared))
+    });
+    let (warnings, prepared) = checking.await.map_err(|_| Status::unavailable("the check was interrupted"))?;
+
+    if dry_run {
+        let (ids, mut proposal) = plan_all(inner, actor, &prepared).await?;
+        unstamp(&mut proposal);
+        return Ok(ApplyResponse { results: results(&ids, &proposal, &warnings), index: 0 });
+    }
+    if may_divide && parts::is_large(&prepared) {
+        store.catch_up().await?;
+        // A change that was made as one before gets its answer below.
+        if store.state().outcome(&request_id).is_none() {
+            // All of it is checked before any of it is made.
+            let (_, proposal) = plan_all(inner, actor, &prepared).await?;
+            if size(&proposal.writes) > CHANGE_BYTES_MAX {
+                drop(proposal);
+                return parts::apply(inner, actor, &prepared, &warnings).await;
+            }
+        }
+    }
+    if request_id.is_empty() {
+        // A change that finds nothing to do must find so in the newest state.
+        store.catch_up().await?;
+        let done = store.change(actor, |plan| enter(plan, prepared.iter())).await?;
+        let results = results(&done.value, &done.proposal, &warnings);
+        return Ok(ApplyResponse { results, index: done.index });
+    }
+
+    let key = format!("{ANSWER_PREFIX}{request_id}");
+    let sealing = store.sealing.clone();
+    let open = |name: &str, sealed: &[u8]| {
+        seal::open_key(&sealing, name, sealed).and_then(|bytes| StoredAnswer::decode(bytes.as_slice()).ok())
+    };
+    let done = store.change_once(
+        actor,
+        &request_id,
+        |plan| {
+            if let Some(sealed) = plan.state().key(&key) {
+                return match open(&key, sealed) {
+                    Some(kept) if kept.digest == digest => {
+                        Err(ApplyError::AlreadyApplied(kept.answer.unwrap_or_default()))
+                    }
+                    _ => Err(Rejection::at("requestID", "was used for another change").into()),
+                };
+            }
+            if let Some(Outcome::Applied { .. }) = plan.state().outcome(&request_id) {
+                let message = "this change was made before, and the answer to it isn't kept any more";
+                return Err(Rejection::from(Violation::coded(Code::Aborted, "requestID", message)).into());
+            }
+            let obsolete = obsolete_answers(plan.state(), open);
+            Ok((enter(plan, prepared.iter())?, obsolete))
+        },
+        |proposal, (ids, obsolete)| {
+            if proposal.writes.is_empty() {
+                return;
+            }
+            let mut answer = ApplyResponse { results: results(ids, proposal, &warnings), index: 0 };
+            if answer.encoded_len() > ANSWER_BYTES_MAX {
+                answer.results.iter_mut().for_each(|result| {
+                    result.before.clear();
+                    result.after.clear();
+                });
+            }
+            let kept = StoredAnswer {
+                at_unix_nanos: now.counted().unix_nanos(),
+                digest: digest.clone(),
+                answer: Some(answer),
+            };
+            let sealed = seal::seal_key(&sealing, &key, &kept.encode_to_vec());
+            proposal.writes.push(Write::PutKey { name: key.clone(), sealed });
+            proposal.writes.extend(obsolete.iter().map(|name| Write::DeleteKey { name: name.clone() }));
+        },
+    );
+    match done.await {
+        Ok(done) => {
+            let results = results(&done.value.0, &done.proposal, &warnings);
+            Ok(ApplyResponse { results, index: done.index })
+        }
+        Err(ApplyError::AlreadyApplied(answer)) => {
+            let index = store.index_of(&request_id).await?;
+            Ok(ApplyResponse { index, ..answer })
+        }
+        Err(ApplyError::Rejected(rejection)) => Err(rejection.into()),
+    }
+}
+
+/// Plans all changes as one, without proposing them. It has a thread of its own: a hundred thousand resources take seconds, and Raft and
+/// other calls go on meanwhile.
+async fn plan_all(
+    inner: &Inner,
+    actor: &Actor,
+    prepared: &Arc<Vec<PreparedChange>>,
+) -> Result<(Vec<Id>, Proposal), Status> {
+    inner.store.catch_up().await?;
+    let (mut plan, prepared, sealing) = (inner.store.plan(actor), prepared.clone(), inner.store.sealing.clone());
+    let judging = tokio::task::spawn_blocking(move || {
+        let ids = enter(&mut plan, prepared.iter())?;
+        Ok::<_, Rejection>((ids, plan.into_proposal(&sealing)?))
+    });
+    Ok(judging.await.map_err(|_| Status::unavailable("the check was interrupted"))??)
+}
+
+/// Reads and checks each change on its own.
+fn prepare(changes: Vec<Change>, now: Now, linter: Option<&dyn Linter>) -> Vec<PreparedChange> {
+    let mut wrong = 0;
+    let mut prepared = Vec::with_capacity(changes.len());
+    let changes: Vec<_> = changes.into_iter().enumerate().collect();
+    for some in changes.chunks(CHECKED_AT_ONCE) {
+        for one in octelium_policy::compile_each(some, |(index, change)| prepare_one(*index, change, now, linter)) {
+            wrong += match &one {
+                Ok(Prepared::Put(draft, _)) => draft.violations(true).len(),
+                Ok(Prepared::Delete { .. }) => 0,
+                Err(_) => 1,
+            };
+            prepared.push(one);
+            if wrong >= VIOLATIONS_MAX {
+                return prepared;
+            }
+        }
+    }
+    prepared
+}
+
+fn prepare_one(index: usize, change: &Change, now: Now, linter: Option<&dyn Linter>) -> PreparedChange {
+    let path = format!("changes[{index}].");
+    let kind = Kind::from_str(&change.kind)
+        .map_err(|()| Violation::at(format!("{path}kind"), format!("this server has no kind `{}`", change.kind)))?;
+    let expected = parse_expected(&change.expected_version);
+    match &change.change {
+        Some(change::Change::Put(bytes)) => {
+            let object = kind.decode_strictly(bytes).map_err(|error| Violation::at(format!("{path}put"), error))?;
+            Ok(Prepared::Put(Box::new(Draft::new(path, object, now.system_time()).checked_by(linter)), expected))
+        }
+        Some(change::Change::Delete(reference)) => {
+            let path = format!("{path}delete");
+            if !reference.kind.is_empty() && reference.kind != kind.name() {
+                return Err(Violation::at(path, format!("refers to a {} where a {kind} is deleted", reference.kind)));
+            }
+            Ok(Prepared::Delete { path, kind, reference: reference.clone(), expected })
+        }
+        None => Err(Violation::at(path.trim_end_matches('.'), "needs `put` or `delete`")),
+    }
+}
+
+/// Adds all changes to the plan, which collects what is wrong. Returns their ids, in the order of the changes.
+fn enter<'p>(plan: &mut Plan, prepared: impl IntoIterator<Item = &'p PreparedChange>) -> Result<Vec<Id>, Rejection> {
+    let mut ids = Vec::new();
+    for change in prepared {
+        let id = match change {
+            Ok(Prepared::Put(draft, expected)) => plan.put(draft, Mode::Apply, expected.as_ref()),
+            Ok(Prepared::Delete { path, kind, reference, expected }) => {
+                let found = list::find(plan.state(), *kind, &reference.uid, &reference.name, path).cloned();
+                match found {
+                    Ok(stored) => plan.delete(stored, path, expected.as_ref()),
+                    Err(rejection) => {
+                        rejection.violations.into_iter().for_each(|violation| plan.add_violation(violation));
+                        None
+                    }
+                }
+            }
+            Err(violation) => {
+                plan.add_violation(violation.clone());
+                None
+            }
+        };
+        // A change without an id has a violation, so the plan fails as a whole.
+        ids.extend(id);
+    }
+    Ok(ids)
+}
+
+/// The warnings about each change.
+fn warnings_of(changes: &[PreparedChange], linter: Option<&dyn Linter>) -> Vec<Vec<String>> {
+    let drafts = changes.iter().map(|change| match change {
+        Ok(Prepared::Put(draft, _)) => Some(&**draft),
+        _ => None,
+    });
+    let applied: Vec<_> = drafts.clone().map(|draft| draft.map(Applied::from)).collect();
+    let mut more = linter.map(|linter| linter.warnings(&applied)).unwrap_or_default().into_iter();
+    let own = drafts.map(|draft| draft.map_or(&[][..], Draft::warnings));
+    own.map(|own| [own, &more.next().unwrap_or_default()].concat()).collect()
+}
+
+/// `ids` and `warnings` are in the order of the changes.
+fn results(ids: &[Id], proposal: &Proposal, warnings: &[Vec<String>]) -> Vec<ChangeResult> {
+    let mut results = Vec::with_capacity(ids.len());
+    for ((kind, uid), warnings) in ids.iter().zip(warnings) {
+        let Some(touched) = proposal.touched.get(&(*kind, uid.clone())) else { continue };
+        let operation = match (&touched.before, &touched.after) {
+            (_, None) => Operation::Deleted,
+            (None, Some(_)) => Operation::Created,
+            (Some(_), Some(_)) if touched.changed => Operation::Updated,
+            (Some(_), Some(_)) => Operation::Unchanged,
+        };
+        let before = touched.before.as_ref().map(|stored| &stored.object);
+        let any = touched.after.as_ref().or(before);
+        results.push(ChangeResult {
+            kind: kind.name().to_owned(),
+            name: any.map(|object| object.name().to_owned()).unwrap_or_default(),
+            operation: operation.into(),
+            before: before.map(octelium_api::Object::encode).unwrap_or_default(),
+            after: touched.after.as_ref().map(octelium_api::Object::encode).unwrap_or_default(),
+            // Warnings about a resource that doesn't change were given when it was stored.
+            warnings: if operation == Operation::Unchanged { Vec::new() } else { warnings.clone() },
+        });
+    }
+    results
+}
+
+/// Removes the ids, versions and times that only a committed change gets: those of a dry run will never exist.
+fn unstamp(proposal: &mut Proposal) {
+    for touched in proposal.touched.values_mut() {
+        let Some(after) = &mut touched.after else { continue };
+        let metadata = after.metadata_mut();
+        match &touched.before {
+            None => {
+                metadata.uid.clear();
+                metadata.resource_version.clear();
+                metadata.created_at = None;
+                metadata.actor_ref = None;
+                metadata.actor_operation.clear();
+            }
+            Some(stored) => {
+                let old = stored.object.metadata().cloned().unwrap_or_default();
+                metadata.resource_version = old.resource_version;
+                metadata.last_resource_version = old.last_resource_version;
+                metadata.updated_at = old.updated_at;
+                metadata.actor_ref = old.actor_ref;
+                metadata.actor_operation = old.actor_operation;
+            }
+        }
+    }
+}
+
+/// Names of the oldest answers, which have to go to make room for one more.
+fn obsolete_answers(state: &State, open: impl Fn(&str, &[u8]) -> Option<StoredAnswer>) -> Vec<String> {
+    let kept: Vec<_> = state.keys_with(ANSWER_PREFIX).collect();
+    let excess = (kept.len() + 1).saturating_sub(ANSWERS_MAX);
+    if excess == 0 {
+        return Vec::new();
+    }
+    let mut by_age: Vec<_> = kept
+        .into_iter()
+        .map(|(name, sealed)| (open(name, sealed).map_or(0, |kept| kept.at_unix_nanos), name))
+        .collect();
+    by_age.sort_unstable();
+    by_age.into_iter().take(excess).map(|(_, name)| name.to_owned()).collect()
+}
+
+/// The approximate size of the log entry in bytes.
+pub fn size(writes: &[Write]) -> usize {
+    let one = |write: &Write| match write {
+        Write::Put { object, sealed, .. } => object.encoded_len() + sealed.as_ref().map_or(0, Vec::len) + 256,
+        Write::PutKey { name, sealed } => name.len() + sealed.len() + 64,
+        Write::Reseal { sealed, .. } => sealed.len() + 256,
+        Write::Delete { .. } | Write::DeleteKey { .. } | Write::TakeKey { .. } => 256,
+        Write::ResetCounters { counters } => 18 * counters.len() + 16,
+    };
+    writes.iter().map(one).sum()
+}
+
+fn fingerprint(user_uid: &str, changes: &[Change]) -> Vec<u8> {
+    let mut context = digest::Context::new(&digest::SHA256);
+    context.update(user_uid.as_bytes());
+    for change in changes {
+        context.update(&change.encode_length_delimited_to_vec());
+    }
+    context.finish().as_ref().to_vec()
+}

@@ -1,0 +1,163 @@
+//! Lists revisions, each with only the kinds that the caller may read.
+
+use std::sync::Arc;
+
+use octelium_api::{
+    Kind,
+    control::{ListRevisionsRequest, ListRevisionsResponse, Revision, RevisionChange},
+    name,
+};
+use prost::Message;
+use tonic::Code;
+
+use super::{Subject, describe, rings};
+use crate::{
+    Inner,
+    change::{
+        plan::Actor,
+        rejection::Rejection,
+        rights::{CONTROL, Rights},
+        store::Store,
+    },
+};
+
+const LIMIT_DEFAULT: usize = 20;
+const LIMIT_MAX: usize = 1_000;
+/// Without manifests, a revision lists so many changes.
+const LISTED_MAX: usize = 10;
+/// A page takes no further revision at this size. With the last one, it stays below the 4 MiB that clients accept.
+const PAGE_BYTES_ENOUGH: usize = 2 << 20;
+
+/// Chooses among the changes of a revision.
+#[derive(Clone)]
+pub struct Selection {
+    kinds: Vec<&'static str>,
+    /// Empty for all.
+    name: String,
+}
+
+impl Selection {
+    /// What a request asks for.
+    pub fn of(kind: &str, name: &str) -> Result<Self, Rejection> {
+        if kind.is_empty() && !name.is_empty() {
+            return Err(Rejection::at("name", "needs a `kind`"));
+        }
+        let all = Kind::ALL.iter().map(|kind| kind.name()).chain(Subject::ALL.map(|subject| subject.names().0));
+        let kinds: Vec<_> = all.filter(|known| kind.is_empty() || *known == kind).collect();
+        if kinds.is_empty() {
+            return Err(Rejection::at("kind", format!("this server has no kind `{}`", kind.escape_default())));
+        }
+        let is_service = kind == Kind::Service.name() && !name.is_empty();
+        Ok(Self { kinds, name: if is_service { name::canonical_service(name) } else { name.to_owned() } })
+    }
+
+    /// The same without the kinds that the caller may not read.
+    pub fn within(mut self, rights: &Rights) -> Self {
+        self.kinds.retain(|kind| match kind.parse::<Kind>() {
+            Ok(kind) => rights.may_read(kind),
+            Err(()) => Subject::ALL.iter().any(|it| it.names().0 == *kind && rights.may(CONTROL, it.names().1)),
+        });
+        self
+    }
+
+    pub fn has(&self, change: &RevisionChange) -> bool {
+        self.kinds.contains(&change.kind.as_str()) && (self.name.is_empty() || self.name == change.name)
+    }
+
+    /// The revision with only what is selected; `None` if that is nothing. One that doesn't have all its names may have
+    /// changed any resource of its kinds, and keeps their counts.
+    pub fn apply(&self, mut revision: Revision) -> Option<Revision> {
+        revision.counts.retain(|count| self.kinds.contains(&count.kind.as_str()));
+        revision.changes.retain(|change| self.kinds.contains(&change.kind.as_str()));
+        let has_all_names = revision.changes.len() == revision.total();
+        revision.changes.retain(|change| self.has(change));
+        if !self.name.is_empty() && (has_all_names || !revision.changes.is_empty()) {
+            for count in &mut revision.counts {
+                count.count = revision.changes.iter().filter(|it| it.operation == count.operation).count() as u32;
+            }
+            revision.counts.retain(|count| count.count > 0);
+        }
+        Some(revision).filter(|revision| revision.total() > 0)
+    }
+}
+
+pub async fn list(
+    inner: &Arc<Inner>,
+    actor: &Actor,
+    request: ListRevisionsRequest,
+) -> Result<ListRevisionsResponse, Rejection> {
+    let selection = Selection::of(&request.kind, &request.name)?;
+    let limit = match request.limit as usize {
+        0 => LIMIT_DEFAULT,
+        limit @ ..=LIMIT_MAX => limit,
+        _ => return Err(Rejection::at("limit", format!("at most {LIMIT_MAX}"))),
+    };
+    reading(inner, actor, move |store, rights| {
+        let (state, selection) = (store.state(), selection.within(rights));
+        if selection.kinds.is_empty() && !request.kind.is_empty() {
+            let message = format!("the history of a {} needs the right to list that kind", request.kind);
+            return Err(Rejection::new(Code::PermissionDenied, message));
+        }
+        let (mut page, mut bytes, mut last) = (ListRevisionsResponse::default(), 0, "");
+        for kept in rings::newest_first(&state) {
+            if !request.page_token.is_empty() && kept.position >= request.page_token.as_str() {
+                continue;
+            }
+            let Some(mut revision) = kept.open(&store.sealing).and_then(|all| selection.apply(all)) else { continue };
+            if page.revisions.len() == limit || bytes >= PAGE_BYTES_ENOUGH {
+                last.clone_into(&mut page.next_page_token);
+                break;
+            }
+            if !request.with_manifests {
+                revision.changes.truncate(LISTED_MAX);
+                revision.changes.iter_mut().for_each(describe::drop_manifests);
+            }
+            (bytes, last) = (bytes + revision.encoded_len(), kept.position);
+            page.revisions.push(revision);
+        }
+        Ok(page)
+    })
+    .await
+}
+
+pub async fn get(inner: &Arc<Inner>, actor: &Actor, id: String) -> Result<Revision, Rejection> {
+    reading(inner, actor, move |store, rights| {
+        Selection::of("", "")?.within(rights).apply(open(store, &id)?).ok_or_else(|| missing(&id))
+    })
+    .await
+}
+
+/// Runs `read` on the newest state, and on a thread of its own: it may open all revisions.
+pub async fn reading<T: Send + 'static>(
+    inner: &Arc<Inner>,
+    actor: &Actor,
+    read: impl FnOnce(&Store, &Rights) -> Result<T, Rejection> + Send + 'static,
+) -> Result<T, Rejection> {
+    let interrupted = || Rejection::new(Code::Unavailable, "reading the history was interrupted");
+    inner.store.catch_up().await?;
+    let _turn = inner.listings.acquire().await.map_err(|_| interrupted())?;
+    let (shared, actor) = (inner.clone(), actor.clone());
+    let reading = tokio::task::spawn_blocking(move || read(&shared.store, &Rights::of(&shared.store, &actor)));
+    reading.await.map_err(|_| interrupted())?
+}
+
+/// The whole revision, whoever asks.
+pub fn open(store: &Store, id: &str) -> Result<Revision, Rejection> {
+    rings::find(&store.state(), id).and_then(|kept| kept.open(&store.sealing)).ok_or_else(|| missing(id))
+}
+
+/// The same sentence for a revision of which the caller may read nothing.
+pub fn missing(id: &str) -> Rejection {
+    let id = describe::short(id).escape_default();
+    Rejection::new(
+        Code::NotFound,
+        format!("the history has no revision `{id}`; `octeliumctl history` lists those it has"),
+    )
+}
+
+/// The newest revision that is known to have changed a resource, among those that `is_recent` accepts.
+pub fn last_of(store: &Store, kind: Kind, name: &str, is_recent: impl Fn(&Revision) -> bool) -> Option<Revision> {
+    let (state, selection) = (store.state(), Selection { kinds: vec![kind.name()], name: name.to_owned() });
+    let opened = rings::newest_first(&state).into_iter().filter_map(|kept| kept.open(&store.sealing));
+    opened.take_while(is_recent).filter_map(|all| selection.apply(all)).find(|its| !its.changes.is_empty())
+}

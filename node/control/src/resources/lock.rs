@@ -1,0 +1,76 @@
+//! Locks: suspensions that stand beside `spec`, so that applying a manifest doesn't lift them.
+
+use std::str::FromStr;
+
+use octelium_api::{
+    Kind, Object,
+    control::{SetLockRequest, SetLockResponse},
+};
+use tonic::Code;
+
+use crate::{
+    Inner,
+    change::{
+        list,
+        plan::{Actor, Plan, is_system},
+        rejection::Rejection,
+    },
+};
+
+/// Locks or unlocks what the request refers to.
+pub async fn set(inner: &Inner, actor: &Actor, request: &SetLockRequest) -> Result<SetLockResponse, Rejection> {
+    let kind = Kind::from_str(&request.kind)
+        .map_err(|()| Rejection::at("kind", format!("this server has no kind `{}`", request.kind.escape_default())))?;
+    let reference = request.r#ref.clone().unwrap_or_default();
+    let done = inner.store.change(actor, |plan| {
+        let stored = list::find(plan.state(), kind, &reference.uid, &reference.name, "ref")?.clone();
+        let mut object = stored.object.clone();
+        if !put(&mut object, request.is_locked) {
+            let message = format!("a {kind} has no lock; User, Session, Credential, Device and IdentityProvider have");
+            return Err(Rejection::at("kind", message));
+        }
+        check(plan, actor, &object, request.is_locked)?;
+        plan.edit(&stored, object);
+        Ok(())
+    });
+    Ok(SetLockResponse { index: done.await?.index })
+}
+
+/// Refuses to lock what the caller depends on, and to touch what is part of the system.
+pub fn check(plan: &Plan, actor: &Actor, object: &Object, is_locked: bool) -> Result<(), Rejection> {
+    let kind = object.kind();
+    let session = actor.session_uid().and_then(|uid| plan.state().get(Kind::Session, uid));
+    let own = object.uid() == actor.user_uid
+        || Some(object.uid()) == actor.session_uid()
+        || session.is_some_and(|session| session.object.owners().any(|owner| owner == object.uid()));
+    if is_locked && own {
+        return Err(Rejection::new(Code::PermissionDenied, format!("you can't lock your own {kind}")));
+    }
+    if is_system(object) {
+        let message = format!("{kind} `{}` is part of the system and can't be changed", object.name());
+        return Err(Rejection::new(Code::PermissionDenied, message));
+    }
+    Ok(())
+}
+
+macro_rules! locks {
+    ($($kind:ident),*) => {
+        pub fn is_locked(object: &Object) -> bool {
+            match object {
+                $(Object::$kind(resource) => resource.status.as_ref().is_some_and(|status| status.is_locked),)*
+                _ => false,
+            }
+        }
+
+        /// Returns whether its kind has a lock.
+        pub fn put(object: &mut Object, is_locked: bool) -> bool {
+            match object {
+                $(Object::$kind(resource) => resource.status.get_or_insert_default().is_locked = is_locked,)*
+                _ => return false,
+            }
+            true
+        }
+    };
+}
+
+locks!(User, Session, Credential, Device, IdentityProvider);

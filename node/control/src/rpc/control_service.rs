@@ -1,0 +1,359 @@
+//! What the official API has no call for: `octelium.control.v1.ControlService`.
+
+use std::{sync::Arc, time::Duration};
+
+use octelium_api::control::{
+    self as api, ApplyRequest, ApplyResponse, BackupPart, CreateBackupRequest, GetCacheStatsRequest,
+    GetCacheStatsResponse, GetClusterRequest, ListRateLimitsRequest, ListRateLimitsResponse, PurgeCacheRequest,
+    PurgeCacheResponse, RemoveNodeRequest, RemoveNodeResponse, ResetRateLimitsRequest, ResetRateLimitsResponse,
+    RestoreBackupRequest, RestoreBackupResponse, SetLockRequest, SetLockResponse, SetNodeDrainedRequest,
+    SetNodeDrainedResponse, WaitForChangeRequest, WaitForChangeResponse, WaitForIndexRequest, WaitForIndexResponse,
+    control_service_server::ControlService,
+};
+use tokio::{
+    runtime::Handle,
+    sync::{OwnedSemaphorePermit, mpsc},
+};
+use tokio_stream::{StreamExt, wrappers::ReceiverStream};
+use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
+use zeroize::Zeroizing;
+
+use crate::{
+    Inner,
+    change::rejection::Rejection,
+    cluster::{backup, key_rotation, nodes},
+    explain::{impact, policy_test, tools, why::Rights},
+    identity::{login::Logins, user_tokens},
+    reports::{access_log, cache, models, rate_limits, traffic, usage},
+    resources::{apply, certificates, history, lock, wait},
+    rpc::{grpc::actor, serve::serve},
+};
+
+const SERVICE: &str = "octelium.control.v1.ControlService";
+
+/// How long a backup waits for another one to end.
+const TURN_WITHIN: Duration = Duration::from_secs(30);
+/// A backup is given up if its caller takes no part of it for this long.
+const PART_WITHIN: Duration = Duration::from_secs(60);
+
+/// Serves `octelium.control.v1.ControlService`.
+pub struct ControlApi(pub Arc<Inner>);
+
+serve!(impl ControlService for ControlApi {
+    async fn apply(&self, request: Request<ApplyRequest>) -> Result<Response<ApplyResponse>, Status> {
+        let actor = actor(&request, SERVICE, "Apply")?;
+        apply::apply(&self.0, &actor, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn test_policies(
+        &self,
+        request: Request<api::TestPoliciesRequest>,
+    ) -> Result<Response<api::TestPoliciesResponse>, Status> {
+        let (actor, rights) = (actor(&request, SERVICE, "TestPolicies")?, Rights::of(&self.0, &request));
+        Ok(Response::new(policy_test::test(&self.0, actor, rights, request.into_inner()).await?))
+    }
+
+    async fn replay_access_log(
+        &self,
+        request: Request<api::ReplayAccessLogRequest>,
+    ) -> Result<Response<api::ReplayAccessLogResponse>, Status> {
+        let (actor, rights) = (actor(&request, SERVICE, "ReplayAccessLog")?, Rights::of(&self.0, &request));
+        Ok(Response::new(impact::replay(&self.0, actor, rights, request.into_inner()).await?))
+    }
+
+    async fn wait_for_index(
+        &self,
+        request: Request<WaitForIndexRequest>,
+    ) -> Result<Response<WaitForIndexResponse>, Status> {
+        actor(&request, SERVICE, "WaitForIndex")?;
+        Ok(Response::new(wait::for_index(&self.0, request.get_ref()).await))
+    }
+
+    async fn wait_for_change(
+        &self,
+        request: Request<WaitForChangeRequest>,
+    ) -> Result<Response<WaitForChangeResponse>, Status> {
+        actor(&request, SERVICE, "WaitForChange")?;
+        Ok(Response::new(wait::for_change(&self.0, request.get_ref()).await?))
+    }
+
+    async fn set_lock(&self, request: Request<SetLockRequest>) -> Result<Response<SetLockResponse>, Status> {
+        let actor = actor(&request, SERVICE, "SetLock")?;
+        Ok(Response::new(lock::set(&self.0, &actor, request.get_ref()).await?))
+    }
+
+    async fn get_console_link(
+        &self,
+        request: Request<api::GetConsoleLinkRequest>,
+    ) -> Result<Response<api::ConsoleLink>, Status> {
+        actor(&request, SERVICE, "GetConsoleLink")?;
+        Ok(Response::new(Logins(self.0.clone()).get_console_link(request.extensions().get()).await?))
+    }
+
+    async fn list_revisions(
+        &self,
+        request: Request<api::ListRevisionsRequest>,
+    ) -> Result<Response<api::ListRevisionsResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ListRevisions")?;
+        Ok(Response::new(history::list(&self.0, &actor, request.into_inner()).await?))
+    }
+
+    async fn get_revision(&self, request: Request<api::GetRevisionRequest>) -> Result<Response<api::Revision>, Status> {
+        let actor = actor(&request, SERVICE, "GetRevision")?;
+        Ok(Response::new(history::get(&self.0, &actor, request.into_inner().id).await?))
+    }
+
+    async fn rollback(
+        &self,
+        request: Request<api::RollbackRequest>,
+    ) -> Result<Response<api::RollbackResponse>, Status> {
+        let actor = actor(&request, SERVICE, "Rollback")?;
+        Ok(Response::new(Box::pin(history::rollback(&self.0, &actor, request.into_inner())).await?))
+    }
+
+    async fn check_identity_provider(
+        &self,
+        request: Request<api::CheckIdentityProviderRequest>,
+    ) -> Result<Response<api::CheckIdentityProviderResponse>, Status> {
+        actor(&request, SERVICE, "CheckIdentityProvider")?;
+        Ok(Response::new(Logins(self.0.clone()).check(request.get_ref()).await?))
+    }
+
+    async fn unlink_user(
+        &self,
+        request: Request<api::UnlinkUserRequest>,
+    ) -> Result<Response<api::UnlinkUserResponse>, Status> {
+        let actor = actor(&request, SERVICE, "UnlinkUser")?;
+        Logins(self.0.clone()).unlink(&actor, request.get_ref()).await?;
+        Ok(Response::new(api::UnlinkUserResponse {}))
+    }
+
+    async fn list_connections(
+        &self,
+        request: Request<api::ListConnectionsRequest>,
+    ) -> Result<Response<api::ListConnectionsResponse>, Status> {
+        actor(&request, SERVICE, "ListConnections")?;
+        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        Ok(Response::new(user_tokens::list(&self.0, request.into_inner()).await?))
+    }
+
+    async fn delete_connections(
+        &self,
+        request: Request<api::DeleteConnectionsRequest>,
+    ) -> Result<Response<api::DeleteConnectionsResponse>, Status> {
+        let actor = actor(&request, SERVICE, "DeleteConnections")?;
+        let count = user_tokens::delete(&self.0, &actor, request.get_ref()).await?;
+        Ok(Response::new(api::DeleteConnectionsResponse { count }))
+    }
+
+    async fn get_cluster(&self, request: Request<GetClusterRequest>) -> Result<Response<api::Cluster>, Status> {
+        actor(&request, SERVICE, "GetCluster")?;
+        Ok(Response::new(nodes::cluster(&self.0).await))
+    }
+
+    async fn set_node_drained(
+        &self,
+        request: Request<SetNodeDrainedRequest>,
+    ) -> Result<Response<SetNodeDrainedResponse>, Status> {
+        let actor = actor(&request, SERVICE, "SetNodeDrained")?;
+        let request = request.get_ref();
+        nodes::set_drained(&self.0, &actor, &request.id, request.is_drained).await?;
+        Ok(Response::new(SetNodeDrainedResponse {}))
+    }
+
+    async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Result<Response<RemoveNodeResponse>, Status> {
+        let actor = actor(&request, SERVICE, "RemoveNode")?;
+        nodes::remove(&self.0, &actor, &request.get_ref().id).await?;
+        Ok(Response::new(RemoveNodeResponse {}))
+    }
+
+    async fn prepare_rotation(
+        &self,
+        request: Request<api::PrepareRotationRequest>,
+    ) -> Result<Response<api::PreparedRotation>, Status> {
+        actor(&request, SERVICE, "PrepareRotation")?;
+        Ok(Response::new(key_rotation::prepare(&self.0, request.get_ref()).await?))
+    }
+
+    async fn start_rotation(
+        &self,
+        request: Request<api::StartRotationRequest>,
+    ) -> Result<Response<api::Rotation>, Status> {
+        let actor = actor(&request, SERVICE, "StartRotation")?;
+        Ok(Response::new(key_rotation::start(&self.0, &actor, &request.get_ref().id).await?))
+    }
+
+    async fn get_rotation(&self, request: Request<api::GetRotationRequest>) -> Result<Response<api::Rotation>, Status> {
+        actor(&request, SERVICE, "GetRotation")?;
+        Ok(Response::new(key_rotation::get(&self.0).await))
+    }
+
+    async fn list_rate_limits(
+        &self,
+        request: Request<ListRateLimitsRequest>,
+    ) -> Result<Response<ListRateLimitsResponse>, Status> {
+        actor(&request, SERVICE, "ListRateLimits")?;
+        // It goes through all counters, and asks the other nodes what they count.
+        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        Ok(Response::new(rate_limits::list(&self.0, request.get_ref()).await?))
+    }
+
+    async fn reset_rate_limits(
+        &self,
+        request: Request<ResetRateLimitsRequest>,
+    ) -> Result<Response<ResetRateLimitsResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ResetRateLimits")?;
+        Ok(Response::new(rate_limits::reset(&self.0, &actor, request.get_ref()).await?))
+    }
+
+    async fn list_prices(
+        &self,
+        request: Request<api::ListPricesRequest>,
+    ) -> Result<Response<api::ListPricesResponse>, Status> {
+        actor(&request, SERVICE, "ListPrices")?;
+        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        Ok(Response::new(models::prices(&self.0, request.get_ref())?))
+    }
+
+    async fn list_certificates(
+        &self,
+        request: Request<api::ListCertificatesRequest>,
+    ) -> Result<Response<api::ListCertificatesResponse>, Status> {
+        actor(&request, SERVICE, "ListCertificates")?;
+        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        Ok(Response::new(certificates::list(&self.0)))
+    }
+
+    async fn list_targets(
+        &self,
+        request: Request<api::ListTargetsRequest>,
+    ) -> Result<Response<api::ListTargetsResponse>, Status> {
+        actor(&request, SERVICE, "ListTargets")?;
+        Ok(Response::new(models::targets(&self.0, request.get_ref()).await?))
+    }
+
+    async fn get_traffic(
+        &self,
+        request: Request<api::GetTrafficRequest>,
+    ) -> Result<Response<api::GetTrafficResponse>, Status> {
+        actor(&request, SERVICE, "GetTraffic")?;
+        Ok(Response::new(traffic::get(&self.0, request.get_ref()).await?))
+    }
+
+    async fn list_service_health(
+        &self,
+        request: Request<api::ListServiceHealthRequest>,
+    ) -> Result<Response<api::ListServiceHealthResponse>, Status> {
+        actor(&request, SERVICE, "ListServiceHealth")?;
+        Ok(Response::new(traffic::health::list(&self.0, request.get_ref()).await?))
+    }
+
+    async fn preview_tools(
+        &self,
+        request: Request<api::PreviewToolsRequest>,
+    ) -> Result<Response<api::PreviewToolsResponse>, Status> {
+        actor(&request, SERVICE, "PreviewTools")?;
+        Ok(Response::new(tools::preview(&self.0, &request).await?))
+    }
+
+    async fn summarize_usage(
+        &self,
+        request: Request<api::SummarizeUsageRequest>,
+    ) -> Result<Response<api::SummarizeUsageResponse>, Status> {
+        actor(&request, SERVICE, "SummarizeUsage")?;
+        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        Ok(Response::new(usage::get(&self.0, request.into_inner()).await?))
+    }
+
+    async fn purge_cache(&self, request: Request<PurgeCacheRequest>) -> Result<Response<PurgeCacheResponse>, Status> {
+        let actor = actor(&request, SERVICE, "PurgeCache")?;
+        Ok(Response::new(cache::purge(&self.0, &actor, request.get_ref()).await?))
+    }
+
+    async fn read_access_log(
+        &self,
+        request: Request<api::ReadAccessLogRequest>,
+    ) -> Result<Response<api::ReadAccessLogResponse>, Status> {
+        actor(&request, SERVICE, "ReadAccessLog")?;
+        Ok(Response::new(access_log::read(&self.0, request.into_inner()).await?))
+    }
+
+    async fn summarize_access_log(
+        &self,
+        request: Request<api::SummarizeAccessLogRequest>,
+    ) -> Result<Response<api::SummarizeAccessLogResponse>, Status> {
+        actor(&request, SERVICE, "SummarizeAccessLog")?;
+        Ok(Response::new(access_log::summarize(&self.0, request.into_inner()).await?))
+    }
+
+    async fn explain_decision(
+        &self,
+        request: Request<api::ExplainDecisionRequest>,
+    ) -> Result<Response<api::Explanation>, Status> {
+        let actor = actor(&request, SERVICE, "ExplainDecision")?;
+        Ok(Response::new(crate::explain::why::decision(&self.0, &actor, &request).await?))
+    }
+
+    async fn explain_request(
+        &self,
+        request: Request<api::ExplainRequestRequest>,
+    ) -> Result<Response<api::Explanation>, Status> {
+        actor(&request, SERVICE, "ExplainRequest")?;
+        Ok(Response::new(crate::explain::why::request(&self.0, &request).await?))
+    }
+
+    async fn get_cache_stats(
+        &self,
+        request: Request<GetCacheStatsRequest>,
+    ) -> Result<Response<GetCacheStatsResponse>, Status> {
+        actor(&request, SERVICE, "GetCacheStats")?;
+        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        Ok(Response::new(cache::stats(&self.0, request.get_ref()).await?))
+    }
+
+    async fn create_backup(
+        &self,
+        request: Request<CreateBackupRequest>,
+    ) -> Result<Response<BoxStream<BackupPart>>, Status> {
+        actor(&request, SERVICE, "CreateBackup")?;
+        let passphrase = Zeroizing::new(request.into_inner().passphrase);
+        let turn = self.0.backup_turn().await?;
+        let (inner, runtime) = (self.0.clone(), Handle::current());
+        let (sender, mut parts) = mpsc::channel(4);
+        tokio::task::spawn_blocking(move || {
+            // One at a time, until the caller has taken it.
+            let _turn = turn;
+            let send = |part| runtime.block_on(sender.send_timeout(part, PART_WITHIN)).is_ok();
+            let made = backup::create(&inner, &passphrase, |data| match send(Ok(BackupPart { data })) {
+                true => Ok(()),
+                false => Err(Rejection::new(Code::DeadlineExceeded, "the caller isn't reading the backup")),
+            });
+            if let Err(rejection) = made {
+                send(Err(rejection.into())); // the caller may have gone
+            }
+        });
+        // An error comes before the first part, so it is the call's own status.
+        let first = parts.recv().await.unwrap_or_else(|| Err(Status::unavailable("the backup was interrupted")))?;
+        Ok(Response::new(Box::pin(tokio_stream::once(Ok(first)).chain(ReceiverStream::new(parts)))))
+    }
+
+    async fn restore_backup(
+        &self,
+        request: Request<Streaming<RestoreBackupRequest>>,
+    ) -> Result<Response<RestoreBackupResponse>, Status> {
+        let actor = actor(&request, SERVICE, "RestoreBackup")?;
+        let _alone = self.0.backup_turn().await?;
+        let upload = backup::Upload::receive(&self.0, request.into_inner()).await?;
+        Ok(Response::new(backup::restore(&self.0, &actor, upload).await?))
+    }
+});
+
+impl Inner {
+    /// Backups take memory and time: one at a time. Waits for others, bounded.
+    async fn backup_turn(&self) -> Result<OwnedSemaphorePermit, Status> {
+        match tokio::time::timeout(TURN_WITHIN, self.backups.clone().acquire_owned()).await {
+            Ok(permit) => permit.map_err(|_| Status::unavailable("the node stops")),
+            Err(_) => Err(Status::unavailable("another backup is under way; try again")),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! All gRPC services behind one [`tower::Service`], chosen by the request's path.
+
+use std::{
+    convert::Infallible,
+    future::Future,
+    pin::Pin,
+    sync::{Arc, OnceLock},
+    task::{Context, Poll},
+};
+
+use http::{Request, Response};
+use octelium_api::{
+    auth::main_service_server::MainServiceServer as AuthServer,
+    control::{
+        control_service_server::ControlServiceServer, login_service_server::LoginServiceServer, revision::Source,
+    },
+    core::main_service_server::MainServiceServer as CoreServer,
+    descriptor,
+    user::main_service_server::MainServiceServer as UserServer,
+};
+use octelium_consensus::Replica;
+use octelium_policy::OwnedRequest;
+use tonic::{Status, body::Body, metadata::MetadataMap};
+use tonic_health::{
+    pb::health_server::HealthServer,
+    server::{HealthReporter, HealthService},
+};
+use tower::{Service, util::BoxCloneSyncService};
+
+use crate::{
+    Caller, Inner,
+    change::{lockout, plan::Actor, rejection::Rejection, store},
+    cluster::key_rotation,
+    identity::{auth::AuthApi, login::Logins},
+    resources::history::Author,
+    rpc::{control_service::ControlApi, core_service::CoreApi, user_service::UserApi},
+};
+
+/// The largest change that is read, with some room for what wraps it.
+const APPLY_BYTES_MAX: usize = 128 * 1024 * 1024 + 64 * 1024;
+/// Any other call of the same service.
+const CONTROL_BYTES_MAX: usize = 16 * 1024 * 1024 + 64 * 1024;
+/// A Secret with both halves fits.
+const CORE_BYTES_MAX: usize = 4 * 1024 * 1024;
+const AUTH_BYTES_MAX: usize = 64 * 1024;
+
+/// See [`crate::Control::grpc`].
+#[derive(Clone)]
+pub struct Grpc {
+    core: CoreServer<CoreApi>,
+    auth: AuthServer<AuthApi>,
+    login: LoginServiceServer<Logins>,
+    user: UserServer<UserApi>,
+    control: ControlServiceServer<ControlApi>,
+    /// For the methods that take changes, whose requests may be larger.
+    changes: ControlServiceServer<ControlApi>,
+    replica: Replica,
+}
+
+type Boxed = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+
+/// What generic clients ask for: which methods there are, and whether they are served.
+struct Tools {
+    reflection: Boxed,
+    /// The older version of reflection.
+    reflection_alpha: Boxed,
+    health: Boxed,
+}
+
+/// Makes what all calls share. That takes some milliseconds, for which otherwise the first caller would wait, and every
+/// other call on its thread.
+pub fn prepare() {
+    descriptor::is_read(""); // makes the pool too
+}
+
+impl Tools {
+    /// Made when first asked for: reflection holds all descriptors twice more, and few clients use it.
+    fn shared() -> &'static Self {
+        static TOOLS: OnceLock<Tools> = OnceLock::new();
+        TOOLS.get_or_init(|| Self::new().expect("the generated descriptors are valid"))
+    }
+
+    fn new() -> Result<Self, tonic_reflection::server::Error> {
+        let builder = || {
+            tonic_reflection::server::Builder::configure()
+                .register_encoded_file_descriptor_set(descriptor::BYTES)
+                .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        };
+        // Always SERVING: a node that answers serves.
+        let health = HealthService::from_health_reporter(HealthReporter::new());
+        Ok(Self {
+            reflection: Boxed::new(builder().build_v1()?),
+            reflection_alpha: Boxed::new(builder().build_v1alpha()?),
+            health: Boxed::new(HealthServer::new(health)),
+        })
+    }
+}
+
+impl Grpc {
+    pub(crate) fn new(inner: Arc<Inner>) -> Self {
+        Self {
+            replica: inner.store.replica.clone(),
+            core: CoreServer::new(CoreApi(inner.clone())).max_decoding_message_size(CORE_BYTES_MAX),
+            auth: AuthServer::new(AuthApi(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
+            login: LoginServiceServer::new(Logins(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
+            user: UserServer::new(UserApi(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
+            control: ControlServiceServer::new(ControlApi(inner.clone())).max_decoding_message_size(CONTROL_BYTES_MAX),
+            changes: ControlServiceServer::new(ControlApi(inner)).max_decoding_message_size(APPLY_BYTES_MAX),
+        }
+    }
+}
+
+impl Service<Request<Body>> for Grpc {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let Some(caller) = request.extensions().get::<Caller>() else { return self.dispatch(request) };
+        let is_shut_out = key_rotation::is_shut_out(&self.replica, &caller.session_uid);
+        let answering = self.dispatch(request);
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                true = is_shut_out => Ok(Status::unauthenticated("the cluster's keys were replaced").into_http()),
+                answer = answering => answer,
+            }
+        })
+    }
+}
+
+impl Grpc {
+    fn dispatch(&mut self, request: Request<Body>) -> Answer {
+        let path = request.uri().path().strip_prefix('/').and_then(|path| path.split_once('/'));
+        let is_read = descriptor::is_read(request.uri().path());
+        let has_changes =
+            path.is_some_and(|(_, method)| matches!(method, "Apply" | "TestPolicies" | "ReplayAccessLog"));
+        match path.map(|(service, _)| service) {
+            Some("octelium.api.main.user.v1.MainService") if is_read => {
+                self.after_catch_up(self.user.clone().call(request))
+            }
+            // What a change may do depends on what there is: a Policy that somebody has just attached can't be deleted.
+            Some("octelium.api.main.core.v1.MainService") => self.after_catch_up(self.core.clone().call(request)),
+            Some("octelium.api.main.auth.v1.MainService") => self.auth.call(request),
+            Some("octelium.control.v1.LoginService") => self.login.call(request),
+            Some("octelium.api.main.user.v1.MainService") => self.user.call(request),
+            Some("octelium.control.v1.ControlService") if has_changes => self.changes.call(request),
+            Some("octelium.control.v1.ControlService") => self.control.call(request),
+            Some(tool) if tool.starts_with("grpc.") => {
+                if request.extensions().get::<Caller>().is_none() {
+                    return Box::pin(async { Ok(Status::unauthenticated("log in first").into_http()) });
+                }
+                match tool {
+                    "grpc.reflection.v1.ServerReflection" => Tools::shared().reflection.clone().call(request),
+                    "grpc.reflection.v1alpha.ServerReflection" => {
+                        Tools::shared().reflection_alpha.clone().call(request)
+                    }
+                    "grpc.health.v1.Health" => Tools::shared().health.clone().call(request),
+                    _ => unknown(),
+                }
+            }
+            _ => unknown(),
+        }
+    }
+}
+
+type Answer = <Grpc as Service<Request<Body>>>::Future;
+
+impl Grpc {
+    /// Makes a call once this node has every change that was acknowledged anywhere before.
+    fn after_catch_up(&self, reading: Answer) -> Answer {
+        let replica = self.replica.clone();
+        Box::pin(async move {
+            if let Err(error) = store::catch_up(&replica).await {
+                return Ok(Status::unavailable(error.to_string()).into_http());
+            }
+            reading.await
+        })
+    }
+}
+
+fn unknown() -> <Grpc as Service<Request<Body>>>::Future {
+    Box::pin(async { Ok(Status::unimplemented("this server has no such service").into_http()) })
+}
+
+/// Whether the metadata says `true` to `name`.
+///
+/// # Errors
+/// If it says neither that nor `false`.
+pub fn flag(metadata: &MetadataMap, name: &'static str) -> Result<bool, Rejection> {
+    match metadata.get(name).map(|value| value.to_str()) {
+        None | Some(Ok("false")) => Ok(false),
+        Some(Ok("true")) => Ok(true),
+        Some(_) => Err(Rejection::at(name, "must be `true` or `false`")),
+    }
+}
+
+/// Who makes a call that only authorized callers make.
+///
+/// # Errors
+/// UNAUTHENTICATED, if whoever handed the call over named nobody; or see [`flag`].
+pub fn actor<T>(request: &tonic::Request<T>, service: &str, method: &str) -> Result<Actor, Status> {
+    let caller = request.extensions().get::<Caller>().ok_or_else(|| Status::unauthenticated("log in first"))?;
+    Ok(Actor {
+        session: Some(caller.session_ref.clone()),
+        user_uid: caller.user_uid.clone(),
+        operation: format!("{service}/{method}"),
+        call: request.extensions().get::<Arc<OwnedRequest>>().cloned(),
+        allows_lockout: flag(request.metadata(), lockout::ALLOWED)?,
+        overrides_owner: false,
+        author: Author::new(Source::Api, &caller.user_name),
+    })
+}

@@ -1,0 +1,322 @@
+//! What a logged-in User may ask about itself: `octelium.api.main.user.v1.MainService`.
+//!
+//! Callers see only the Services that might serve them. If scopes, the kind of Session or the policies refuse every
+//! request of a caller, a Service doesn't exist for it.
+
+use std::{collections::HashSet, sync::Arc};
+
+use octelium_actors::{
+    plans::policies_of,
+    router::{Access, Route, Routes},
+    sessions::{SessionEntry, scope},
+};
+use octelium_api::{
+    Kind, Object,
+    core::{self, service::spec::Mode, session::status},
+    meta::{GetOptions, Metadata, ObjectReference},
+    name,
+    user::{
+        ConnectRequest, ConnectResponse, DisconnectRequest, DisconnectResponse, GetStatusRequest, GetStatusResponse,
+        ListNamespaceOptions, ListServiceOptions, Namespace, NamespaceList, Service, ServiceList,
+        SetServiceConfigsRequest, SetServiceConfigsResponse, get_status_response as of_status,
+        main_service_server::MainService, namespace, service, set_service_configs_response,
+    },
+};
+use octelium_consensus::{State, Stored};
+use octelium_policy::could_allow;
+use prost::Message;
+use prost_types::Timestamp;
+use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
+use uuid::Uuid;
+
+use crate::{
+    Caller, Inner,
+    change::{list, rejection::Rejection},
+    identity::connect,
+    resources::paging::Query,
+    rpc::serve::serve,
+};
+
+const API_VERSION: &str = "user/v1";
+
+/// Serves `octelium.api.main.user.v1.MainService`.
+pub struct UserApi(pub Arc<Inner>);
+
+/// The caller, and the state by which it is answered.
+pub struct CallerView {
+    session: Arc<SessionEntry>,
+    state: Arc<State>,
+    routes: Arc<Routes>,
+    now_unix_nanos: i64,
+}
+
+impl UserApi {
+    fn view<T>(&self, request: &Request<T>) -> Result<CallerView, Status> {
+        let unauthenticated = || Status::unauthenticated("log in first");
+        let caller = request.extensions().get::<Caller>().ok_or_else(unauthenticated)?;
+        let uid = Uuid::try_parse(&caller.session_uid).map_err(|_| unauthenticated())?.as_u128();
+        let session = self.0.store.views.sessions.get(uid).ok_or_else(unauthenticated)?;
+        Ok(CallerView::of(&self.0, session))
+    }
+}
+
+impl CallerView {
+    pub fn of(inner: &Inner, session: Arc<SessionEntry>) -> Self {
+        Self {
+            session,
+            state: inner.store.state(),
+            routes: inner.store.views.routes.load_full(),
+            now_unix_nanos: inner.store.now().unix_nanos(),
+        }
+    }
+
+    /// Whether some request of the caller to this Service could be answered by it.
+    fn may_use(&self, stored: &Stored) -> bool {
+        let metadata = stored.object.metadata();
+        let is_hidden = metadata.is_some_and(|metadata| metadata.is_user_hidden || metadata.is_system_hidden);
+        let Some(route) = route(&self.routes, stored.object.name()).filter(|_| !is_hidden) else { return false };
+        if route.is_disabled || route.broken.is_some() {
+            return false;
+        }
+        match route.access {
+            Access::Anonymous => true,
+            Access::AnonymousWithPolicy => self.could_be_allowed(route, None),
+            Access::Session => {
+                (route.is_public || self.session.kind == status::Type::Client)
+                    && scope::reaches(&self.session.scopes, stored.object.name(), None)
+                    && self.could_be_allowed(route, Some(&self.session))
+            }
+        }
+    }
+
+    fn could_be_allowed(&self, route: &Route, session: Option<&SessionEntry>) -> bool {
+        let context = octelium_actors::context_of(route, session, None, self.now_unix_nanos);
+        could_allow(policies_of(route, session).into_iter().map(AsRef::as_ref), &context)
+    }
+
+    /// A Service that the caller may use. Any other is as if it weren't there, so that nobody learns by asking.
+    fn find(&self, uid: &str, name: &str) -> Result<&Arc<Stored>, Rejection> {
+        let stored = list::find(&self.state, Kind::Service, uid, name, "")?;
+        match self.may_use(stored) {
+            true => Ok(stored),
+            false => Err(Rejection::not_found(Kind::Service, if name.is_empty() { uid } else { name })),
+        }
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = &Arc<Stored>> {
+        self.state.list(Kind::Service).filter(|stored| self.may_use(stored))
+    }
+}
+
+pub(crate) fn route<'a>(routes: &'a Routes, service: &str) -> Option<&'a Route> {
+    let hosts = name::hosts(service, &routes.domain);
+    let mut all = hosts.public.iter().chain([&hosts.private_fqdn]);
+    let found = all.find_map(|host| routes.route(host))?;
+    // The host may belong to another Service by now.
+    (found.reference.name == service).then_some(&**found)
+}
+
+impl Inner {
+    /// Lists ask the policies of every Service, and anybody may ask for them: few at a time, beside other calls.
+    pub(crate) async fn one_listing<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let _turn = self.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        tokio::task::spawn_blocking(work).await.map_err(|_| Status::unavailable("the list was interrupted"))
+    }
+}
+
+/// The calling Session's uid.
+fn caller<T>(request: &Request<T>) -> String {
+    request.extensions().get::<Caller>().map(|caller| caller.session_uid.clone()).unwrap_or_default()
+}
+
+/// What callers see of metadata.
+fn metadata(object: &Object) -> Metadata {
+    let all = object.metadata().cloned().unwrap_or_default();
+    Metadata {
+        uid: all.uid,
+        name: all.name,
+        display_name: all.display_name,
+        description: all.description,
+        labels: all.labels,
+        tags: all.tags,
+        annotations: all.annotations,
+        pic_url: all.pic_url,
+        created_at: all.created_at,
+        updated_at: all.updated_at,
+        resource_version: all.resource_version,
+        ..Metadata::default()
+    }
+}
+
+fn credential_of(session: &Stored) -> Option<ObjectReference> {
+    let Object::Session(session) = &session.object else { return None };
+    let by = session.status.as_ref()?.credential_ref.as_ref()?;
+    Some(ObjectReference { uid: by.uid.clone(), name: by.name.clone(), ..ObjectReference::default() })
+}
+
+fn mode_of(stored: &Stored) -> service::spec::Type {
+    let mode = match &stored.object {
+        Object::Service(service) => service.spec.as_ref().map_or(Mode::Unset, core::service::Spec::mode),
+        _ => Mode::Unset,
+    };
+    service::spec::Type::from_str_name(mode.as_str_name()).unwrap_or_default()
+}
+
+fn service(stored: &Stored, routes: &Routes) -> Service {
+    let (spec, status) = match &stored.object {
+        Object::Service(service) => (service.spec.clone().unwrap_or_default(), service.status.clone()),
+        _ => Default::default(),
+    };
+    let status = status.unwrap_or_default();
+    let address = route(routes, stored.object.name()).and_then(|route| routes.directory().address(route));
+    Service {
+        api_version: API_VERSION.to_owned(),
+        kind: "Service".to_owned(),
+        metadata: Some(metadata(&stored.object)),
+        spec: Some(service::Spec {
+            port: status.port,
+            r#type: mode_of(stored).into(),
+            is_tls: spec.is_tls,
+            is_public: spec.is_public,
+        }),
+        status: Some(service::Status {
+            namespace: status.namespace_ref.map(|namespace| namespace.name).unwrap_or_default(),
+            addresses: address.iter().map(ToString::to_string).collect(),
+            primary_hostname: status.primary_hostname,
+        }),
+    }
+}
+
+serve!(impl MainService for UserApi {
+    async fn get_status(&self, request: Request<GetStatusRequest>) -> Result<Response<GetStatusResponse>, Status> {
+        let view = self.view(&request)?;
+        let (user, session) = (view.session.user.user.stored(), view.session.session.stored());
+        let Object::User(of_user) = &user.object else { return Err(Status::unauthenticated("log in first")) };
+        let spec = of_user.spec.clone().unwrap_or_default();
+        let cluster = view.state.by_name(Kind::ClusterConfig, name::CLUSTER_CONFIG);
+        let ends = view.session.credential.expires_unix;
+        Ok(Response::new(GetStatusResponse {
+            domain: self.0.store.domain.to_string(),
+            cluster: Some(of_status::Cluster { metadata: cluster.map(|cluster| metadata(&cluster.object)) }),
+            user: Some(of_status::User {
+                metadata: Some(metadata(&user.object)),
+                spec: Some(of_status::user::Spec { email: spec.email, r#type: spec.r#type }),
+                status: Some(of_status::user::Status {}),
+            }),
+            session: Some(of_status::Session {
+                metadata: Some(metadata(&session.object)),
+                spec: Some(of_status::session::Spec {}),
+                status: Some(of_status::session::Status {
+                    r#type: view.session.kind.into(),
+                    is_connected: view.session.connection.is_some(),
+                    credential_ref: ends.and_then(|_| credential_of(session)),
+                    credential_expires_at: ends.map(|seconds| Timestamp { seconds, nanos: 0 }),
+                }),
+            }),
+        }))
+    }
+
+    async fn list_service(&self, request: Request<ListServiceOptions>) -> Result<Response<ServiceList>, Status> {
+        let view = self.view(&request)?;
+        let caller = caller(&request);
+        let mut options = request.into_inner();
+        let wanted = options.r#type();
+        if !options.namespace.is_empty() && !name::is_plain(&options.namespace) {
+            return Err(Rejection::at("namespace", "isn't the name of a Namespace").into());
+        }
+        let common = options.common.take().unwrap_or_default();
+        let query = Query { caller, what: ("user/list_service", options.encode_to_vec()) };
+        let pages = self.0.pages.clone();
+        let list = self.0.one_listing(move || {
+            let (newest, routes) = (view.state.clone(), view.routes.clone());
+            let page = pages.read(query, common, &newest, Kind::ALL, |state| {
+                let view = CallerView { state: state.clone(), ..view };
+                let shown = view.services().filter(|stored| {
+                    let (_, namespace) = name::split_service(stored.object.name());
+                    (options.namespace.is_empty() || namespace == options.namespace)
+                        && (wanted == service::spec::Type::Unset || mode_of(stored) == wanted)
+                });
+                Ok(shown.cloned().collect())
+            })?;
+            Ok::<_, Rejection>(ServiceList {
+                api_version: API_VERSION.to_owned(),
+                kind: "ServiceList".to_owned(),
+                items: page.items().iter().map(|stored| service(stored, &routes)).collect(),
+                list_response_meta: Some(page.meta),
+            })
+        });
+        Ok(Response::new(list.await??))
+    }
+
+    async fn get_service(&self, request: Request<GetOptions>) -> Result<Response<Service>, Status> {
+        let view = self.view(&request)?;
+        let GetOptions { uid, name } = request.into_inner();
+        Ok(Response::new(service(view.find(&uid, &name)?, &view.routes)))
+    }
+
+    async fn list_namespace(&self, request: Request<ListNamespaceOptions>) -> Result<Response<NamespaceList>, Status> {
+        let view = self.view(&request)?;
+        let caller = caller(&request);
+        let common = request.into_inner().common.unwrap_or_default();
+        let query = Query { caller, what: ("user/list_namespace", Vec::new()) };
+        let pages = self.0.pages.clone();
+        let list = self.0.one_listing(move || {
+            let newest = view.state.clone();
+            pages.read(query, common, &newest, Kind::ALL, |state| {
+                let view = CallerView { state: state.clone(), ..view };
+                let used: HashSet<_> =
+                    view.services().map(|stored| name::split_service(stored.object.name()).1).collect();
+                let shown = state.list(Kind::Namespace).filter(|stored| used.contains(stored.object.name()));
+                Ok(shown.cloned().collect())
+            })
+        });
+        let page = list.await??;
+        let items = page.items().iter().map(|stored| Namespace {
+            api_version: API_VERSION.to_owned(),
+            kind: "Namespace".to_owned(),
+            metadata: Some(metadata(&stored.object)),
+            spec: Some(namespace::Spec {}),
+            status: Some(namespace::Status {}),
+        });
+        Ok(Response::new(NamespaceList {
+            api_version: API_VERSION.to_owned(),
+            kind: "NamespaceList".to_owned(),
+            items: items.collect(),
+            list_response_meta: Some(page.meta),
+        }))
+    }
+
+    async fn connect(
+        &self,
+        request: Request<Streaming<ConnectRequest>>,
+    ) -> Result<Response<BoxStream<ConnectResponse>>, Status> {
+        let session = self.view(&request)?.session;
+        Ok(Response::new(Box::pin(Box::pin(connect::open(&self.0, &session, request)).await?)))
+    }
+
+    async fn disconnect(&self, request: Request<DisconnectRequest>) -> Result<Response<DisconnectResponse>, Status> {
+        connect::disconnect(&self.0, &self.view(&request)?.session).await?;
+        Ok(Response::new(DisconnectResponse {}))
+    }
+
+    async fn set_service_configs(
+        &self,
+        request: Request<SetServiceConfigsRequest>,
+    ) -> Result<Response<SetServiceConfigsResponse>, Status> {
+        let view = self.view(&request)?;
+        if view.session.connection.is_none() {
+            return Err(Rejection::new(Code::InvalidArgument, "the Session isn't connected").into());
+        }
+        let stored = view.find("", &request.into_inner().name)?;
+        Ok(Response::new(SetServiceConfigsResponse {
+            // Only modes that aren't served have any.
+            configs: Vec::new(),
+            host: name::hosts(stored.object.name(), &view.routes.domain).private_fqdn,
+            port: route(&view.routes, stored.object.name()).map_or(0, |route| route.port.into()),
+            l3_mode: set_service_configs_response::L3Mode::V4.into(),
+        }))
+    }
+});
