@@ -10,6 +10,7 @@ pub mod lockout;
 pub(crate) mod plan;
 pub(crate) mod random;
 pub(crate) mod rejection;
+pub(crate) mod revision;
 pub(crate) mod rights;
 pub(crate) mod store;
 pub(crate) mod upgrade;

@@ -2,6 +2,7 @@
 //!
 //! Documents of one change may refer to each other in any order, so they all enter the plan before any is validated.
 
+mod actor;
 mod credentials;
 mod derive;
 mod guard;
@@ -17,18 +18,16 @@ use std::{
 use octelium_api::{
     Kind, Object,
     control::{Revision, RevisionChange, revision::Source},
-    kubernetes,
-    meta::ObjectReference,
-    name,
+    kubernetes, name,
 };
 use octelium_consensus::{Expected, State, Stored, Write};
-use octelium_policy::OwnedRequest;
 use tonic::Code;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
 pub(crate) use self::people::place;
 pub use self::{
+    actor::{Actor, Author},
     derive::{MANAGED_PORT, derive_user, lasting_reference},
     guard::MISSING_REFERENCE,
     ownership::is_untouched_config,
@@ -40,35 +39,8 @@ use crate::{
         draft::Draft,
         rejection::{Rejection, Violation},
     },
-    resources::{
-        containers::{Runtime, admission},
-        history::{self, Author},
-    },
+    resources::containers::{Runtime, admission},
 };
-
-/// Who changes something.
-#[derive(Debug, Clone, Default)]
-pub struct Actor {
-    /// The calling Session; `None` where the cluster itself acts.
-    pub session: Option<ObjectReference>,
-    /// The caller's User, which it may not lock out.
-    pub user_uid: String,
-    /// The full gRPC method without the leading slash.
-    pub operation: String,
-    /// The present call, as policies see it; `None` where nobody calls.
-    pub call: Option<Arc<OwnedRequest>>,
-    /// Whether it may shut its own User out.
-    pub allows_lockout: bool,
-    /// Whether it may change and delete what Kubernetes owns. What it puts loses its owner.
-    pub overrides_owner: bool,
-    pub author: Author,
-}
-
-impl Actor {
-    pub fn session_uid(&self) -> Option<&str> {
-        self.session.as_ref().map(|session| session.uid.as_str())
-    }
-}
 
 /// What may be stored before a put.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,7 +130,7 @@ impl Plan {
         kubernetes_namespaces: Option<Arc<[String]>>,
     ) -> Self {
         Self {
-            revision: history::begin(&actor, now),
+            revision: actor::begin_revision(&actor, now),
             state,
             now,
             actor,
@@ -521,3 +493,25 @@ fn overlaid(before: &Object, new: &Object) -> Object {
     }
     object
 }
+
+macro_rules! locks {
+    ($($kind:ident),*) => {
+        pub fn is_locked(object: &Object) -> bool {
+            match object {
+                $(Object::$kind(resource) => resource.status.as_ref().is_some_and(|status| status.is_locked),)*
+                _ => false,
+            }
+        }
+
+        /// Returns whether its kind has a lock.
+        pub fn set_locked(object: &mut Object, is_locked: bool) -> bool {
+            match object {
+                $(Object::$kind(resource) => resource.status.get_or_insert_default().is_locked = is_locked,)*
+                _ => return false,
+            }
+            true
+        }
+    };
+}
+
+locks!(User, Session, Credential, Device, IdentityProvider);

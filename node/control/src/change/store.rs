@@ -17,9 +17,10 @@ use crate::{
         clock::{Clock, Now, counted::Counted},
         plan::{Actor, Id, Plan, Proposal},
         rejection::{Rejection, Violation},
+        revision::{describe::describe, rings},
         upgrade,
     },
-    resources::{containers::Runtime, history},
+    resources::containers::Runtime,
 };
 
 /// How often a change is planned at most, if others come first.
@@ -245,8 +246,8 @@ impl Store {
             return Ok((Outcome::Applied { index: 0 }, String::new()));
         }
         upgrade::check_members(&self.replica, &self.state(), &proposal.writes).await?;
-        let (kept, id) = history::describe(proposal)
-            .map(|mut revision| (history::keep(&self.state(), &self.sealing, &mut revision), revision.id))
+        let (kept, id) = describe(proposal)
+            .map(|mut revision| (rings::keep(&self.state(), &self.sealing, &mut revision), revision.id))
             .unwrap_or_default();
         let writes = [proposal.writes.as_slice(), &kept].concat();
         let command =

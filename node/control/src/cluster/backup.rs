@@ -202,7 +202,7 @@ fn is_kept(object: &Object, now: Now) -> bool {
 /// Whether a key belongs into a backup: the history, answers of changes, open orders and log-ins, and notes about keys are this cluster's alone.
 fn is_kept_key(name: &str) -> bool {
     !name.starts_with(ANSWER_PREFIX)
-        && !name.starts_with(crate::resources::history::PREFIX)
+        && !name.starts_with(crate::change::revision::rings::PREFIX)
         && !name.starts_with(crate::resources::certificates::PROGRESS_PREFIX)
         && ![IMPORTED_AT, crate::resources::containers::DIGEST_KEY].contains(&name)
         && !name.starts_with(crate::identity::login::KEY_PREFIX)

@@ -39,9 +39,8 @@ pub(crate) use self::{
 };
 use crate::{
     Control, Inner,
-    change::{plan::Actor, rejection::Rejection},
+    change::{plan::Actor, rejection::Rejection, revision::Subject},
     cluster::callers_ca,
-    resources::history::Subject,
 };
 
 const CA_OVERLAP_SECONDS: u32 = 90 * 24 * 60 * 60;

@@ -16,8 +16,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     Control, Error, Inner,
-    change::{plan::Actor, rejection::Rejection},
-    resources::history::Subject,
+    change::{plan::Actor, rejection::Rejection, revision::Subject},
 };
 
 /// The key that signs the nodes' certificates, and what belongs to it.

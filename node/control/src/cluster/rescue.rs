@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use octelium_api::{
     Kind, Object,
+    control::revision::Source,
     core::{Credential, User, session},
     duration, kubernetes, manifest, name,
 };
@@ -16,12 +17,11 @@ use crate::{
     ClientInfo, Control, Error,
     change::{
         clock::Now,
-        plan::{Actor, Id, Plan},
+        plan::{Actor, Author, Id, Plan},
         rejection::Rejection,
     },
     cluster::bootstrap,
     identity::auth::{LoginError, generate, session as sessions},
-    resources::history::{Author, Source},
 };
 
 pub(crate) const CREDENTIAL_PREFIX: &str = "root-rescue-";

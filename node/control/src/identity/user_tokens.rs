@@ -43,8 +43,8 @@ use crate::{
         plan::{Actor, Plan},
         random,
         rejection::Rejection,
+        revision::Subject,
     },
-    resources::history::Subject,
 };
 
 /// Begins all keys of this module. No backup has them: a provider punishes a refresh token that comes back from one.

@@ -30,9 +30,8 @@ use uuid::Uuid;
 
 use crate::{
     Inner,
-    change::{list, plan::Actor, rejection::Rejection},
+    change::{list, plan::Actor, rejection::Rejection, revision::Subject},
     reports::usage,
-    resources::history::Subject,
 };
 
 /// A list is no longer.

@@ -111,7 +111,7 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
         if store.state().outcome(&request_id).is_none() {
             // All of it is checked before any of it is made.
             let (_, proposal) = plan_all(inner, actor, &prepared).await?;
-            if size(&proposal.writes) > CHANGE_BYTES_MAX {
+            if proposal.entry_bytes() > CHANGE_BYTES_MAX {
                 drop(proposal);
                 return parts::apply(inner, actor, &prepared, &warnings).await;
             }
@@ -344,18 +344,6 @@ fn obsolete_answers(state: &State, open: impl Fn(&str, &[u8]) -> Option<StoredAn
         .collect();
     by_age.sort_unstable();
     by_age.into_iter().take(excess).map(|(_, name)| name.to_owned()).collect()
-}
-
-/// The approximate size of the log entry in bytes.
-pub fn size(writes: &[Write]) -> usize {
-    let one = |write: &Write| match write {
-        Write::Put { object, sealed, .. } => object.encoded_len() + sealed.as_ref().map_or(0, Vec::len) + 256,
-        Write::PutKey { name, sealed } => name.len() + sealed.len() + 64,
-        Write::Reseal { sealed, .. } => sealed.len() + 256,
-        Write::Delete { .. } | Write::DeleteKey { .. } | Write::TakeKey { .. } => 256,
-        Write::ResetCounters { counters } => 18 * counters.len() + 16,
-    };
-    writes.iter().map(one).sum()
 }
 
 fn fingerprint(user_uid: &str, changes: &[Change]) -> Vec<u8> {

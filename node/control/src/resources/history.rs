@@ -1,91 +1,24 @@
-//! Who changed what. A *revision* is a sealed key that the command of its change writes, so it needs no command or stored form
-//! of its own, and nodes that know nothing of it keep it all the same.
+//! Reads revisions, rolls them back, and hands them to the audit trail.
 
-mod describe;
 mod read;
-mod rings;
 mod rollback;
 
-pub(crate) use octelium_api::control::revision::Source;
-use octelium_api::{
-    Kind,
-    control::{Revision, RevisionChange, result::Operation},
-};
+use octelium_api::{Kind, control::Revision};
 use octelium_consensus::Write;
 
 pub(crate) use self::{
-    describe::describe,
     read::{get, list},
-    rings::{PREFIX, keep},
     rollback::rollback,
 };
 use crate::{
     Control, Inner,
-    change::{clock::Now, plan::Actor, rejection::Rejection, rights::Rights},
+    change::{
+        plan::Actor,
+        rejection::Rejection,
+        revision::{describe, rings},
+        rights::Rights,
+    },
 };
-
-/// What an administrator can act on apart from resources.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Subject {
-    Node,
-    RateLimit,
-    Connection,
-    Key,
-}
-
-impl Subject {
-    const ALL: [Self; 4] = [Self::Node, Self::RateLimit, Self::Connection, Self::Key];
-
-    /// Its `kind` in a revision, and the method of the `ControlService` that shows it.
-    fn names(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Node => ("Node", "GetCluster"),
-            Self::RateLimit => ("RateLimit", "ListRateLimits"),
-            Self::Connection => ("Connection", "ListConnections"),
-            Self::Key => ("Key", "GetRotation"),
-        }
-    }
-
-    /// `done` is a participle. `selector` is the parts of its name, of which an empty one stands for all.
-    pub fn act(self, selector: &[&str], done: &str) -> RevisionChange {
-        let parts: Vec<_> =
-            selector.iter().map(|part| if part.is_empty() { "*" } else { describe::short(part) }).collect();
-        RevisionChange {
-            kind: self.names().0.to_owned(),
-            name: parts.join("/"),
-            operation: Operation::Updated.into(),
-            note: done.to_owned(),
-            obstacle: "only changes of resources can".to_owned(),
-            ..RevisionChange::default()
-        }
-    }
-}
-
-/// Whom the history names for a change. The default is nobody: the change isn't recorded.
-#[derive(Debug, Clone, Default)]
-pub struct Author {
-    pub source: Source,
-    pub name: String,
-}
-
-impl Author {
-    pub fn new(source: Source, name: &str) -> Self {
-        Self { source, name: name.to_owned() }
-    }
-}
-
-/// The revision of a change, before it is known what that does.
-pub(crate) fn begin(actor: &Actor, now: Now) -> Revision {
-    let is_call = actor.author.source == Source::Api;
-    Revision {
-        created_at: Some(now.timestamp()),
-        source: actor.author.source.into(),
-        author: actor.author.name.clone(),
-        session: actor.session.as_ref().map(|session| session.name.clone()).unwrap_or_default(),
-        method: actor.operation.rsplit('/').next().filter(|_| is_call).unwrap_or_default().to_owned(),
-        ..Revision::default()
-    }
-}
 
 /// The newest revision after this time that changed the resource, if the actor may read its kind.
 pub(crate) fn changed_since(

@@ -12,7 +12,7 @@ use crate::{
     Inner,
     change::{
         list,
-        plan::{Actor, Plan, is_system},
+        plan::{Actor, Plan, is_system, set_locked},
         rejection::Rejection,
     },
 };
@@ -25,7 +25,7 @@ pub async fn set(inner: &Inner, actor: &Actor, request: &SetLockRequest) -> Resu
     let done = inner.store.change(actor, |plan| {
         let stored = list::find(plan.state(), kind, &reference.uid, &reference.name, "ref")?.clone();
         let mut object = stored.object.clone();
-        if !put(&mut object, request.is_locked) {
+        if !set_locked(&mut object, request.is_locked) {
             let message = format!("a {kind} has no lock; User, Session, Credential, Device and IdentityProvider have");
             return Err(Rejection::at("kind", message));
         }
@@ -52,25 +52,3 @@ pub fn check(plan: &Plan, actor: &Actor, object: &Object, is_locked: bool) -> Re
     }
     Ok(())
 }
-
-macro_rules! locks {
-    ($($kind:ident),*) => {
-        pub fn is_locked(object: &Object) -> bool {
-            match object {
-                $(Object::$kind(resource) => resource.status.as_ref().is_some_and(|status| status.is_locked),)*
-                _ => false,
-            }
-        }
-
-        /// Returns whether its kind has a lock.
-        pub fn put(object: &mut Object, is_locked: bool) -> bool {
-            match object {
-                $(Object::$kind(resource) => resource.status.get_or_insert_default().is_locked = is_locked,)*
-                _ => return false,
-            }
-            true
-        }
-    };
-}
-
-locks!(User, Session, Credential, Device, IdentityProvider);

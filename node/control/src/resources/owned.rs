@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use octelium_api::{
     Kind, Object,
+    control::revision::Source,
     kubernetes::{self, ADOPT, ADOPTED, OWNER, SOURCE},
     validate,
 };
@@ -15,11 +16,10 @@ use crate::{
     change::{
         draft::Draft,
         lint::Applied,
-        plan::{Actor, MISSING_REFERENCE, Mode, Plan, Proposal, is_system, is_untouched_config},
+        plan::{Actor, Author, MISSING_REFERENCE, Mode, Plan, Proposal, is_system, is_untouched_config},
         rejection::{Rejection, Violation},
         store::Store,
     },
-    resources::history::{Author, Source},
 };
 
 /// The most changes in one command. Other changes, log-ins too, wait while it is planned.

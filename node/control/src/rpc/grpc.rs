@@ -29,10 +29,14 @@ use tower::{Service, util::BoxCloneSyncService};
 
 use crate::{
     Caller, Inner,
-    change::{lockout, plan::Actor, rejection::Rejection, store},
+    change::{
+        lockout,
+        plan::{Actor, Author},
+        rejection::Rejection,
+        store,
+    },
     cluster::key_rotation,
     identity::{auth::AuthApi, login::Logins},
-    resources::history::Author,
     rpc::{control_service::ControlApi, core_service::CoreApi, user_service::UserApi},
 };
 

@@ -39,8 +39,22 @@ pub struct Proposal {
     pub requires: Vec<Requirement>,
     /// Every resource of the plan.
     pub touched: HashMap<Id, Touched>,
-    /// What [`crate::resources::history::describe()`] begins with.
+    /// What [`crate::change::revision::describe::describe`] begins with.
     pub revision: Revision,
+}
+
+impl Proposal {
+    /// The approximate size of the log entry in bytes.
+    pub fn entry_bytes(&self) -> usize {
+        let one = |write: &Write| match write {
+            Write::Put { object, sealed, .. } => object.encoded_len() + sealed.as_ref().map_or(0, Vec::len) + 256,
+            Write::PutKey { name, sealed } => name.len() + sealed.len() + 64,
+            Write::Reseal { sealed, .. } => sealed.len() + 256,
+            Write::Delete { .. } | Write::DeleteKey { .. } | Write::TakeKey { .. } => 256,
+            Write::ResetCounters { counters } => 18 * counters.len() + 16,
+        };
+        self.writes.iter().map(one).sum()
+    }
 }
 
 impl Plan {

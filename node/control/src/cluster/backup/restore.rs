@@ -31,7 +31,7 @@ use crate::{
         rotation,
     },
     identity::auth::key,
-    resources::apply::{CHANGE_BYTES_MAX, size},
+    resources::apply::CHANGE_BYTES_MAX,
 };
 
 /// Resources that are deleted in one change, not counting what belongs to them.
@@ -201,7 +201,7 @@ impl Contents {
             Some(_) if self.is_complete => return Err(damaged("a record is out of place")),
             Some(Content::Resource(resource)) => self.unread.push(resource),
             // A node of release 0.2.0 writes the history of its newer peers into a backup.
-            Some(Content::Key(Key { name, .. })) if name.starts_with(crate::resources::history::PREFIX) => {}
+            Some(Content::Key(Key { name, .. })) if name.starts_with(crate::change::revision::rings::PREFIX) => {}
             Some(Content::Key(Key { name, key })) => {
                 // A key that can't be used would keep every other one from being used.
                 let signs = name.starts_with(TOKEN_KEY_PREFIX);
@@ -293,7 +293,7 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
         answer.results = results(&proposal);
         return Ok(answer);
     }
-    let is_one = size(&proposal.writes) <= CHANGE_BYTES_MAX;
+    let is_one = proposal.entry_bytes() <= CHANGE_BYTES_MAX;
     drop(proposal);
     if is_one {
         let done = inner.store.change(actor, |plan| {

@@ -6,15 +6,15 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use aws_lc_rs::digest;
+use octelium_api::control::revision::Source;
 use octelium_consensus::Write;
 use octelium_tokens::seal;
 use uuid::Uuid;
 
 use super::{Directory, Fault, fault::OVERTAKEN};
 use crate::{
-    change::plan::{Actor, Plan},
+    change::plan::{Actor, Author, Plan},
     identity::login,
-    resources::history::{Author, Source},
 };
 
 const TURN_PREFIX: &str = "scim/turn/";

@@ -10,12 +10,12 @@ use octelium_api::{
 use prost::Message;
 use tonic::Code;
 
-use super::{Subject, describe, rings};
 use crate::{
     Inner,
     change::{
         plan::Actor,
         rejection::Rejection,
+        revision::{Subject, describe, rings},
         rights::{CONTROL, Rights},
         store::Store,
     },

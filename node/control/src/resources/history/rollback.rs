@@ -10,17 +10,15 @@ use octelium_api::{
 use octelium_consensus::State;
 use tonic::Code;
 
-use super::{
-    describe,
-    read::{self, Selection},
-};
+use super::read::{self, Selection};
 use crate::{
     Inner,
     change::{
         draft::Draft,
         lint::Linter,
-        plan::{Actor, Mode, Plan},
+        plan::{self, Actor, Mode, Plan},
         rejection::{Rejection, Violation},
+        revision::describe::describe,
         rights::{CONTROL, CORE, Rights},
         store::Store,
     },
@@ -171,7 +169,7 @@ fn check_unchanged(state: &State, undos: &[Undo], history: Option<(&Store, &str)
             (_, None) => "deleted",
             (_, Some(present))
                 if after.as_ref().is_some_and(|after| portable::object(present) != *after)
-                    || is_lock(change) && lock::is_locked(present) != change.is_locked
+                    || is_lock(change) && plan::is_locked(present) != change.is_locked
                     // Only the version tells that it has new data.
                     || is_created && kind.has_data() && present.resource_version() != change.resource_version =>
             {
@@ -222,7 +220,7 @@ impl Undo {
         let sets_lock =
             is_lock(&self.change) || self.change.operation() == Operation::Deleted && self.change.was_locked;
         if let Some(object) = id.filter(|_| sets_lock).and_then(|id| plan.get_mut(&id)) {
-            lock::put(object, self.change.was_locked);
+            plan::set_locked(object, self.change.was_locked);
         }
         Ok(())
     }

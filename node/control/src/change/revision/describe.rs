@@ -15,12 +15,9 @@ use octelium_api::{
 use octelium_consensus::Write;
 use prost::Message;
 
-use crate::{
-    change::{
-        list,
-        plan::{Proposal, Touched},
-    },
-    resources::{apply, lock},
+use crate::change::{
+    list,
+    plan::{self, Proposal, Touched},
 };
 
 /// A larger revision is abridged.
@@ -37,7 +34,7 @@ pub fn describe(proposal: &Proposal) -> Option<Revision> {
     if source == Source::Unset || proposal.writes.is_empty() {
         return None;
     }
-    let bytes_max = if apply::size(&proposal.writes) > CROWDED_BYTES { CROWDED_BYTES_MAX } else { BYTES_MAX };
+    let bytes_max = if proposal.entry_bytes() > CROWDED_BYTES { CROWDED_BYTES_MAX } else { BYTES_MAX };
     let mut revision = proposal.revision.clone();
     let mut listing = Listing { bytes_max, ..Listing::default() };
     std::mem::take(&mut revision.changes).into_iter().for_each(|act| listing.add(act));
@@ -109,7 +106,7 @@ pub fn short(text: &str) -> &str {
 fn of_resource(touched: &Touched, has_new_data: bool, wants_manifests: bool) -> Option<RevisionChange> {
     let (before, after) = (touched.before.as_ref().map(|stored| &stored.object), touched.after.as_ref());
     let any = after.or(before)?;
-    let (was_locked, is_locked) = (before.is_some_and(lock::is_locked), after.is_some_and(lock::is_locked));
+    let (was_locked, is_locked) = (before.is_some_and(plan::is_locked), after.is_some_and(plan::is_locked));
     let is_lock = before.is_some() && after.is_some() && was_locked != is_locked;
     // Sessions begin and end with much else.
     let is_churn = any.kind() == Kind::Session && !touched.is_asked_for && !is_lock;
