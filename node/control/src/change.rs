@@ -2,11 +2,13 @@
 //!
 //! A rule that every change must keep belongs here, whichever feature it is about.
 
+pub(crate) mod admission;
 pub(crate) mod clock;
 pub(crate) mod draft;
 pub mod lint;
 pub(crate) mod list;
 pub mod lockout;
+pub(crate) mod operation;
 pub(crate) mod plan;
 pub(crate) mod random;
 pub(crate) mod rejection;

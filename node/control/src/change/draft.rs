@@ -1,5 +1,8 @@
 //! A document as a caller sent it, checked as far as that needs no other document.
 
+mod issuer;
+mod login_rules;
+
 use std::{collections::HashSet, time::SystemTime};
 
 use octelium_actors::router;
@@ -13,10 +16,7 @@ use octelium_policy::{Origin, Policy};
 use prost::Message;
 use zeroize::Zeroizing;
 
-use crate::{
-    change::{lint, rejection::Violation},
-    identity::login,
-};
+use crate::change::{lint, rejection::Violation};
 
 /// More warnings about one document help nobody.
 const WARNINGS_MAX: usize = 20;
@@ -31,6 +31,12 @@ pub struct Draft {
     violations: Vec<Violation>,
     lacks_data: Vec<Violation>,
     warnings: Vec<String>,
+}
+
+impl<'a> From<&'a Draft> for lint::Applied<'a> {
+    fn from(draft: &'a Draft) -> Self {
+        Self { object: &draft.object, secret: draft.secret.as_deref().map(Vec::as_slice) }
+    }
 }
 
 impl Draft {
@@ -135,8 +141,8 @@ fn compile(object: &Object, warnings: &mut Vec<String>) -> Vec<validate::Violati
         let path = format!("spec.authorization.inlinePolicies[{index}].spec");
         found.extend(policy_errors(inline.spec.as_ref(), &path, is_for_nobody, warnings));
     }
-    found.extend(login::rules::check(object));
-    found.extend(login::issuers::settings::check(object));
+    found.extend(login_rules::check(object));
+    found.extend(issuer::check(object));
     if let Object::Service(service) = object
         && let Err(violations) = router::compile::check(service)
     {

@@ -8,8 +8,6 @@ use octelium_api::{
 use octelium_policy::Language;
 use serde_json::Value as Json;
 
-use crate::change::draft::Draft;
-
 const EXPRESSION_WARNINGS_MAX: usize = 20;
 
 /// Checks what depends on this node's settings. See [`crate::Control::set_linter`].
@@ -27,12 +25,6 @@ pub struct Applied<'a> {
     pub object: &'a Object,
     /// The secret data, if the change has any.
     pub secret: Option<&'a [u8]>,
-}
-
-impl<'a> From<&'a Draft> for Applied<'a> {
-    fn from(draft: &'a Draft) -> Self {
-        Self { object: &draft.object, secret: draft.secret.as_deref().map(Vec::as_slice) }
-    }
 }
 
 /// A sentence for each, with the path of its field.

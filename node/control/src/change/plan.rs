@@ -6,9 +6,11 @@ mod actor;
 mod credentials;
 mod derive;
 mod guard;
+pub mod key;
 mod ownership;
 mod people;
 mod proposal;
+mod session;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -32,14 +34,13 @@ pub use self::{
     guard::MISSING_REFERENCE,
     ownership::is_untouched_config,
     proposal::{Proposal, Touched},
+    session::{credential_info, session_name},
 };
-use crate::{
-    change::{
-        clock::Now,
-        draft::Draft,
-        rejection::{Rejection, Violation},
-    },
-    resources::containers::{Runtime, admission},
+use crate::change::{
+    admission::{self, Runtime},
+    clock::Now,
+    draft::Draft,
+    rejection::{Rejection, Violation},
 };
 
 /// What may be stored before a put.

@@ -12,15 +12,13 @@ use tokio::{sync::Mutex, time::timeout};
 use tonic::Code;
 use tracing::{Instrument, field::Empty, info_span};
 
-use crate::{
-    change::{
-        clock::{Clock, Now, counted::Counted},
-        plan::{Actor, Id, Plan, Proposal},
-        rejection::{Rejection, Violation},
-        revision::{describe::describe, rings},
-        upgrade,
-    },
-    resources::containers::Runtime,
+use crate::change::{
+    admission::Runtime,
+    clock::{Clock, Now, counted::Counted},
+    plan::{Actor, Id, Plan, Proposal},
+    rejection::{Rejection, Violation},
+    revision::{describe::describe, rings},
+    upgrade,
 };
 
 /// How often a change is planned at most, if others come first.

@@ -6,7 +6,6 @@ pub mod credential;
 mod device;
 mod factors;
 pub mod generate;
-pub mod key;
 pub mod last_use;
 pub mod refresh;
 pub mod scope;

@@ -43,9 +43,6 @@ use self::{
 };
 use crate::{Control, Inner};
 
-/// The operation of changes that tell of tunnels.
-pub(crate) const REPORT: &str = "connect";
-
 /// Events that wait for a client. Enough to replace all that it serves at once.
 const EVENTS_MAX: usize = 4 * served::SERVED_MAX;
 

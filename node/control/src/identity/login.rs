@@ -22,7 +22,7 @@ mod recheck;
 mod record;
 mod refusal;
 mod rounds;
-pub(crate) mod rules;
+mod rules;
 mod service;
 mod spent;
 
@@ -56,13 +56,12 @@ pub(crate) use self::{
 use crate::{
     ClientInfo, Control, Inner,
     change::{
+        operation,
         plan::{Actor, Plan},
         store::Done,
     },
 };
 
-/// The operation of all changes that log-ins make.
-pub(crate) const OPERATION: &str = "login";
 /// Begins the keys that hold what is spent, and open device codes.
 pub(crate) const KEY_PREFIX: &str = "login/";
 pub(crate) const DEVICE_CODE_PREFIX: &str = device_code::PREFIX;
@@ -173,7 +172,7 @@ impl Logins {
         &self,
         mut build: impl FnMut(&mut Plan) -> Result<T, Refusal>,
     ) -> Result<Done<T>, Refusal> {
-        let actor = Actor { operation: OPERATION.to_owned(), ..Actor::default() };
+        let actor = Actor { operation: operation::LOGIN.to_owned(), ..Actor::default() };
         let mut rounds = 1..4;
         loop {
             match self.0.store.change(&actor, &mut build).await {

@@ -1,6 +1,5 @@
 //! Managed containers as a runtime sees them: which are wanted, and where their status goes.
 
-pub(crate) mod admission;
 mod workload;
 
 use std::{
@@ -20,19 +19,15 @@ use prost::Message;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
-pub use self::{
-    admission::Runtime,
-    workload::{DEFAULT_MEGABYTES, DEFAULT_MILLICORES, Login, SecretValues, Workload, digest},
-};
+pub use self::workload::{DEFAULT_MEGABYTES, DEFAULT_MILLICORES, Login, SecretValues, Workload, digest};
+pub use crate::change::admission::Runtime;
 use crate::{
     Control, Error,
-    change::{plan::Actor, random, rejection::Rejection},
+    change::{admission, operation, plan::Actor, random, rejection::Rejection},
 };
 
 /// The cluster's key for digests of Secrets. Without a key, whoever reads a pod could guess a short password.
 pub(crate) const DIGEST_KEY: &str = "container-digest";
-/// The operation that stores statuses.
-pub(crate) const REPORT: &str = "reportContainers";
 /// A command takes no further Service once it has this size.
 const COMMAND_BYTES: usize = 1 << 20;
 /// Longer messages of a runtime are cut.
@@ -108,7 +103,7 @@ impl Workloads {
         if !secrets.is_empty() {
             let users = self
                 .iter()
-                .filter(|workload| workload::secret_names(&workload.container).any(|name| secrets.contains(name)));
+                .filter(|workload| admission::secret_names(&workload.container).any(|name| secrets.contains(name)));
             services.extend(users.map(|workload| workload.service.clone()));
         }
         services.iter().filter(|name| self.read(name)).count() > 0
@@ -187,7 +182,7 @@ impl Control {
                 by_service.entry(workload.service.clone()).or_default().push((workload, status));
             }
         }
-        let actor = Actor { operation: REPORT.to_owned(), ..Actor::default() };
+        let actor = Actor { operation: operation::CONTAINERS.to_owned(), ..Actor::default() };
         while !by_service.is_empty() {
             let done = self.inner.store.change(&actor, |plan| {
                 let (state, mut bytes) = (plan.state().clone(), 0);

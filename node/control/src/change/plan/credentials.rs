@@ -9,8 +9,7 @@ use octelium_api::{
 };
 use octelium_consensus::Stored;
 
-use super::{Id, Plan, Put, Step};
-use crate::identity::auth::key;
+use super::{Id, Plan, Put, Step, key};
 
 impl Plan {
     /// Adds what follows from the Credentials that an administrator wrote, and from the Sessions that end.

@@ -9,10 +9,7 @@ use octelium_api::{
 use url::Url;
 
 use super::{Plan, Step, people};
-use crate::{
-    change::{random, rejection::Violation},
-    resources::containers::admission,
-};
+use crate::change::{admission, random, rejection::Violation};
 
 /// Reserved for health checks.
 const PORTS_RESERVED: [u32; 2] = [49094, 49095];

@@ -13,11 +13,8 @@ use octelium_api::{
     login, name,
 };
 
-use super::{Id, Plan, Put, Step};
-use crate::{
-    change::{draft::Draft, rejection::Violation},
-    identity::auth::key::is_personal,
-};
+use super::{Id, Plan, Put, Step, key::is_personal};
+use crate::change::{draft::Draft, rejection::Violation};
 
 /// Its host is the domain.
 const ROOT_SERVICE: &str = "default.default";

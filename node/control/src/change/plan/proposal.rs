@@ -11,11 +11,7 @@ use octelium_tokens::seal;
 use uuid::Uuid;
 
 use super::{Delete, Id, Plan, Put, Step};
-use crate::{
-    change::{lockout, rejection::Rejection},
-    identity::{auth::last_use, connect, login},
-    resources::containers::{self, admission},
-};
+use crate::change::{admission, lockout, operation, rejection::Rejection};
 
 /// What became of one resource.
 #[derive(Debug, Clone)]
@@ -141,10 +137,7 @@ impl Plan {
             Some(_) => metadata.updated_at = Some(now),
         }
         metadata.last_resource_version = std::mem::replace(&mut metadata.resource_version, Uuid::now_v7().to_string());
-        // A report of replicas, of a tunnel, of a key's use or of a log-in doesn't hide who last changed the resource.
-        if ![containers::REPORT, connect::REPORT, last_use::REPORT, login::OPERATION]
-            .contains(&self.actor.operation.as_str())
-        {
+        if !operation::is_report(&self.actor.operation) {
             metadata.actor_ref.clone_from(&self.actor.session);
             metadata.actor_operation.clone_from(&self.actor.operation);
         }

@@ -23,14 +23,13 @@ use crate::{
     Control, Inner,
     change::{
         draft::Draft,
-        plan::{Actor, Plan, Proposal},
+        plan::{Actor, Plan, Proposal, key},
         rejection::Rejection,
     },
     cluster::{
         callers_ca::{self, KEY as CA_KEY},
         rotation,
     },
-    identity::auth::key,
     resources::apply::CHANGE_BYTES_MAX,
 };
 

@@ -15,6 +15,7 @@ use prost::Message;
 
 use crate::{
     change::{
+        admission::Runtime,
         clock::{Clock, Now},
         lint::Linter,
         plan::{Actor, Plan},
@@ -22,10 +23,7 @@ use crate::{
     },
     cluster::bootstrap,
     explain::why::Rights,
-    resources::{
-        apply::planned::{Planned, written},
-        containers::Runtime,
-    },
+    resources::apply::planned::{Planned, written},
 };
 
 /// A new cluster that has what some manifests need and can't contain.

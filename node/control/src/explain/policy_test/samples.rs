@@ -23,10 +23,10 @@ use uuid::Uuid;
 use crate::{
     change::{
         clock::Now,
-        plan::{Actor, Plan, derive_user},
+        plan::{Actor, Plan, derive_user, key},
         rejection::Rejection,
     },
-    identity::auth::{generate, key},
+    identity::auth::generate,
     resources::apply::planned::written,
 };
 

@@ -19,8 +19,8 @@ use tonic::Code;
 
 use super::{Case, World};
 use crate::{
-    change::{list, rejection::Rejection},
-    identity::auth::{key, scope},
+    change::{list, plan::key, rejection::Rejection},
+    identity::auth::scope,
 };
 
 const HEADERS_MAX: usize = 100;

@@ -15,15 +15,18 @@ use octelium_tokens::{Token, TokenKeys, TokenKind};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use super::{LoginError, credential, key, session};
+use super::{LoginError, credential, session};
 use crate::{
     ClientInfo, Inner,
     change::{
         list,
-        plan::{Actor, Id, Plan},
+        plan::{Actor, Id, Plan, key},
         rejection::Rejection,
     },
 };
+
+/// The most replaced tokens of one key that still work.
+const REPLACED_MAX: usize = 8;
 
 /// Replaces the Credential's token; the old one stops working at once. `end_sessions`: so do the Sessions that it made.
 /// `overlap`: how long the old token of an API key still works.
@@ -66,7 +69,7 @@ pub async fn credential_token(
             Type::AccessToken => Some(access_session(plan, &credential)?),
             Type::ApiKey => {
                 let owner = owner(plan, &spec)?;
-                Some(key::rotate(plan, &credential, &owner, overlap)?)
+                Some(rotate_key(plan, &credential, &owner, overlap)?)
             }
             Type::AuthToken | Type::Invitation | Type::Oauth2 | Type::Unknown => None,
         };
@@ -191,4 +194,30 @@ fn belongs_to(session: &Session, credential_uid: &str) -> bool {
 
 fn gone() -> Rejection {
     Rejection::new(Code::Unavailable, "the Session changed meanwhile")
+}
+
+/// Makes the Session of the key's new token. Its earlier tokens end at once, or after `overlap` at the latest.
+fn rotate_key(plan: &mut Plan, key: &Credential, owner: &User, overlap: Option<Duration>) -> Result<Id, Rejection> {
+    let (state, now) = (plan.state().clone(), plan.now());
+    let end = overlap.map(|overlap| now.later(overlap));
+    let mut replaced = 0;
+    for stored in state.owned_by(Kind::Session, key.metadata.as_ref().map_or("", |metadata| &metadata.uid)) {
+        let Object::Session(session) = &stored.object else { continue };
+        match end.filter(|_| session::is_unexpired(session, now)) {
+            None => plan.drop(stored),
+            Some(end) => {
+                replaced += 1;
+                let mut session = session.clone();
+                let spec = session.spec.get_or_insert_default();
+                spec.expires_at = key::earlier(spec.expires_at, Some(end));
+                plan.edit(stored, session);
+            }
+        }
+    }
+    if replaced > REPLACED_MAX {
+        let message =
+            format!("{REPLACED_MAX} replaced keys still work: wait until one ends, or rotate without an overlap");
+        return Err(Rejection::at("overlap", message));
+    }
+    Ok(plan.make(key::session_of(plan, key, owner)))
 }

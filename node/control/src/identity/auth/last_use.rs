@@ -11,13 +11,12 @@ use super::session::SKEW_SECONDS_MAX;
 use crate::{
     Control,
     change::{
+        operation,
         plan::{Actor, Plan},
         rejection::Rejection,
     },
 };
 
-/// The operation of such a change.
-pub const REPORT: &str = "key-use";
 /// The most keys in one change.
 const AT_ONCE_MAX: usize = 256;
 /// The shortest time between two changes.
@@ -28,7 +27,7 @@ impl Control {
     /// Records the uses of API keys, for as long as the node runs.
     pub async fn record_key_uses(self) {
         let store = &self.inner.store;
-        let actor = Actor { operation: REPORT.to_owned(), ..Actor::default() };
+        let actor = Actor { operation: operation::KEY_USE.to_owned(), ..Actor::default() };
         loop {
             let mut uses = store.views.sessions.key_uses.take(AT_ONCE_MAX).await;
             // Busy keys are reported on all nodes as a period begins. The first to write saves the others their change.

@@ -13,7 +13,7 @@ use octelium_api::{
                 Authentication, Proof,
                 authentication::{
                     Info,
-                    info::{self, Details, Downstream},
+                    info::{self, Downstream},
                 },
             },
         },
@@ -27,13 +27,12 @@ use octelium_tokens::{Token, TokenKeys, TokenKind};
 use prost_types::Timestamp;
 use uuid::Uuid;
 
-use super::{LoginError, key};
+use super::LoginError;
 use crate::{
     ClientInfo,
     change::{
         clock::Now,
-        plan::{Plan, lasting_reference},
-        random,
+        plan::{Plan, credential_info, key, lasting_reference, session_name},
     },
 };
 
@@ -150,7 +149,7 @@ pub fn make(plan: &Plan, new: New) -> Result<Session, LoginError> {
     };
     let authorization = credential.and_then(|credential| credential.spec.as_ref()?.authorization.clone());
     Ok(Session {
-        metadata: Some(Metadata { name: name(plan, new.user), ..Metadata::default() }),
+        metadata: Some(Metadata { name: session_name(plan, new.user), ..Metadata::default() }),
         spec: Some(session::Spec {
             expires_at: Some(now.later(life)),
             state: state.unwrap_or(session::spec::State::Active as i32),
@@ -246,17 +245,7 @@ pub fn end_unused(plan: &mut Plan, user: &User, credential: &Credential) -> bool
 
 /// How an authentication by `credential` is recorded in a Session.
 pub fn info_of_credential(state: &State, credential: &Credential, client: &ClientInfo) -> Info {
-    let details = info::Credential {
-        credential_ref: Some(lasting_reference(&Object::Credential(credential.clone()))),
-        r#type: credential.spec.as_ref().map_or(0, |spec| spec.r#type),
-        token_id: credential.status.as_ref().map(|status| status.token_id.clone()).unwrap_or_default(),
-    };
-    Info {
-        r#type: info::Type::Credential.into(),
-        details: Some(Details::Credential(details)),
-        downstream: downstream(state, client),
-        ..Info::default()
-    }
+    Info { downstream: downstream(state, client), ..credential_info(credential) }
 }
 
 /// How a renewal is recorded in a Session.
@@ -372,17 +361,6 @@ pub fn kind_for(client: &ClientInfo) -> session::status::Type {
 fn belongs_to(session: &Session, user_uid: &str) -> bool {
     let owner = session.status.as_ref().and_then(|status| status.user_ref.as_ref());
     owner.is_some_and(|owner: &ObjectReference| owner.uid == user_uid)
-}
-
-/// A free name for a Session of the User.
-pub fn name(plan: &Plan, user: &User) -> String {
-    let user = user.metadata.as_ref().map_or("", |metadata| &metadata.name);
-    loop {
-        let name = format!("{user}-{}", random::alphanumeric(6));
-        if plan.by_name(Kind::Session, &name).is_none() {
-            return name;
-        }
-    }
 }
 
 fn cluster_settings(state: &State, is_human: bool) -> Settings {

@@ -16,10 +16,10 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 use uuid::Uuid;
 
-use super::REPORT;
 use crate::{
     Inner,
     change::{
+        operation,
         plan::{Actor, Plan},
         rejection::Rejection,
     },
@@ -58,7 +58,7 @@ impl Reports {
     pub(super) fn new(inner: Arc<Inner>) -> (Self, impl Future<Output = ()>) {
         let (sender, mut queue) = mpsc::channel(BATCH_MAX);
         (Self(sender), async move {
-            let actor = Actor { operation: REPORT.to_owned(), ..Actor::default() };
+            let actor = Actor { operation: operation::CONNECT.to_owned(), ..Actor::default() };
             let mut batch = Vec::new();
             while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
                 let done = inner.store.change(&actor, |plan| Ok::<_, Rejection>(plan_all(plan, &batch))).await;

@@ -3,7 +3,6 @@
 mod assertion;
 mod check;
 mod keys;
-pub(crate) mod settings;
 
 use std::sync::Arc;
 

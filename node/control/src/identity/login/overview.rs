@@ -12,7 +12,8 @@ use uuid::Uuid;
 
 use super::{Holder, Logins, Reason, Refusal};
 use crate::{
-    identity::auth::{key, session},
+    change::plan::key,
+    identity::auth::session,
     reports::{rate_limits, usage},
     rpc::user_service::CallerView,
 };

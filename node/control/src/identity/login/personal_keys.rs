@@ -18,8 +18,8 @@ use uuid::Uuid;
 
 use super::{Holder, Logins, Reason, Refusal, factors::display_name};
 use crate::{
-    change::random,
-    identity::auth::{credential::session_of, generate, key, session},
+    change::{plan::key, random},
+    identity::auth::{credential::session_of, generate, session},
 };
 
 const PER_USER_MAX: usize = 32;

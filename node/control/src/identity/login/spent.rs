@@ -6,10 +6,11 @@
 use octelium_consensus::{State, Write};
 use octelium_tokens::{browser::derive, seal};
 
-use super::{OPERATION, Reason, Refusal, device_code, record, rounds};
+use super::{Reason, Refusal, device_code, record, rounds};
 use crate::{
     Inner,
     change::{
+        operation,
         plan::{Actor, Plan},
         rejection::Rejection,
     },
@@ -50,7 +51,7 @@ impl Once<'_> {
 
 /// Forgets what has expired, with device codes and the log-ins that no Session needs.
 pub(crate) async fn sweep(inner: &Inner) -> Result<(), Rejection> {
-    let actor = Actor { operation: OPERATION.to_owned(), ..Actor::default() };
+    let actor = Actor { operation: operation::LOGIN.to_owned(), ..Actor::default() };
     while inner.store.state().key_names(super::KEY_PREFIX).next().is_some() {
         let done = inner.store.change(&actor, |plan| {
             let first_kept = format!("{PREFIX}{:012}", plan.now().confirmed().unix() - MARGIN_SECONDS);

@@ -12,9 +12,9 @@ use octelium_tokens::seal;
 use uuid::Uuid;
 
 use super::{Directory, Fault, fault::OVERTAKEN};
-use crate::{
-    change::plan::{Actor, Author, Plan},
-    identity::login,
+use crate::change::{
+    operation,
+    plan::{Actor, Author, Plan},
 };
 
 const TURN_PREFIX: &str = "scim/turn/";
@@ -26,7 +26,7 @@ impl Directory {
     /// Tries for as long as other changes come first; the call's deadline ends that.
     pub(super) async fn change<T>(&self, mut build: impl FnMut(&mut Plan) -> Result<T, Fault>) -> Result<T, Fault> {
         let (store, author) = (&self.inner.store, Author::new(Source::Scim, self.name()));
-        let actor = Actor { operation: login::OPERATION.to_owned(), author, ..Actor::default() };
+        let actor = Actor { operation: operation::LOGIN.to_owned(), author, ..Actor::default() };
         if store.state().key_names(TURN_PREFIX).next().is_none() {
             // If several nodes do this, a turn has several keys until it is next taken.
             let first = store.change(&actor, |plan| {

@@ -7,12 +7,12 @@ use aws_lc_rs::{
     hmac,
 };
 use octelium_api::container::{
-    Container, Managed, Probe, SecurityContext,
-    credentials::{self, UsernamePassword, username_password::password},
-    env, probe, registry,
+    Container, Managed, Probe, SecurityContext, credentials::UsernamePassword, env, probe, registry,
 };
 use prost::Message;
 use zeroize::Zeroizing;
+
+use crate::change::admission::{login, secret_names};
 
 /// The user `nonroot` of common base images.
 const DEFAULT_USER: u32 = 65532;
@@ -158,21 +158,6 @@ impl Workload {
             ..Probe::default()
         })
     }
-}
-
-/// The cluster's Secrets that a container names.
-pub(super) fn secret_names(container: &Container) -> impl Iterator<Item = &str> {
-    let of_variables = container.env.iter().filter_map(|variable| match &variable.r#type {
-        Some(env::Type::FromSecret(name)) => Some(name.as_str()),
-        _ => None,
-    });
-    of_variables.chain(login(container).map(|(_, secret)| secret))
-}
-
-fn login(container: &Container) -> Option<(&UsernamePassword, &str)> {
-    let credentials::Type::UsernamePassword(login) = container.credentials.as_ref()?.r#type.as_ref()?;
-    let password::Type::FromSecret(secret) = login.password.as_ref()?.r#type.as_ref()?;
-    Some((login, secret))
 }
 
 /// Checked here, since a runtime's complaint might quote the value.

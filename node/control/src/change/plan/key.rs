@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use octelium_actors::sessions::table::key_of;
 use octelium_api::{
-    Kind, Object,
+    Object,
     core::{
         Credential, Session, User,
         credential::spec::Type,
@@ -18,19 +18,10 @@ use octelium_api::{
 };
 use prost_types::Timestamp;
 
-use super::session;
-use crate::{
-    ClientInfo,
-    change::{
-        plan::{Id, Plan, lasting_reference},
-        rejection::Rejection,
-    },
-};
+use super::{Plan, credential_info, lasting_reference, session_name};
 
 /// The token outlives every Credential, so that its Session alone ends it and a later `expiresAt` needs no new token.
 const TOKEN_LIFE: Duration = Duration::from_secs(36_500 * 24 * 60 * 60);
-/// The most replaced tokens of one key that still work.
-const REPLACED_MAX: usize = 8;
 
 /// Whether the Credential is an API key.
 pub fn is_key(credential: &Credential) -> bool {
@@ -47,38 +38,12 @@ pub fn is_personal(credential: &Credential) -> bool {
     credential.status.as_ref().is_some_and(|status| !status.scopes.is_empty())
 }
 
-/// Makes the Session of the key's new token. Its earlier tokens end at once, or after `overlap` at the latest.
-pub fn rotate(plan: &mut Plan, key: &Credential, owner: &User, overlap: Option<Duration>) -> Result<Id, Rejection> {
-    let (state, now) = (plan.state().clone(), plan.now());
-    let end = overlap.map(|overlap| now.later(overlap));
-    let mut replaced = 0;
-    for stored in state.owned_by(Kind::Session, key.metadata.as_ref().map_or("", |metadata| &metadata.uid)) {
-        let Object::Session(session) = &stored.object else { continue };
-        match end.filter(|_| session::is_unexpired(session, now)) {
-            None => plan.drop(stored),
-            Some(end) => {
-                replaced += 1;
-                let mut session = session.clone();
-                let spec = session.spec.get_or_insert_default();
-                spec.expires_at = earlier(spec.expires_at, Some(end));
-                plan.edit(stored, session);
-            }
-        }
-    }
-    if replaced > REPLACED_MAX {
-        let message =
-            format!("{REPLACED_MAX} replaced keys still work: wait until one ends, or rotate without an overlap");
-        return Err(Rejection::at("overlap", message));
-    }
-    Ok(plan.make(session_of(plan, key, owner)))
-}
-
 /// The Session of the key's present token; it isn't in the plan yet. The settings of Sessions don't apply to it: an
 /// administrator has approved it, and has said how long it lasts.
 pub fn session_of(plan: &Plan, key: &Credential, owner: &User) -> Session {
     let of_key = key.status.clone().unwrap_or_default();
     let authentication = status::Authentication {
-        info: Some(session::info_of_credential(plan.state(), key, &ClientInfo::default())),
+        info: Some(credential_info(key)),
         // This time says which signing key has to be kept.
         set_at: of_key.last_rotation_at,
         token_id: of_key.token_id.clone(),
@@ -86,7 +51,7 @@ pub fn session_of(plan: &Plan, key: &Credential, owner: &User) -> Session {
         refresh_token_duration: None,
     };
     let mut session = Session {
-        metadata: Some(Metadata { name: session::name(plan, owner), uid: of_key.token_id, ..Metadata::default() }),
+        metadata: Some(Metadata { name: session_name(plan, owner), uid: of_key.token_id, ..Metadata::default() }),
         spec: Some(Spec { state: spec::State::Active.into(), ..Spec::default() }),
         status: Some(Status {
             user_ref: Some(lasting_reference(&Object::User(owner.clone()))),
@@ -119,6 +84,6 @@ pub fn follow(session: &mut Session, key: &Credential) {
         .map(|copied| spec::Authorization { policies: copied.policies, inline_policies: copied.inline_policies });
 }
 
-fn earlier(one: Option<Timestamp>, other: Option<Timestamp>) -> Option<Timestamp> {
+pub fn earlier(one: Option<Timestamp>, other: Option<Timestamp>) -> Option<Timestamp> {
     one.into_iter().chain(other).min_by_key(|at| at.seconds)
 }

@@ -60,7 +60,7 @@ const SHARED: [Shared; 2] = [
     },
 ];
 
-pub(crate) fn check(object: &Object) -> Vec<Violation> {
+pub(super) fn check(object: &Object) -> Vec<Violation> {
     let Some((spec, block, _)) = settings(object) else { return Vec::new() };
     let mut found = Vec::new();
     if let Some(Type::JwksContent(text)) = &block.r#type

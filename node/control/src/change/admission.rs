@@ -4,11 +4,14 @@ use std::collections::HashSet;
 
 use octelium_api::{
     Object,
-    container::{self, Managed, Status, env},
+    container::{
+        self, Container, Managed, Status,
+        credentials::{self, UsernamePassword, username_password::password},
+        env,
+    },
     core::Service,
 };
 
-use super::workload::secret_names;
 use crate::change::{draft::Draft, rejection::Violation};
 
 /// What runs managed containers.
@@ -85,4 +88,20 @@ pub fn expect_rollout(service: &mut Service, changed_secrets: &HashSet<String>) 
     for (managed, status) in all(service).iter().zip(&mut service.status.get_or_insert_default().containers) {
         status.is_ready &= !secret_names(&managed.container).any(|name| changed_secrets.contains(name));
     }
+}
+
+/// The log-in at the registry, and the name of the Secret with its password.
+pub fn login(container: &Container) -> Option<(&UsernamePassword, &str)> {
+    let credentials::Type::UsernamePassword(login) = container.credentials.as_ref()?.r#type.as_ref()?;
+    let password::Type::FromSecret(secret) = login.password.as_ref()?.r#type.as_ref()?;
+    Some((login, secret))
+}
+
+/// The cluster's Secrets that a container names.
+pub fn secret_names(container: &Container) -> impl Iterator<Item = &str> {
+    let of_variables = container.env.iter().filter_map(|variable| match &variable.r#type {
+        Some(env::Type::FromSecret(name)) => Some(name.as_str()),
+        _ => None,
+    });
+    of_variables.chain(login(container).map(|(_, secret)| secret))
 }

@@ -1,0 +1,14 @@
+//! The operations that only report on a resource. They don't hide who last changed it.
+
+/// Stores the statuses of managed containers.
+pub const CONTAINERS: &str = "reportContainers";
+/// Stores where a Session's tunnel ends.
+pub const CONNECT: &str = "connect";
+/// Stores when an API key or a Session was last used.
+pub const KEY_USE: &str = "key-use";
+/// All changes that log-ins and SCIM make.
+pub const LOGIN: &str = "login";
+
+pub fn is_report(operation: &str) -> bool {
+    [CONTAINERS, CONNECT, KEY_USE, LOGIN].contains(&operation)
+}
