@@ -5,6 +5,7 @@
 pub(crate) mod admission;
 pub(crate) mod clock;
 pub(crate) mod draft;
+pub(crate) mod keys;
 pub mod lint;
 pub(crate) mod list;
 pub mod lockout;

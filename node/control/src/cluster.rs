@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod bootstrap;
 pub mod callers_ca;
+pub(crate) mod clocks;
 pub mod expiry;
 pub mod gossip_keys;
 pub mod key_rotation;

@@ -5,5 +5,6 @@ pub mod connect;
 pub mod login;
 pub(crate) mod new_user;
 pub mod oauth2;
+pub(crate) mod recovery;
 pub mod scim;
 pub mod user_tokens;

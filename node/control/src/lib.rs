@@ -24,7 +24,7 @@ use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use crate::{
-    change::{clock, store::Store},
+    change::{clock, keys::open_key, store::Store},
     identity::auth::{self, throttle::Throttle},
     reports::{cache, models, rate_limits, traffic, usage},
     resources::paging,
@@ -240,12 +240,12 @@ impl Control {
 
     /// One of the cluster's keys, opened.
     pub fn open_key(&self, name: &str) -> Option<Zeroizing<Vec<u8>>> {
-        nodes::open_key(&self.inner.store.state(), &self.inner.store.sealing, name)
+        open_key(&self.inner.store.state(), &self.inner.store.sealing, name)
     }
 
     /// The same as it is in `state`.
     pub fn open_key_in(&self, state: &octelium_consensus::State, name: &str) -> Option<Zeroizing<Vec<u8>>> {
-        nodes::open_key(state, &self.inner.store.sealing, name)
+        open_key(state, &self.inner.store.sealing, name)
     }
 
     /// The keys that sign and verify tokens now. None before [`Self::bootstrap`].

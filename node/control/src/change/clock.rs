@@ -1,7 +1,6 @@
 //! The time of a call: read once, so that everything a call writes agrees.
 
 pub mod counted;
-mod skew;
 
 use std::{
     sync::Arc,

@@ -28,11 +28,9 @@ use crate::{
         plan::{Actor, MANAGED_PORT, Plan, lasting_reference},
         rejection::Rejection,
     },
-    identity::auth::generate,
+    identity::{auth::generate, recovery::ROOT},
 };
 
-/// The name of the administrator's User.
-pub const ROOT: &str = "root";
 /// Of the root User, for the first log-in.
 const ROOT_CREDENTIAL: &str = "root-init";
 /// How long the administrator's first token is valid.
@@ -71,7 +69,7 @@ impl Control {
             }
             let root_init = built_ins(plan, &store.domain)?;
             plan.key(Write::PutKey { name: key_name.clone(), sealed: sealed.clone() });
-            counted::record(plan, &store.sealing);
+            plan.key(counted::record(plan.now(), &store.sealing));
             for (name, key) in &keys {
                 plan.key(Write::PutKey { name: name.clone(), sealed: seal::seal_key(&store.sealing, name, key) });
             }

@@ -11,8 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     Control,
-    change::{plan::Plan, rejection::Rejection},
-    cluster::nodes,
+    change::{keys::open_key, plan::Plan, rejection::Rejection},
 };
 
 /// Begins the names of all that listeners make certificates from.
@@ -44,7 +43,7 @@ impl Control {
 }
 
 pub(crate) fn text(state: &State, sealing: &SealingKey, name: &str) -> Zeroizing<String> {
-    Zeroizing::new(String::from_utf8_lossy(&nodes::open_key(state, sealing, name).unwrap_or_default()).into_owned())
+    Zeroizing::new(String::from_utf8_lossy(&open_key(state, sealing, name).unwrap_or_default()).into_owned())
 }
 
 fn present(state: &State, sealing: &SealingKey) -> Authority {

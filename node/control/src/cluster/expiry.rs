@@ -5,7 +5,7 @@ use std::time::Duration;
 use octelium_api::{Kind, Object};
 use octelium_consensus::State;
 
-use crate::{Control, cluster::bootstrap::ROOT};
+use crate::{Control, identity::recovery::ROOT};
 
 /// From so long before its end on, a Credential is warned of.
 const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);

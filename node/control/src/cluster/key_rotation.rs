@@ -35,7 +35,7 @@ pub use self::record::is_under_way;
 use self::record::{FREE, Record};
 pub(crate) use self::{
     member::{Progress, answer},
-    revoke::{is_closed, is_shut_out},
+    revoke::is_shut_out,
 };
 use crate::{
     Control, Inner,

@@ -8,12 +8,13 @@ use octelium_api::{
     Kind, Object,
     control::{Cluster, Node, node::Role},
 };
-use octelium_consensus::{Member, Replica, SealingKey, State, Status, Write, drained_key, stopping_key};
+use octelium_consensus::{Member, Replica, Status, Write, drained_key, stopping_key};
 use octelium_tokens::seal;
 use subtle::ConstantTimeEq;
 use tonic::Code;
 use zeroize::Zeroizing;
 
+pub use crate::change::keys::open_key;
 use crate::{
     Control, Error, Inner,
     change::{plan::Actor, rejection::Rejection, revision::Subject},
@@ -42,11 +43,6 @@ fn parse(stored: &[u8]) -> Option<(i64, &[u8])> {
     Some((i64::from_be_bytes(*until), digest))
 }
 
-/// Opens a key of the cluster while there is no [`Control`] yet.
-pub fn open_key(state: &State, sealing: &SealingKey, name: &str) -> Option<Zeroizing<Vec<u8>>> {
-    seal::open_key(sealing, name, state.key(name)?)
-}
-
 fn actor(operation: &str) -> Actor {
     Actor { operation: operation.to_owned(), ..Actor::default() }
 }
@@ -56,23 +52,6 @@ fn rejected(rejection: Rejection) -> Error {
 }
 
 impl Control {
-    /// Keeps keys of the cluster, sealed, unless the first of them is there.
-    ///
-    /// # Errors
-    /// If the change can't be committed.
-    pub async fn keep_keys(&self, keys: &[(&str, Zeroizing<Vec<u8>>)]) -> Result<(), Error> {
-        let store = &self.inner.store;
-        let actor = actor("keepKeys");
-        let done = store.change(&actor, |plan| {
-            let is_there = keys.first().is_none_or(|(first, _)| plan.state().key(first).is_some());
-            for (name, key) in keys.iter().filter(|_| !is_there) {
-                plan.key(Write::PutKey { name: (*name).to_owned(), sealed: seal::seal_key(&store.sealing, name, key) });
-            }
-            Ok::<_, Rejection>(())
-        });
-        done.await.map(drop).map_err(rejected)
-    }
-
     /// Lets one node join that shows a secret with this digest within `ttl`.
     ///
     /// # Errors

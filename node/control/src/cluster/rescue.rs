@@ -21,10 +21,12 @@ use crate::{
         rejection::Rejection,
     },
     cluster::bootstrap,
-    identity::auth::{LoginError, generate, session as sessions},
+    identity::{
+        auth::{LoginError, generate, session as sessions},
+        recovery::{CREDENTIAL_PREFIX, ROOT},
+    },
 };
 
-pub(crate) const CREDENTIAL_PREFIX: &str = "root-rescue-";
 /// A new Session lasts at least this long, so that there is time for some work.
 const SESSION_AT_LEAST: Duration = Duration::from_secs(60 * 60);
 /// How long it lasts if the settings would end it sooner.
@@ -94,12 +96,6 @@ impl Control {
     }
 }
 
-/// Whether the rescue socket has made this Credential. Its Sessions need no second factor.
-pub(crate) fn has_made(credential: &Credential) -> bool {
-    credential.metadata.as_ref().is_some_and(|metadata| metadata.name.starts_with(CREDENTIAL_PREFIX))
-        && credential.spec.as_ref().is_some_and(|spec| spec.user == bootstrap::ROOT)
-}
-
 pub(crate) fn new_credential(now: Now) -> Credential {
     let suffix = Uuid::new_v4().simple().to_string();
     bootstrap::root_credential(&format!("{CREDENTIAL_PREFIX}{}", &suffix[..8]), now)
@@ -112,7 +108,7 @@ pub(crate) fn admit(plan: &mut Plan, credential: Credential) -> Result<(), Rejec
 
 fn rescue(plan: &mut Plan, mut credential: Credential, detach_policies: bool) -> Result<(Id, Findings), Rejection> {
     let mut found = Findings::default();
-    let stored = plan.state().by_name(Kind::User, bootstrap::ROOT).cloned();
+    let stored = plan.state().by_name(Kind::User, ROOT).cloned();
     let mut root = match stored.as_ref().map(|stored| &stored.object) {
         Some(Object::User(root)) => root.clone(),
         _ => {

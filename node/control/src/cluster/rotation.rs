@@ -14,7 +14,7 @@ use octelium_tokens::{self as token, KeyId};
 
 use crate::{
     Error,
-    change::{clock::Now, plan::Plan},
+    change::{clock::Now, keys::open_key, plan::Plan},
     identity::auth::{credential, session},
 };
 
@@ -69,7 +69,7 @@ fn note_mixed(plan: &mut Plan, sealing: &octelium_consensus::SealingKey, until_u
 }
 
 fn read_imported_at(state: &State, sealing: &octelium_consensus::SealingKey) -> Option<i64> {
-    let opened = crate::cluster::nodes::open_key(state, sealing, IMPORTED_AT)?;
+    let opened = open_key(state, sealing, IMPORTED_AT)?;
     opened.as_slice().try_into().ok().map(i64::from_be_bytes)
 }
 

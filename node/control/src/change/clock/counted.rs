@@ -12,18 +12,9 @@ use octelium_tokens::seal;
 use parking_lot::Mutex;
 
 use super::{Clock, Now, millis};
-use crate::{
-    change::{
-        plan::{Actor, Plan},
-        rejection::Rejection,
-        store::Store,
-    },
-    cluster::nodes,
-};
 
 /// The name of the key that holds the recorded time, in milliseconds of Unix time.
 const RECORDED: &str = "nodes/time";
-const RECORD_EVERY_SECONDS: u64 = 5 * 60;
 /// A start believes a wall clock that is at most this far after the record.
 const RESTART_MILLIS: i64 = 15 * 60 * 1_000;
 const WAIT_MILLIS_MAX: i64 = 7 * 24 * 60 * 60 * 1_000;
@@ -46,7 +37,7 @@ struct Count {
 impl Counted {
     pub fn new(clock: Clock, state: &State, sealing: &SealingKey) -> Self {
         let (wall, monotonic) = (millis(clock.unix()), millis((clock.monotonic)()));
-        let record = nodes::open_key(state, sealing, RECORDED).and_then(|record| decode(&record));
+        let record = state.key(RECORDED).and_then(|sealed| decode(&seal::open_key(sealing, RECORDED, sealed)?));
         let last = record.or_else(|| last_change(state)).unwrap_or(wall);
         let start = if (0..=RESTART_MILLIS).contains(&wall.saturating_sub(last)) { wall } else { last };
         Self { clock, count: Mutex::new(Count { origin: start.saturating_sub(monotonic), difference: (0, monotonic) }) }
@@ -80,26 +71,10 @@ impl Counted {
     }
 }
 
-/// Records the counted time for the next start.
-pub(crate) fn record(plan: &mut Plan, sealing: &SealingKey) {
-    let sealed = seal::seal_key(sealing, RECORDED, &millis(plan.now().counted).to_be_bytes());
-    plan.key(Write::PutKey { name: RECORDED.to_owned(), sealed });
-}
-
-impl Store {
-    /// Records the counted time, unless that was done a moment ago.
-    pub(crate) async fn renew_time_record(&self) -> Result<(), Rejection> {
-        let recorded = recorded_unix(|name| nodes::open_key(&self.state(), &self.sealing, name));
-        if recorded.is_some_and(|at| at.abs_diff(self.now().counted().unix()) < RECORD_EVERY_SECONDS) {
-            return Ok(());
-        }
-        let actor = Actor { operation: "recordTime".to_owned(), ..Actor::default() };
-        let recording = self.change(&actor, |plan| {
-            record(plan, &self.sealing);
-            Ok(())
-        });
-        recording.await.map(drop)
-    }
+/// The write that records the counted time for the next start.
+pub(crate) fn record(now: Now, sealing: &SealingKey) -> Write {
+    let sealed = seal::seal_key(sealing, RECORDED, &millis(now.counted).to_be_bytes());
+    Write::PutKey { name: RECORDED.to_owned(), sealed }
 }
 
 /// The recorded time in seconds of Unix time. `open` opens a key of the cluster.

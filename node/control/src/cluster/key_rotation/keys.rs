@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::{Authorities, Named, failed, put, record::Record, revoke};
 use crate::{
-    change::{plan::Plan, rejection::Rejection, store::Store},
+    change::{keys::open_key, plan::Plan, rejection::Rejection, store::Store},
     cluster::{callers_ca, gossip_keys, nodes, rescue, rotation},
     identity::{auth::generate::mint, login},
 };
@@ -77,7 +77,7 @@ pub fn staged(state: &State, sealing: &SealingKey, name: &str) -> Result<Zeroizi
 }
 
 fn open(state: &State, sealing: &SealingKey, name: &str) -> Result<Zeroizing<Vec<u8>>, Rejection> {
-    nodes::open_key(state, sealing, name).ok_or_else(|| failed(format!("the key `{name}` can't be opened")))
+    open_key(state, sealing, name).ok_or_else(|| failed(format!("the key `{name}` can't be opened")))
 }
 
 fn staged_names(state: &State) -> impl Iterator<Item = &str> {

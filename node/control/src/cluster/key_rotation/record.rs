@@ -7,7 +7,7 @@ use octelium_consensus::{SealingKey, State, seal::KeyId};
 use serde::{Deserialize, Serialize};
 
 use super::put;
-use crate::{change::plan::Plan, cluster::nodes};
+use crate::change::{keys::open_key, plan::Plan};
 
 const NAME: &str = "nodes/rotation/record";
 /// The mark that a start takes, so that of two at once one fails.
@@ -47,7 +47,7 @@ pub fn turn(state: &State) -> Option<&str> {
 
 impl Record {
     pub fn read(state: &State, sealing: &SealingKey) -> Option<Self> {
-        serde_json::from_slice(&nodes::open_key(state, sealing, NAME)?).ok()
+        serde_json::from_slice(&open_key(state, sealing, NAME)?).ok()
     }
 
     pub fn write(&self, plan: &mut Plan, sealing: &SealingKey) {

@@ -11,7 +11,10 @@ use crate::{
     Inner,
     change::{plan::Plan, rejection::Rejection},
     cluster::rescue,
-    identity::login,
+    identity::{
+        login,
+        recovery::{CLOSED, CREDENTIAL_PREFIX, is_closed},
+    },
 };
 
 /// Resources in one change.
@@ -19,9 +22,6 @@ const AT_ONCE_MAX: usize = 500;
 
 /// With a log index: Sessions that were created up to it may not call the API.
 const SHUT_OUT_PREFIX: &str = "nodes/shut-out/";
-/// Exists from the switch until the last old Session has ended. Till then, one of those can still vouch for a new Session, so
-/// only what [`is_rescued`] may call the API, or stays.
-const CLOSED: &str = "nodes/rotation/closed";
 
 fn shut_out_until(state: &State) -> Option<u64> {
     u64::from_str_radix(&state.key_names(SHUT_OUT_PREFIX).next()?[SHUT_OUT_PREFIX.len()..], 16).ok()
@@ -33,11 +33,6 @@ pub fn close(plan: &mut Plan, sealing: &SealingKey) {
     plan.key(put(sealing, CLOSED, b""));
 }
 
-/// Whether stolen Sessions may still exist, so that none may vouch for anything new.
-pub fn is_closed(state: &State) -> bool {
-    state.key(CLOSED).is_some()
-}
-
 fn shut_out(plan: &mut Plan, sealing: &SealingKey, until_index: u64) {
     plan.delete_keys(SHUT_OUT_PREFIX, |_| true);
     plan.key(put(sealing, &format!("{SHUT_OUT_PREFIX}{until_index:016x}"), b""));
@@ -46,7 +41,7 @@ fn shut_out(plan: &mut Plan, sealing: &SealingKey, until_index: u64) {
 /// Whether it is a Credential that the rotation or `rescue` has made since the switch, or a Session of one.
 fn is_rescued(state: &State, object: &Object) -> bool {
     let credentials = object.owners().chain([object.uid()]).filter_map(|uid| state.get(Kind::Credential, uid));
-    let mut rescuing = credentials.filter(|stored| stored.object.name().starts_with(rescue::CREDENTIAL_PREFIX));
+    let mut rescuing = credentials.filter(|stored| stored.object.name().starts_with(CREDENTIAL_PREFIX));
     rescuing.any(|stored| shut_out_until(state).is_some_and(|until| stored.created_index > until))
 }
 

@@ -19,8 +19,7 @@ use crate::{
         clock::Now,
         plan::{Actor, Plan},
     },
-    cluster::rescue,
-    identity::login,
+    identity::{login, recovery},
 };
 
 /// A Credential's token, as a caller presents it.
@@ -89,7 +88,7 @@ pub async fn log_in(
             }
             made => made?,
         };
-        if !rescue::has_made(&verified.credential) {
+        if !recovery::is_of_rescue(&verified.credential) {
             login::enforce_factors(inner, plan, &verified.user, &mut session);
         }
         count_use(plan, &verified);

@@ -20,8 +20,7 @@ use uuid::Uuid;
 use super::{Holder, Logins, Reason, Refusal, factors};
 use crate::{
     ClientInfo, Inner,
-    change::plan::Plan,
-    cluster::nodes,
+    change::{keys::open_key, plan::Plan},
     identity::auth::{
         credential::session_of,
         scope,
@@ -80,7 +79,7 @@ fn name_of(user_code: &str) -> String {
 }
 
 fn read(inner: &Inner, state: &State, name: &str) -> Option<DeviceRequest> {
-    serde_json::from_slice(&nodes::open_key(state, &inner.store.sealing, name)?).ok()
+    serde_json::from_slice(&open_key(state, &inner.store.sealing, name)?).ok()
 }
 
 fn write(inner: &Inner, plan: &mut Plan, name: &str, request: &DeviceRequest) {

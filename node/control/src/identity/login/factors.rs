@@ -37,7 +37,7 @@ use crate::{
         plan::{Id, Plan, lasting_reference},
         random,
     },
-    identity::auth::session,
+    identity::{auth::session, recovery},
 };
 
 /// How recent a proof must be to change factors or to make a key.
@@ -274,7 +274,7 @@ pub(crate) struct Holder {
 impl Holder {
     /// A Session that is open to everything but, perhaps, for a factor that it owes.
     pub fn read(plan: &Plan, entry: &SessionEntry) -> Result<Self, Refusal> {
-        if crate::cluster::key_rotation::is_closed(plan.state()) {
+        if recovery::is_closed(plan.state()) {
             return Err(Reason::SessionEnded.because("the cluster's keys are being replaced"));
         }
         let ended = || Reason::SessionEnded.because("the Session or its User is gone");

@@ -17,7 +17,10 @@ use octelium_tokens::{browser::derive, seal};
 use serde::{Deserialize, Serialize};
 
 use super::providers::Provider;
-use crate::{Inner, change::plan::Plan, cluster::nodes};
+use crate::{
+    Inner,
+    change::{keys::open_key, plan::Plan},
+};
 
 /// What stays true of a log-in, and what a refresh may leave out.
 const LASTING_CLAIMS: [&str; 6] = ["iss", "aud", "sub", "auth_time", "acr", "amr"];
@@ -115,7 +118,7 @@ impl Provider {
 
 impl Record {
     pub fn read(inner: &Inner, state: &State, name: &str) -> Option<Self> {
-        serde_json::from_slice(&nodes::open_key(state, &inner.store.sealing, name)?).ok()
+        serde_json::from_slice(&open_key(state, &inner.store.sealing, name)?).ok()
     }
 
     pub fn write(&self, inner: &Inner, plan: &mut Plan, name: &str) {

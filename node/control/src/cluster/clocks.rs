@@ -1,4 +1,4 @@
-//! Measures how far the nodes' clocks are off, and warns of it.
+//! Measures how far the nodes' clocks are off, warns of it, and records the counted time.
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
@@ -7,9 +7,19 @@ use std::{
 
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::{Control, change::store::Store};
+use crate::{
+    Control,
+    change::{
+        clock::counted::{record, recorded_unix},
+        keys::open_key,
+        plan::Actor,
+        rejection::Rejection,
+        store::Store,
+    },
+};
 
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
+const RECORD_EVERY_SECONDS: u64 = 5 * 60;
 const RECORD_RETRY_AFTER: Duration = Duration::from_secs(60);
 const WARN_FROM_MILLIS: u64 = 10_000;
 const WARN_EVERY: Duration = Duration::from_secs(60 * 60);
@@ -23,6 +33,20 @@ pub(crate) struct Skews {
 }
 
 impl Store {
+    /// Records the counted time, unless that was done a moment ago.
+    pub(crate) async fn renew_time_record(&self) -> Result<(), Rejection> {
+        let recorded = recorded_unix(|name| open_key(&self.state(), &self.sealing, name));
+        if recorded.is_some_and(|at| at.abs_diff(self.now().counted().unix()) < RECORD_EVERY_SECONDS) {
+            return Ok(());
+        }
+        let actor = Actor { operation: "recordTime".to_owned(), ..Actor::default() };
+        let recording = self.change(&actor, |plan| {
+            plan.key(record(plan.now(), &self.sealing));
+            Ok(())
+        });
+        recording.await.map(drop)
+    }
+
     pub(crate) async fn measure_skews(&self) -> Skews {
         let mut offsets = self.replica.clock_offsets().await;
         offsets.insert(self.replica.node_id(), 0);
