@@ -1,6 +1,7 @@
 //! Who calls: provisioning, log-ins, Sessions, and the tokens and tunnels that belong to a User.
 
 pub(crate) mod auth;
+pub(crate) mod caller_view;
 pub mod connect;
 pub mod login;
 pub(crate) mod new_user;

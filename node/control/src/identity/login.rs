@@ -23,7 +23,6 @@ mod record;
 mod refusal;
 mod rounds;
 mod rules;
-mod service;
 mod spent;
 
 use std::sync::Arc;

@@ -26,7 +26,7 @@ use crate::{
     identity::{login::Logins, user_tokens},
     reports::{access_log, cache, models, rate_limits, traffic, usage},
     resources::{apply, certificates, history, lock, wait},
-    rpc::{grpc::actor, serve::serve},
+    rpc::{call::actor, serve::serve},
 };
 
 const SERVICE: &str = "octelium.control.v1.ControlService";

@@ -26,7 +26,7 @@ use crate::{
     identity::auth::{generate, token_end},
     resources::paging::Query,
     rpc::{
-        grpc::{actor, flag},
+        call::{actor, flag},
         serve::serve,
     },
 };

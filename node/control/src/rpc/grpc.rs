@@ -11,16 +11,13 @@ use std::{
 use http::{Request, Response};
 use octelium_api::{
     auth::main_service_server::MainServiceServer as AuthServer,
-    control::{
-        control_service_server::ControlServiceServer, login_service_server::LoginServiceServer, revision::Source,
-    },
+    control::{control_service_server::ControlServiceServer, login_service_server::LoginServiceServer},
     core::main_service_server::MainServiceServer as CoreServer,
     descriptor,
     user::main_service_server::MainServiceServer as UserServer,
 };
 use octelium_consensus::Replica;
-use octelium_policy::OwnedRequest;
-use tonic::{Status, body::Body, metadata::MetadataMap};
+use tonic::{Status, body::Body};
 use tonic_health::{
     pb::health_server::HealthServer,
     server::{HealthReporter, HealthService},
@@ -29,15 +26,10 @@ use tower::{Service, util::BoxCloneSyncService};
 
 use crate::{
     Caller, Inner,
-    change::{
-        lockout,
-        plan::{Actor, Author},
-        rejection::Rejection,
-        store,
-    },
+    change::store,
     cluster::key_rotation,
-    identity::{auth::AuthApi, login::Logins},
-    rpc::{control_service::ControlApi, core_service::CoreApi, user_service::UserApi},
+    identity::login::Logins,
+    rpc::{auth_service::AuthApi, control_service::ControlApi, core_service::CoreApi, user_service::UserApi},
 };
 
 /// The largest change that is read, with some room for what wraps it.
@@ -189,33 +181,4 @@ impl Grpc {
 
 fn unknown() -> <Grpc as Service<Request<Body>>>::Future {
     Box::pin(async { Ok(Status::unimplemented("this server has no such service").into_http()) })
-}
-
-/// Whether the metadata says `true` to `name`.
-///
-/// # Errors
-/// If it says neither that nor `false`.
-pub fn flag(metadata: &MetadataMap, name: &'static str) -> Result<bool, Rejection> {
-    match metadata.get(name).map(|value| value.to_str()) {
-        None | Some(Ok("false")) => Ok(false),
-        Some(Ok("true")) => Ok(true),
-        Some(_) => Err(Rejection::at(name, "must be `true` or `false`")),
-    }
-}
-
-/// Who makes a call that only authorized callers make.
-///
-/// # Errors
-/// UNAUTHENTICATED, if whoever handed the call over named nobody; or see [`flag`].
-pub fn actor<T>(request: &tonic::Request<T>, service: &str, method: &str) -> Result<Actor, Status> {
-    let caller = request.extensions().get::<Caller>().ok_or_else(|| Status::unauthenticated("log in first"))?;
-    Ok(Actor {
-        session: Some(caller.session_ref.clone()),
-        user_uid: caller.user_uid.clone(),
-        operation: format!("{service}/{method}"),
-        call: request.extensions().get::<Arc<OwnedRequest>>().cloned(),
-        allows_lockout: flag(request.metadata(), lockout::ALLOWED)?,
-        overrides_owner: false,
-        author: Author::new(Source::Api, &caller.user_name),
-    })
 }

@@ -1,18 +1,11 @@
 //! What a logged-in User may ask about itself: `octelium.api.main.user.v1.MainService`.
-//!
-//! Callers see only the Services that might serve them. If scopes, the kind of Session or the policies refuse every
-//! request of a caller, a Service doesn't exist for it.
 
 use std::{collections::HashSet, sync::Arc};
 
-use octelium_actors::{
-    plans::policies_of,
-    router::{Access, Route, Routes},
-    sessions::{SessionEntry, scope},
-};
+use octelium_actors::router::Routes;
 use octelium_api::{
     Kind, Object,
-    core::{self, service::spec::Mode, session::status},
+    core::{self, service::spec::Mode},
     meta::{GetOptions, Metadata, ObjectReference},
     name,
     user::{
@@ -22,8 +15,7 @@ use octelium_api::{
         main_service_server::MainService, namespace, service, set_service_configs_response,
     },
 };
-use octelium_consensus::{State, Stored};
-use octelium_policy::could_allow;
+use octelium_consensus::Stored;
 use prost::Message;
 use prost_types::Timestamp;
 use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
@@ -31,8 +23,11 @@ use uuid::Uuid;
 
 use crate::{
     Caller, Inner,
-    change::{list, rejection::Rejection},
-    identity::connect,
+    change::rejection::Rejection,
+    identity::{
+        caller_view::{CallerView, route},
+        connect,
+    },
     resources::paging::Query,
     rpc::serve::serve,
 };
@@ -42,14 +37,6 @@ const API_VERSION: &str = "user/v1";
 /// Serves `octelium.api.main.user.v1.MainService`.
 pub struct UserApi(pub Arc<Inner>);
 
-/// The caller, and the state by which it is answered.
-pub struct CallerView {
-    session: Arc<SessionEntry>,
-    state: Arc<State>,
-    routes: Arc<Routes>,
-    now_unix_nanos: i64,
-}
-
 impl UserApi {
     fn view<T>(&self, request: &Request<T>) -> Result<CallerView, Status> {
         let unauthenticated = || Status::unauthenticated("log in first");
@@ -57,73 +44,6 @@ impl UserApi {
         let uid = Uuid::try_parse(&caller.session_uid).map_err(|_| unauthenticated())?.as_u128();
         let session = self.0.store.views.sessions.get(uid).ok_or_else(unauthenticated)?;
         Ok(CallerView::of(&self.0, session))
-    }
-}
-
-impl CallerView {
-    pub fn of(inner: &Inner, session: Arc<SessionEntry>) -> Self {
-        Self {
-            session,
-            state: inner.store.state(),
-            routes: inner.store.views.routes.load_full(),
-            now_unix_nanos: inner.store.now().unix_nanos(),
-        }
-    }
-
-    /// Whether some request of the caller to this Service could be answered by it.
-    fn may_use(&self, stored: &Stored) -> bool {
-        let metadata = stored.object.metadata();
-        let is_hidden = metadata.is_some_and(|metadata| metadata.is_user_hidden || metadata.is_system_hidden);
-        let Some(route) = route(&self.routes, stored.object.name()).filter(|_| !is_hidden) else { return false };
-        if route.is_disabled || route.broken.is_some() {
-            return false;
-        }
-        match route.access {
-            Access::Anonymous => true,
-            Access::AnonymousWithPolicy => self.could_be_allowed(route, None),
-            Access::Session => {
-                (route.is_public || self.session.kind == status::Type::Client)
-                    && scope::reaches(&self.session.scopes, stored.object.name(), None)
-                    && self.could_be_allowed(route, Some(&self.session))
-            }
-        }
-    }
-
-    fn could_be_allowed(&self, route: &Route, session: Option<&SessionEntry>) -> bool {
-        let context = octelium_actors::context_of(route, session, None, self.now_unix_nanos);
-        could_allow(policies_of(route, session).into_iter().map(AsRef::as_ref), &context)
-    }
-
-    /// A Service that the caller may use. Any other is as if it weren't there, so that nobody learns by asking.
-    fn find(&self, uid: &str, name: &str) -> Result<&Arc<Stored>, Rejection> {
-        let stored = list::find(&self.state, Kind::Service, uid, name, "")?;
-        match self.may_use(stored) {
-            true => Ok(stored),
-            false => Err(Rejection::not_found(Kind::Service, if name.is_empty() { uid } else { name })),
-        }
-    }
-
-    pub fn services(&self) -> impl Iterator<Item = &Arc<Stored>> {
-        self.state.list(Kind::Service).filter(|stored| self.may_use(stored))
-    }
-}
-
-pub(crate) fn route<'a>(routes: &'a Routes, service: &str) -> Option<&'a Route> {
-    let hosts = name::hosts(service, &routes.domain);
-    let mut all = hosts.public.iter().chain([&hosts.private_fqdn]);
-    let found = all.find_map(|host| routes.route(host))?;
-    // The host may belong to another Service by now.
-    (found.reference.name == service).then_some(&**found)
-}
-
-impl Inner {
-    /// Lists ask the policies of every Service, and anybody may ask for them: few at a time, beside other calls.
-    pub(crate) async fn one_listing<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Status> {
-        let _turn = self.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
-        tokio::task::spawn_blocking(work).await.map_err(|_| Status::unavailable("the list was interrupted"))
     }
 }
 

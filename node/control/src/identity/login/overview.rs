@@ -13,9 +13,8 @@ use uuid::Uuid;
 use super::{Holder, Logins, Reason, Refusal};
 use crate::{
     change::plan::key,
-    identity::auth::session,
+    identity::{auth::session, caller_view::CallerView},
     reports::{rate_limits, usage},
-    rpc::user_service::CallerView,
 };
 
 /// A person's requests to models.

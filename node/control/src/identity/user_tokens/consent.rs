@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Record, SERVICE_REQUESTS_MAX, client_secret, describe, end, find, host_of, replace};
-use crate::{
-    identity::login::{Browser, Holder, Logins, ProviderResponse, Reason, Refusal},
-    rpc::user_service,
+use crate::identity::{
+    caller_view,
+    login::{Browser, Holder, Logins, ProviderResponse, Reason, Refusal},
 };
 
 /// Begins the path of each redirect URI.
@@ -97,7 +97,7 @@ impl Logins {
     async fn draft(&self, session: &SessionEntry, service: &str, binding: Option<&str>) -> Result<Draft, Refusal> {
         let (state, routes, memory) = (self.0.store.state(), self.routes(), &self.0.user_tokens);
         // A Service that the person may not use is as if it weren't there.
-        let may_use = user_service::route(&routes, service).is_some_and(|route| {
+        let may_use = caller_view::route(&routes, service).is_some_and(|route| {
             let context = octelium_actors::context_of(route, Some(session), None, self.0.store.now().unix_nanos());
             !route.is_disabled && access::could_allow(route, Some(session), &context)
         });

@@ -6,8 +6,13 @@ use octelium_api::control::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Logins, Polled};
-use crate::{identity::auth, rpc::serve::serve};
+use crate::{
+    identity::{
+        auth,
+        login::{Logins, Polled},
+    },
+    rpc::{call::client, serve::serve},
+};
 
 serve!(impl LoginService for Logins {
     async fn get_login_page(&self, _: Request<GetLoginPageRequest>) -> Result<Response<LoginPage>, Status> {
@@ -16,7 +21,7 @@ serve!(impl LoginService for Logins {
     }
 
     async fn begin_device_login(&self, request: Request<BeginDeviceLoginRequest>) -> Result<Response<DeviceLogin>, Status> {
-        let client = auth::client(&request);
+        let client = client(&request);
         Ok(Response::new(self.begin_device(&client, request.into_inner().scopes, true).await?))
     }
 
@@ -24,7 +29,7 @@ serve!(impl LoginService for Logins {
         &self,
         request: Request<PollDeviceLoginRequest>,
     ) -> Result<Response<PollDeviceLoginResponse>, Status> {
-        let client = auth::client(&request);
+        let client = client(&request);
         let (state, token) = match self.poll_device(&client, &request.into_inner().device_code).await? {
             Polled::Pending => (State::Pending, None),
             Polled::SlowDown => (State::SlowDown, None),

@@ -13,7 +13,10 @@ use octelium_api::{
 };
 use tonic::Status;
 
-use crate::identity::login::{Factor, Holder, Logins};
+use crate::identity::{
+    auth::answer,
+    login::{Factor, Holder, Logins},
+};
 
 const API_VERSION: &str = "auth/v1";
 
@@ -174,5 +177,5 @@ pub async fn authenticate(
 ) -> Result<SessionToken, Status> {
     let factor = find_totp(logins, session, request.authenticator_ref)?;
     let tokens = logins.try_code(session, &code(request.challenge_response)?, Some(factor.name())).await?;
-    Ok(super::answer(tokens)?.into_inner())
+    Ok(answer(tokens)?.into_inner())
 }
