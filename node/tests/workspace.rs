@@ -51,7 +51,7 @@ const ROOMS: [(&str, &[&str]); 26] = [
             "tunnel",
         ],
     ),
-    ("cli", &["api", "files", "tunnel"]),
+    ("cli", &["api", "files", "mcp", "tunnel"]),
     ("consensus", &["api"]),
     ("k8s", &["api", "consensus", "control"]),
     (

@@ -132,6 +132,8 @@ async fn bad_requests_are_refused_with_a_reason() {
         (("Content-Type", "text/plain"), (415, -32600)),
         (("Accept", "application/json"), (406, -32600)),
         (("Mcp-Name", "echo"), (400, -32020)),
+        (("Mcp-Method", "tools/list"), (400, -32020)),
+        (("MCP-Protocol-Version", LEGACY), (400, -32020)),
     ] {
         assert_eq!(error(&client.raw(client.post(&request, &request.to_string(), &[change])).await), expected);
     }
@@ -139,6 +141,9 @@ async fn bad_requests_are_refused_with_a_reason() {
     for (body, code) in [("{", -32700), ("[]", -32600), ("5", -32600), (odd_meta.as_str(), -32602)] {
         assert_eq!(error(&client.raw(client.post(&request, body, &[])).await), (400, code), "{body}");
     }
+    let unknown = request.to_string().replace(MODERN, "2099-01-01");
+    let unknown = client.post(&request, &unknown, &[("MCP-Protocol-Version", "2099-01-01")]);
+    assert_eq!(error(&client.raw(unknown).await), (400, -32022));
     assert_eq!(error(&client.raw(client.bare("GET")).await).0, 405);
     let legacy = connect(&bridge, LEGACY).await;
     assert_eq!(legacy.raw(legacy.bare("DELETE")).await.status, 200);

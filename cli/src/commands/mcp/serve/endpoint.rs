@@ -9,17 +9,22 @@ use hyper::{
     body::Incoming,
     header::{ALLOW, HeaderValue},
 };
+use octelium_mcp::{
+    Kind, Message, Version,
+    fault::{INVALID_PARAMS, INVALID_REQUEST, METHOD_NOT_FOUND, PARSE_ERROR},
+    headers::SESSION,
+    meta,
+};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
     hub::{Accepts, Hub, LISTS},
-    message::{self, INVALID_PARAMS, INVALID_REQUEST, LEGACY, METHOD_NOT_FOUND, PARSE_ERROR, Refusal, header},
+    message::{self, LEGACY, Refusal, header},
     reply::{self, LIST_TTL_MS, Parked, Pending, Reply, Response},
 };
 
-const SESSION: &str = "mcp-session-id";
 const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_WITHIN: Duration = Duration::from_secs(60);
 /// Of all URIs that one caller subscribes to.
@@ -90,39 +95,39 @@ impl Endpoint {
         };
         let message: Value =
             serde_json::from_slice(&body).map_err(|_| Refusal::bad(PARSE_ERROR, "the body is not JSON"))?;
-        if message::is_id(&message["id"]) {
-            *id = message["id"].clone();
+        *id = serde_json::from_str(Message::id_in(&body)).unwrap_or_default();
+        let checked = Message::read(body)?;
+        if !message::has_valid_params(&message) {
+            return Err(Refusal::bad(INVALID_PARAMS, "`params._meta` must be an object"));
         }
-        message::check_envelope(&message)?;
-        if message::is_modern(headers, &message) {
-            self.modern(headers, message).await
-        } else {
-            self.legacy(headers, message).await
+        if !message::is_modern(headers, &checked) {
+            return self.legacy(headers, message).await;
         }
-    }
-
-    async fn modern(&self, headers: &HeaderMap, mut request: Value) -> Result<Response, Refusal> {
-        if request.get("id").is_none() {
+        if checked.kind == Kind::Notification {
             return Ok(reply::empty(StatusCode::ACCEPTED));
         }
-        message::check_modern(headers, &request)?;
+        message::check_modern(headers, &checked)?;
+        self.modern(message).await
+    }
+
+    async fn modern(&self, mut request: Value) -> Result<Response, Refusal> {
         let hello = self.hub.ready().await?;
         let (id, params) = (&request["id"], &request["params"]);
         match request["method"].as_str().unwrap_or_default() {
             "server/discover" => {
                 let own = json!({
                     "resultType": "complete",
-                    "supportedVersions": message::versions(),
+                    "supportedVersions": Version::ALL.map(Version::name),
                     "ttlMs": LIST_TTL_MS,
                     "cacheScope": "private",
-                    "_meta": { message::SERVER_INFO: hello["serverInfo"] },
+                    "_meta": { meta::SERVER: hello["serverInfo"] },
                 });
                 Ok(success(id, introduce(own, &hello)))
             }
             "subscriptions/listen" => {
                 let (id, filter) = (id.clone(), supported(&params["notifications"], &hello["capabilities"])?);
                 Ok(reply::events(ReceiverStream::new(self.hub.listen(filter)?).map(move |mut notification| {
-                    notification["params"]["_meta"][message::SUBSCRIPTION] = id.clone();
+                    notification["params"]["_meta"][meta::SUBSCRIPTION] = id.clone();
                     notification
                 })))
             }
@@ -132,10 +137,10 @@ impl Endpoint {
             _ if params.get("requestState").is_some() => self.resume(&request).await,
             _ => {
                 let meta = &params["_meta"];
-                let accepts = Accepts::new(&meta[message::CAPABILITIES], message::severity(&meta[message::LOG_LEVEL]));
+                let accepts = Accepts::new(&meta[meta::CAPABILITIES], message::severity(&meta[meta::LOG_LEVEL]));
                 // The server is in a legacy session, and may refuse a request that looks modern.
                 if let Value::Object(meta) = &mut request["params"]["_meta"] {
-                    for key in [message::VERSION, message::CAPABILITIES, message::CLIENT_INFO, message::LOG_LEVEL] {
+                    for key in [meta::VERSION, meta::CAPABILITIES, meta::CLIENT, meta::LOG_LEVEL] {
                         meta.remove(key);
                     }
                 }
@@ -196,7 +201,7 @@ impl Endpoint {
 
     async fn initialize(&self, id: &Value, params: &Value) -> Result<Response, Refusal> {
         let hello = self.hub.ready().await?;
-        let version = LEGACY.into_iter().find(|version| params["protocolVersion"] == *version).unwrap_or(LEGACY[0]);
+        let version = params["protocolVersion"].as_str().and_then(message::legacy_version).unwrap_or(LEGACY).name();
         let own = json!({ "protocolVersion": version, "serverInfo": hello["serverInfo"] });
         let mut response = success(id, introduce(own, &hello));
         let session = self.hub.open_session(Accepts::new(&params["capabilities"], Some(0)));

@@ -10,6 +10,7 @@ use std::{
 };
 
 use hyper::StatusCode;
+use octelium_mcp::fault::{INTERNAL_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::{
@@ -18,7 +19,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::message::{self, INTERNAL_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, Refusal};
+use super::message::{self, Refusal};
 
 pub const CALLS_MAX: usize = 256;
 const CALL_WITHIN: Duration = Duration::from_secs(600);

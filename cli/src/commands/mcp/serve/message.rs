@@ -1,28 +1,14 @@
-//! The JSON-RPC messages of MCP, and the checks of a caller's request.
+//! The messages of MCP as JSON values, which the bridge edits, and the checks of a caller's request.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use hyper::{HeaderMap, StatusCode, Uri};
+use octelium_mcp::{
+    Fault, Message, Version,
+    headers::{METHOD, NAME, Sent, VERSION},
+};
 use serde_json::{Value, json};
 
-/// The version without sessions.
-pub const MODERN: &str = "2026-07-28";
-/// The versions that begin with `initialize`, newest first.
-pub const LEGACY: [&str; 3] = ["2025-11-25", "2025-06-18", "2025-03-26"];
-
-pub const VERSION: &str = "io.modelcontextprotocol/protocolVersion";
-pub const CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
-pub const CLIENT_INFO: &str = "io.modelcontextprotocol/clientInfo";
-pub const LOG_LEVEL: &str = "io.modelcontextprotocol/logLevel";
-pub const SERVER_INFO: &str = "io.modelcontextprotocol/serverInfo";
-pub const SUBSCRIPTION: &str = "io.modelcontextprotocol/subscriptionId";
-
-pub const PARSE_ERROR: i32 = -32700;
-pub const INVALID_REQUEST: i32 = -32600;
-pub const METHOD_NOT_FOUND: i32 = -32601;
-pub const INVALID_PARAMS: i32 = -32602;
-pub const INTERNAL_ERROR: i32 = -32603;
-const HEADER_MISMATCH: i32 = -32020;
-const UNSUPPORTED_VERSION: i32 = -32022;
+/// The newest version that begins with `initialize`.
+pub const LEGACY: Version = Version::November2025;
 
 /// An HTTP status, and the member `error` of its body.
 pub struct Refusal(pub StatusCode, pub Value);
@@ -34,6 +20,16 @@ impl Refusal {
 
     pub fn bad(code: i32, text: &str) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, text)
+    }
+}
+
+impl From<Fault> for Refusal {
+    fn from(fault: Fault) -> Self {
+        let mut refusal = Self::bad(fault.code, &fault.message);
+        if let Ok(data) = serde_json::from_str(&fault.data) {
+            refusal.1["data"] = data;
+        }
+        refusal
     }
 }
 
@@ -51,10 +47,6 @@ pub fn result(id: &Value, result: Value) -> Value {
 
 pub fn error(id: &Value, code: i32, text: &str) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "error": { "code": code, "message": text } })
-}
-
-pub fn is_id(id: &Value) -> bool {
-    id.is_string() || id.is_i64() || id.is_u64()
 }
 
 /// Whether `params` and its `_meta` are objects or absent. Setting a member of anything else would panic.
@@ -78,57 +70,20 @@ pub fn has_foreign_origin(headers: &HeaderMap) -> bool {
     headers.get_all("origin").iter().any(|origin| !Uri::try_from(origin.as_bytes()).is_ok_and(is_local))
 }
 
-/// Checks that this is one request, notification or response.
-pub fn check_envelope(message: &Value) -> Result<(), Refusal> {
-    let is_valid = match (message.get("method"), message.get("id")) {
-        (Some(method), id) => method.is_string() && id.is_none_or(is_id),
-        (None, id) => id.is_some_and(is_id) && message.get("result").is_some() != message.get("error").is_some(),
-    };
-    if !is_valid || message["jsonrpc"] != "2.0" {
-        return Err(Refusal::bad(INVALID_REQUEST, "the body must be one JSON-RPC 2.0 message"));
-    }
-    has_valid_params(message).then_some(()).ok_or_else(|| Refusal::bad(INVALID_PARAMS, "params must be an object"))
+/// The version of this name, if it begins with `initialize`.
+pub fn legacy_version(name: &str) -> Option<Version> {
+    Version::named(name.as_bytes()).filter(|version| !version.is_modern())
 }
 
-pub fn is_modern(headers: &HeaderMap, message: &Value) -> bool {
-    message["params"]["_meta"].get(VERSION).is_some()
-        || header(headers, "mcp-protocol-version").is_some_and(|version| !LEGACY.contains(&version))
+pub fn is_modern(headers: &HeaderMap, message: &Message) -> bool {
+    message.meta().version.is_set() || header(headers, VERSION).is_some_and(|name| legacy_version(name).is_none())
 }
 
 /// Checks the `_meta` of a modern request, and that its headers say what its body does.
-pub fn check_modern(headers: &HeaderMap, message: &Value) -> Result<(), Refusal> {
-    let (method, params) = (&message["method"], &message["params"]);
-    let version = &params["_meta"][VERSION];
-    if !version.is_string() || !params["_meta"][CAPABILITIES].is_object() {
-        return Err(Refusal::bad(INVALID_PARAMS, &format!("params._meta must have {VERSION} and {CAPABILITIES}")));
-    }
-    let name = match method.as_str() {
-        Some("tools/call" | "prompts/get") => params.get("name"),
-        Some("resources/read") => params.get("uri"),
-        _ => None,
-    };
-    for (key, value) in [("mcp-protocol-version", Some(version)), ("mcp-method", Some(method)), ("mcp-name", name)] {
-        if value
-            .is_some_and(|value| header(headers, key).and_then(decode).is_none_or(|text| value.as_str() != Some(&text)))
-        {
-            return Err(Refusal::bad(HEADER_MISMATCH, &format!("the header {key} must equal its value in the body")));
-        }
-    }
-    if version != MODERN {
-        let mut refusal = Refusal::bad(UNSUPPORTED_VERSION, "this protocol version is not supported");
-        refusal.1["data"] = json!({ "supported": versions(), "requested": version });
-        return Err(refusal);
-    }
-    Ok(())
-}
-
-pub fn versions() -> Value {
-    [MODERN].into_iter().chain(LEGACY).collect()
-}
-
-fn decode(value: &str) -> Option<String> {
-    match value.strip_prefix("=?base64?").and_then(|rest| rest.strip_suffix("?=")) {
-        Some(encoded) => String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok(),
-        None => Some(value.to_owned()),
-    }
+pub fn check_modern(headers: &HeaderMap, message: &Message) -> Result<(), Fault> {
+    let [version, method, name] = [VERSION, METHOD, NAME].map(|key| header(headers, key).map(str::as_bytes));
+    let sent = Sent { version, method, name, session: None };
+    sent.check(message, &Version::ALL)?;
+    // `check` ignores the header's version in an `initialize`.
+    sent.version(&Version::ALL).map(drop)
 }

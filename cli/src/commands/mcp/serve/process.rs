@@ -117,7 +117,7 @@ impl Process {
         const ENDED: &str = "the server ended before it responded to `initialize`";
         // Without `roots`: one caller's would change the directories that the server offers to all.
         let params = json!({
-            "protocolVersion": LEGACY[0],
+            "protocolVersion": LEGACY.name(),
             "capabilities": { "sampling": {}, "elicitation": {} },
             "clientInfo": { "name": "octeliumctl", "version": env!("CARGO_PKG_VERSION") },
         });

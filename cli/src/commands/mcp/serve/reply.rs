@@ -10,20 +10,16 @@ use hyper::{
     body::Frame,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
 };
+use octelium_mcp::fault::{INVALID_PARAMS, METHOD_NOT_FOUND, RESOURCE_NOT_FOUND};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, time::timeout};
 
-use super::{
-    hub::Hub,
-    message::{self, INVALID_PARAMS, METHOD_NOT_FOUND},
-};
+use super::{hub::Hub, message};
 
 /// How long modern callers may keep a list.
 pub const LIST_TTL_MS: u64 = 10_000;
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
-/// What legacy servers say for an unknown resource.
-const RESOURCE_NOT_FOUND: i32 = -32002;
 
 pub type Response = hyper::Response<UnsyncBoxBody<Bytes, Infallible>>;
 
