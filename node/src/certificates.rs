@@ -18,7 +18,7 @@ use std::{ops::Range, path::PathBuf, sync::Arc};
 
 use anyhow::{Context, Result};
 use arc_swap::ArcSwap;
-use imbl::HashMap;
+use moka::{policy::EvictionPolicy, sync::Cache};
 use octelium_actors::{router::Routes, view::View};
 use octelium_consensus::State;
 use octelium_control::{Control, callers_ca};
@@ -36,7 +36,7 @@ use crate::data_dir::write;
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 const LEAF_DAYS: i64 = 30;
 /// Certificates kept at most: one for each Namespace, and one for each of the Services' `hostnames`.
-const LEAVES_MAX: usize = 65_536;
+const LEAVES_MAX: u64 = 65_536;
 
 /// Whether `host` is that of the control API.
 pub fn is_api_host(host: &str, domain: &str) -> bool {
@@ -79,11 +79,19 @@ pub struct Certificates {
     control: Control,
 }
 
-#[derive(Default)]
 struct Signing {
     /// The oldest first.
     signers: Vec<Signer>,
-    leaves: ArcSwap<HashMap<String, Leaf>>,
+    leaves: Cache<String, Leaf>,
+}
+
+impl Signing {
+    fn new(signers: Vec<Signer>) -> Self {
+        Self {
+            signers,
+            leaves: Cache::builder().max_capacity(LEAVES_MAX).eviction_policy(EvictionPolicy::lru()).build(),
+        }
+    }
 }
 
 fn sources(state: &State) -> impl Iterator<Item = &Arc<[u8]>> {
@@ -114,8 +122,8 @@ impl Certificates {
         routes: Arc<View<Routes>>,
         control: Control,
     ) -> Result<Self> {
-        let this =
-            Self { signing: ArcSwap::default(), sources: Mutex::default(), ca_file, routes, configured, control };
+        let signing = ArcSwap::from_pointee(Signing::new(Vec::new()));
+        let this = Self { signing, sources: Mutex::default(), ca_file, routes, configured, control };
         this.reload().map(|()| this)
     }
 
@@ -130,7 +138,7 @@ impl Certificates {
             return Ok(());
         }
         let signers = authority::signers(&self.control.callers_authorities(&state))?;
-        self.signing.store(Arc::new(Signing { signers, leaves: ArcSwap::default() }));
+        self.signing.store(Arc::new(Signing::new(signers)));
         let certificate =
             self.control.open_key_in(&state, callers_ca::CERTIFICATE).context("the cluster's CA can't be opened")?;
         write(&self.ca_file, &certificate, 0o644)?;
@@ -168,22 +176,15 @@ impl Certificates {
         let is_wildcard = octelium_api::name::is_within(host, domain);
         let parent = if host == &**domain || !is_wildcard { host } else { host.split_once('.')?.1 };
         let signing = self.signing.load();
-        if let Some(leaf) = signing.leaves.load().get(parent).filter(|leaf| leaf.fresh.contains(&now_unix())) {
-            return Some(leaf.key.clone());
+        if let Some(leaf) = signing.leaves.get(parent).filter(|leaf| leaf.fresh.contains(&now_unix())) {
+            return Some(leaf.key);
         }
         match self.sign(&signing.signers, parent, is_wildcard) {
             Ok(leaf) => {
                 if self.configured.has_own() {
                     tracing::warn!("no valid certificate covers {host}: callers get one from the cluster's own CA");
                 }
-                signing.leaves.rcu(|leaves| {
-                    let mut leaves = HashMap::clone(leaves);
-                    if leaves.len() >= LEAVES_MAX {
-                        leaves.clear();
-                    }
-                    leaves.insert(parent.to_owned(), leaf.clone());
-                    leaves
-                });
+                signing.leaves.insert(parent.to_owned(), leaf.clone());
                 Some(leaf.key)
             }
             Err(error) => {

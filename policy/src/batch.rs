@@ -1,10 +1,10 @@
 //! Compiles many expressions on a few threads. Each thread compiles equal expressions once.
 
-use std::{cell::RefCell, collections::HashMap, panic::resume_unwind, thread};
+use std::{cell::RefCell, panic::resume_unwind, thread};
 
-use crate::{Error, lower::Lowered, parse::STACK_BYTES};
+use crate::{BoundedMap, Error, lower::Lowered, parse::STACK_BYTES};
 
-/// The most expressions in a thread's cache, of at most 10 000 bytes each. A full cache is emptied.
+/// The most expressions in a thread's cache, of at most 10 000 bytes each.
 const KNOWN_MAX: usize = 10_000;
 /// Stack for the callers' own frames, on top of the compiler's.
 const AROUND_BYTES: usize = 4 << 20;
@@ -13,7 +13,7 @@ const ITEMS_PER_THREAD_MIN: usize = 64;
 
 thread_local! {
     /// The thread's cache; `None` on all other threads.
-    static KNOWN: RefCell<Option<HashMap<String, Lowered>>> = const { RefCell::new(None) };
+    static KNOWN: RefCell<Option<BoundedMap<String, Lowered, KNOWN_MAX>>> = const { RefCell::new(None) };
 }
 
 /// Whether this is a thread of [`compile_each`], whose stack is deep enough for the compiler.
@@ -38,9 +38,6 @@ pub(crate) fn cached(
     let lowered = lower()?;
     KNOWN.with_borrow_mut(|known| {
         if let Some(known) = known {
-            if known.len() == KNOWN_MAX {
-                known.clear();
-            }
             known.insert(text.to_owned(), lowered.clone());
         }
     });
@@ -59,7 +56,7 @@ pub fn compile_each<T: Sync, R: Send>(items: &[T], compile: impl Fn(&T) -> R + S
             .chunks(items.len().div_ceil(threads))
             .map(|items| {
                 let work = move || {
-                    KNOWN.set(Some(HashMap::new()));
+                    KNOWN.set(Some(BoundedMap::default()));
                     items.iter().map(compile).collect::<Vec<_>>()
                 };
                 let builder =

@@ -9,6 +9,7 @@
 
 mod access;
 mod batch;
+mod bounded_map;
 mod budget;
 mod builtins;
 mod compile;
@@ -42,6 +43,7 @@ pub mod zones;
 
 pub use access::{LlmField, McpField};
 pub use batch::compile_each;
+pub use bounded_map::BoundedMap;
 pub use budget::Budget;
 pub use builtins::regexes::{Pattern, PatternError, Template};
 pub use condition::Condition;

@@ -14,6 +14,7 @@ use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey},
     hkdf::{HKDF_SHA256, KeyType, Salt},
 };
+use octelium_policy::BoundedMap;
 
 const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 29;
@@ -154,7 +155,7 @@ pub struct Opened {
 pub struct Opener {
     cluster: [u8; 16],
     ring: Keyring,
-    derived: HashMap<(u32, u64, u64), LessSafeKey>,
+    derived: BoundedMap<(u32, u64, u64), LessSafeKey, DERIVED_MAX>,
     senders: HashMap<u64, ReplayWindow>,
 }
 
@@ -169,13 +170,13 @@ struct ReplayWindow {
 impl Opener {
     /// Nothing seen yet.
     pub fn new(cluster: [u8; 16]) -> Self {
-        Self { cluster, ring: Keyring::default(), derived: HashMap::new(), senders: HashMap::new() }
+        Self { cluster, ring: Keyring::default(), derived: BoundedMap::default(), senders: HashMap::new() }
     }
 
     /// Uses these keys from now on.
     pub fn rekey(&mut self, ring: &Keyring) {
         if !self.ring.is_same(ring) {
-            self.derived.clear();
+            self.derived = BoundedMap::default();
             self.ring = ring.clone();
         }
     }
@@ -194,12 +195,11 @@ impl Opener {
         let (sender, incarnation, counter) = (number(5), number(13), number(21));
         let cluster_key = self.ring.get(id).ok_or(DropReason::UnknownKey)?;
         self.is_fresh(sender, incarnation, counter)?;
-        let derived;
+        let mut derived = None;
         let key = match self.derived.get(&(id, sender, incarnation)) {
             Some(key) => key,
             None => {
-                derived = derive(cluster_key, &self.cluster, sender, incarnation).ok_or(DropReason::UnknownKey)?;
-                &derived
+                &*derived.insert(derive(cluster_key, &self.cluster, sender, incarnation).ok_or(DropReason::UnknownKey)?)
             }
         };
         let mut message = sealed.to_vec();
@@ -209,13 +209,8 @@ impl Opener {
         message.truncate(length);
         // Only now it is known that this sender exists.
         self.note(sender, incarnation, counter);
-        if !self.derived.contains_key(&(id, sender, incarnation)) {
-            if self.derived.len() >= DERIVED_MAX {
-                self.derived.clear();
-            }
-            let cluster_key = self.ring.get(id).ok_or(DropReason::UnknownKey)?;
-            let derived = derive(cluster_key, &self.cluster, sender, incarnation);
-            self.derived.extend(derived.map(|key| ((id, sender, incarnation), key)));
+        if let Some(key) = derived {
+            self.derived.insert((id, sender, incarnation), key);
         }
         Ok(Opened { sender, incarnation, message })
     }

@@ -4,14 +4,13 @@
 use std::{borrow::Cow, cell::RefCell, rc::Rc, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use hashbrown::{HashMap, HashSet};
-
 use octelium_actors::{
     router::{Access, Route, Routes},
     sessions::{ConnectionId, SessionEntry, Sessions, entry::LiveToken, gate},
 };
 use octelium_consensus::SealingKey;
 use octelium_http::Headers;
+use octelium_policy::BoundedMap;
 use octelium_tokens::{
     TOKEN_CHARS, Token, TokenError, TokenKeys, TokenKind,
     browser::{HOST_COOKIE, SessionCookie, find_cookie},
@@ -33,8 +32,9 @@ const COOKIE: &str = "octelium_auth";
 /// Where AWS tools put their session token.
 pub(crate) const AWS_TOKEN: &str = "x-amz-security-token";
 
-/// Tokens of one generation of the cache; there are two.
-const GENERATION_TOKENS: usize = 8192;
+/// The most tokens that a worker keeps, and the most cookies.
+const TOKENS_MAX: usize = 16_384;
+const AWAITED_MAX: usize = 8192;
 /// No token of the gateway is longer. Longer texts are refused unread.
 const TOKEN_BYTES_MAX: usize = 512;
 /// Why a genuine token is refused that has ended, or that is newer than the view.
@@ -56,12 +56,10 @@ struct Inner {
     sealed: Option<SealedKeys>,
     keys: Option<TokenKeys>,
     sealer: Option<Rc<Sealer>>,
-    young: HashMap<Box<str>, Token>,
-    old: HashMap<Box<str>, Token>,
-    /// Emptied when it is full: opening a cookie again costs little.
-    cookies: HashMap<Box<[u8]>, OpenedCookie>,
-    /// The keys of tokens that stayed unknown after the node had tried to catch up. Emptied when it is full.
-    awaited: HashSet<u64>,
+    tokens: BoundedMap<Box<str>, Token, TOKENS_MAX>,
+    cookies: BoundedMap<Box<[u8]>, OpenedCookie, TOKENS_MAX>,
+    /// The keys of tokens that stayed unknown after the node had tried to catch up.
+    awaited: BoundedMap<u64, (), AWAITED_MAX>,
 }
 
 /// A cookie, with the Service's uid and the host for which it has opened.
@@ -103,7 +101,7 @@ impl TokenVerifier {
     /// Whether `text` is a token of this cluster, of any kind, valid or not.
     pub fn is_ours(&self, text: &str, routes: &Routes) -> bool {
         let mut inner = self.inner.borrow_mut();
-        if self.refresh(&mut inner, routes).is_err() || inner.young.contains_key(text) || inner.old.contains_key(text) {
+        if self.refresh(&mut inner, routes).is_err() || inner.tokens.get(text).is_some() {
             return true;
         }
         let Some(keys) = &inner.keys else { return true };
@@ -140,9 +138,6 @@ impl TokenVerifier {
         let text = Some(text).filter(|text| text.len() <= TOKEN_BYTES_MAX)?;
         let cookie = SessionCookie::open(&self.sealer(routes), &route.uid, host, text)?;
         let cookies = &mut self.inner.borrow_mut().cookies;
-        if cookies.len() >= 2 * GENERATION_TOKENS {
-            cookies.clear();
-        }
         cookies.insert(text.into(), OpenedCookie { cookie, service: route.uid.clone(), host: host.into() });
         Some(cookie)
     }
@@ -163,8 +158,7 @@ impl TokenVerifier {
         let mut inner = self.inner.borrow_mut();
         let inner = &mut *inner;
         self.refresh(inner, routes)?;
-        let known = inner.young.get(text).or_else(|| inner.old.get(text)).copied();
-        if let Some(token) = known {
+        if let Some(&token) = inner.tokens.get(text) {
             return if now_unix < token.expires_unix { Ok(token) } else { Err("the token is expired".into()) };
         }
         if text.starts_with("eyJ") && bearer::is_jwt(text) {
@@ -175,26 +169,17 @@ impl TokenVerifier {
         }
         let keys = inner.keys.as_ref().ok_or("no token key is known yet")?;
         let token = keys.verify(text, TokenKind::Access, now_unix).map_err(|error| error.to_string())?;
-        if inner.young.len() >= GENERATION_TOKENS {
-            inner.old = std::mem::take(&mut inner.young);
-        }
-        inner.young.insert(text.into(), token);
+        inner.tokens.insert(text.into(), token);
         Ok(token)
     }
 
     /// Notes that a token of [`unknown_token`] isn't worth another wait.
     pub(crate) fn note_awaited(&self, key: u64) {
-        let awaited = &mut self.inner.borrow_mut().awaited;
-        if awaited.len() >= GENERATION_TOKENS {
-            awaited.clear();
-        }
-        awaited.insert(key);
+        self.inner.borrow_mut().awaited.insert(key, ());
     }
 
     fn forget(&self, text: &str) {
-        let mut inner = self.inner.borrow_mut();
-        inner.young.remove(text);
-        inner.old.remove(text);
+        self.inner.borrow_mut().tokens.remove(text);
     }
 }
 
@@ -260,7 +245,7 @@ pub(crate) fn is_unknown(rejection: &Rejection) -> bool {
 pub(crate) fn unknown_token(request: &Request, routes: &Routes, verifier: &TokenVerifier) -> Option<u64> {
     let Shown::Token(text) = shown(&request.headers, Sources::of(request, routes)).ok()? else { return None };
     let key = share::key(&*text);
-    let is_awaited = verifier.inner.borrow().awaited.contains(&key);
+    let is_awaited = verifier.inner.borrow().awaited.get(&key).is_some();
     (!is_awaited && request.peer.tunnel.is_none()).then_some(key)
 }
 

@@ -13,6 +13,7 @@ use octelium_actors::{
     sessions::SessionEntry,
 };
 use octelium_http::Headers;
+use octelium_policy::BoundedMap;
 
 use super::{
     Now, Proxy,
@@ -31,7 +32,7 @@ const KEPT_SECONDS: i64 = 60;
 /// The most tokens of one address that a worker verifies in vain within a window.
 const FAILURES_MAX: u32 = 200;
 const WINDOW_SECONDS: i64 = 10;
-/// The most addresses that are counted, and refusals that are kept. A full table is emptied.
+/// The most addresses that are counted, and refusals that are kept.
 const ADDRESSES_MAX: usize = 1 << 16;
 const REFUSALS_MAX: usize = 1024;
 
@@ -49,10 +50,10 @@ struct Inner {
     /// The entries and bytes of `young`.
     used: (usize, usize),
     /// The number of the window, and the failures in it by address.
-    failures: (i64, HashMap<u64, u32>),
+    failures: (i64, BoundedMap<u64, u32, ADDRESSES_MAX>),
     /// Those of one second and one view, by the key of providers and token. A client that keeps sending its expired token thus
     /// doesn't shut out others behind its address.
-    refusals: ((i64, u64), HashMap<u64, Rejection>),
+    refusals: ((i64, u64), BoundedMap<u64, Rejection, REFUSALS_MAX>),
 }
 
 struct Known {
@@ -89,16 +90,16 @@ impl Inner {
         }
     }
 
-    fn failures(&mut self, now_unix: i64) -> &mut HashMap<u64, u32> {
-        if self.failures.0 != now_unix / WINDOW_SECONDS || self.failures.1.len() >= ADDRESSES_MAX {
-            self.failures = (now_unix / WINDOW_SECONDS, HashMap::new());
+    fn failures(&mut self, now_unix: i64) -> &mut BoundedMap<u64, u32, ADDRESSES_MAX> {
+        if self.failures.0 != now_unix / WINDOW_SECONDS {
+            self.failures = (now_unix / WINDOW_SECONDS, BoundedMap::default());
         }
         &mut self.failures.1
     }
 
-    fn refusals(&mut self, moment: (i64, u64)) -> &mut HashMap<u64, Rejection> {
-        if self.refusals.0 != moment || self.refusals.1.len() >= REFUSALS_MAX {
-            self.refusals = (moment, HashMap::new());
+    fn refusals(&mut self, moment: (i64, u64)) -> &mut BoundedMap<u64, Rejection, REFUSALS_MAX> {
+        if self.refusals.0 != moment {
+            self.refusals = (moment, BoundedMap::default());
         }
         &mut self.refusals.1
     }
@@ -165,7 +166,8 @@ pub(crate) async fn verify(
             inner.refusals(moment).insert(key, rejection.clone());
             // The issuer's outage is no fault of the caller.
             if rejection.code == Code::Unauthenticated {
-                *inner.failures(Now::read().unix).entry(address).or_default() += 1;
+                let failures = inner.failures(Now::read().unix);
+                failures.insert(address, failures.get(&address).map_or(1, |count| count + 1));
             }
         }
     }

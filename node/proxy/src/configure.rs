@@ -1,10 +1,10 @@
 //! Chooses the configuration: the first rule of dynamicConfig that holds, else the default one.
 
-use std::{cell::RefCell, collections::HashMap, sync::Arc};
+use std::{cell::RefCell, sync::Arc};
 
 use octelium_actors::router::{Choice, EffectiveConfig, Route, compile};
 use octelium_api::Object;
-use octelium_policy::{Budget, Context, EvalError};
+use octelium_policy::{BoundedMap, Budget, Context, EvalError};
 
 use super::respond::{Code, Rejection};
 
@@ -15,7 +15,7 @@ const KEPT_BYTES_MAX: usize = 8 << 10;
 
 /// The configurations that expressions made, of one worker: the same value is checked and compiled once.
 #[derive(Default)]
-pub struct GeneratedConfigs(RefCell<HashMap<CacheKey, Arc<EffectiveConfig>>>);
+pub struct GeneratedConfigs(RefCell<BoundedMap<CacheKey, Arc<EffectiveConfig>, GENERATED_MAX>>);
 
 /// A version of a Service, and what its expression made, as JSON.
 type CacheKey = (String, String);
@@ -79,14 +79,9 @@ impl GeneratedConfigs {
         }
         let Object::Service(service) = &route.service.stored().object else { return Err("not a Service".into()) };
         let config = Arc::new(compile::generated(service, value)?);
-        if key.1.len() > KEPT_BYTES_MAX {
-            return Ok(config);
+        if key.1.len() <= KEPT_BYTES_MAX {
+            self.0.borrow_mut().insert(key, config.clone());
         }
-        let mut kept = self.0.borrow_mut();
-        if kept.len() >= GENERATED_MAX {
-            kept.clear();
-        }
-        kept.insert(key, config.clone());
         Ok(config)
     }
 }

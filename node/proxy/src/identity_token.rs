@@ -7,7 +7,6 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use hashbrown::HashMap;
 use http::header;
 use octelium_actors::{
     router::{Route, Routes, header_rules::IdentityToken},
@@ -15,6 +14,7 @@ use octelium_actors::{
 };
 use octelium_consensus::SealingKey;
 use octelium_http::Headers;
+use octelium_policy::BoundedMap;
 use octelium_tokens::{browser::origin_of, identity::LIFE_SECONDS};
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ pub struct IdentityTokens {
     keys: TokenVerifier,
     public_url: Rc<str>,
     /// By the Session's uid and the address of the block.
-    known: RefCell<HashMap<(u128, usize), Known>>,
+    known: RefCell<BoundedMap<(u128, usize), Known, TOKENS_MAX>>,
 }
 
 struct Known {
@@ -85,14 +85,7 @@ impl IdentityTokens {
         let scheme = if block.header == header::AUTHORIZATION { "Bearer " } else { "" };
         let line: Box<str> = format!("{name}: {scheme}{token}\r\n").into();
         headers.append_line(&line, name.len());
-        // Stale tokens go before the table grows. The spare room keeps sweeps rare.
-        if all.len() >= all.capacity().min(TOKENS_MAX) {
-            all.retain(|_, known| known.fresh.contains(&now));
-            if all.len() > TOKENS_MAX * 7 / 8 {
-                all.clear();
-            }
-            all.reserve(all.len().min(TOKENS_MAX - all.len()));
-        }
+        all.sweep_before_growth(|known| known.fresh.contains(&now));
         let fresh = now - BACKDATED_SECONDS..now - BACKDATED_SECONDS + LIFE_SECONDS / 2;
         all.insert(
             key,

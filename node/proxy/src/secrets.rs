@@ -1,12 +1,13 @@
 //! Unseals Secrets for upstream requests. Each worker caches the header values.
 
-use std::{cell::RefCell, collections::HashMap, sync::Arc};
+use std::{cell::RefCell, sync::Arc};
 
 use base64::Engine;
 use http::HeaderValue;
 use octelium_actors::router::Routes;
 use octelium_api::text;
 use octelium_consensus::{SealingKey, Stored};
+use octelium_policy::BoundedMap;
 use zeroize::Zeroizing;
 
 use super::respond::{Code, Rejection};
@@ -17,7 +18,7 @@ const OPENED_MAX: usize = 4096;
 /// The unsealed Secrets of one worker.
 pub struct Secrets {
     sealing: Arc<SealingKey>,
-    opened: RefCell<HashMap<Key, (Arc<Stored>, HeaderValue)>>,
+    opened: RefCell<BoundedMap<Key, (Arc<Stored>, HeaderValue), OPENED_MAX>>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -81,9 +82,6 @@ impl Secrets {
         let mut value =
             HeaderValue::from_bytes(&bytes).map_err(|_| format!("Secret `{secret}` can't stand in a header"))?;
         value.set_sensitive(true);
-        if opened.len() >= OPENED_MAX {
-            opened.clear();
-        }
         opened.insert(key, (stored.clone(), value.clone()));
         Ok(value)
     }

@@ -6,13 +6,14 @@ mod fetch;
 mod google;
 mod workload;
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};
 
 use http::HeaderValue;
+use moka::{policy::EvictionPolicy, sync::Cache};
 use octelium_actors::router::TokenClient;
 use octelium_consensus::Stored;
 use octelium_http1::Pool;
-use parking_lot::Mutex;
+use octelium_policy::BoundedMap;
 use tokio::{sync::watch, time::Instant};
 use zeroize::Zeroizing;
 
@@ -35,9 +36,8 @@ const REFRESH_BEFORE: Duration = Duration::from_secs(60);
 const CLIENTS_MAX: usize = 4096;
 
 /// The tokens of one process, for all of its workers.
-#[derive(Default)]
 pub struct UpstreamTokenCache {
-    entries: Mutex<HashMap<CacheKey, Arc<CacheEntry>>>,
+    entries: Cache<CacheKey, Arc<CacheEntry>>,
     workload: Workload,
 }
 
@@ -91,7 +91,7 @@ enum Next {
 
 /// A worker's own copies, which it reads without a lock: the version of the Secret, and the token that was issued for
 /// it.
-type LocalTokens = HashMap<Arc<TokenClient>, (Option<Arc<Stored>>, Token)>;
+type LocalTokens = BoundedMap<Arc<TokenClient>, (Option<Arc<Stored>>, Token), CLIENTS_MAX>;
 
 /// One worker's access to the tokens.
 pub struct UpstreamTokens {
@@ -142,12 +142,8 @@ impl UpstreamTokens {
             }
             match next {
                 Next::Use(token) => {
-                    let mut known = self.known.borrow_mut();
-                    if known.len() >= CLIENTS_MAX {
-                        known.clear();
-                    }
                     let value = token.value.clone();
-                    known.insert(client.clone(), (version.cloned(), token));
+                    self.known.borrow_mut().insert(client.clone(), (version.cloned(), token));
                     return Ok(value);
                 }
                 Next::Refuse(cause) => return Err(cause),
@@ -193,26 +189,23 @@ impl UpstreamTokens {
     }
 }
 
+impl Default for UpstreamTokenCache {
+    fn default() -> Self {
+        Self::new(Workload::default())
+    }
+}
+
 impl UpstreamTokenCache {
     /// An empty cache, for a node that is `workload` at clouds.
     pub fn new(workload: Workload) -> Self {
-        Self { entries: Mutex::default(), workload }
+        // The default policy may refuse a new entry, and each request would then fetch a token of its own.
+        let entries = Cache::builder().max_capacity(CLIENTS_MAX as u64).eviction_policy(EvictionPolicy::lru()).build();
+        Self { entries, workload }
     }
 
     fn entry(&self, client: &Arc<TokenClient>, version: Option<&Arc<Stored>>) -> Arc<CacheEntry> {
-        let mut entries = self.entries.lock();
         let key = (client.clone(), version.map_or("", |secret| secret.object.resource_version()).to_owned());
-        if let Some(entry) = entries.get(&key) {
-            return entry.clone();
-        }
-        if entries.len() >= CLIENTS_MAX {
-            let now = Instant::now();
-            entries.retain(|_, entry| entry.0.borrow().is_of_use(now));
-        }
-        if entries.len() >= CLIENTS_MAX {
-            entries.clear();
-        }
-        entries.entry(key).or_default().clone()
+        self.entries.get_with(key, Arc::default)
     }
 }
 
@@ -232,12 +225,6 @@ impl CacheEntry {
             is_due && !std::mem::replace(&mut state.is_fetching, true)
         });
         (next, must_fetch)
-    }
-}
-
-impl TokenState {
-    fn is_of_use(&self, now: Instant) -> bool {
-        self.is_fetching || self.token.as_ref().is_some_and(|token| now < token.ends)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The caller's own token for an upstream. One that is valid comes from the view. All else is up to the control plane.
 
-use std::{cell::RefCell, collections::HashMap, pin::Pin, sync::Arc};
+use std::{cell::RefCell, pin::Pin, sync::Arc};
 
 use http::{HeaderName, HeaderValue, Method, header};
 use octelium_actors::router::{
@@ -9,6 +9,7 @@ use octelium_actors::router::{
 };
 use octelium_consensus::SealingKey;
 use octelium_http::{Body, Response};
+use octelium_policy::BoundedMap;
 use octelium_tokens::connection::Access;
 use url::form_urlencoded::byte_serialize;
 
@@ -33,7 +34,7 @@ pub struct UserTokens {
     public_url: Box<str>,
     renew: Renew,
     /// By the key's name, which has its version: the header, and when it is due.
-    opened: RefCell<HashMap<Arc<str>, (HeaderValue, i64)>>,
+    opened: RefCell<BoundedMap<Arc<str>, (HeaderValue, i64), OPENED_MAX>>,
 }
 
 fn bearer(token: &str) -> Option<HeaderValue> {
@@ -81,11 +82,8 @@ impl UserTokens {
     fn valid(&self, routes: &Routes, prefix: &str) -> Option<HeaderValue> {
         let (name, sealed) = routes.connections_with(prefix).last()?;
         let mut opened = self.opened.borrow_mut();
-        if !opened.contains_key(name) {
+        if opened.get(name).is_none() {
             let access = Access::open(&self.sealing, name, sealed)?;
-            if opened.len() >= OPENED_MAX {
-                opened.clear();
-            }
             opened.insert(name.clone(), (bearer(&access.token)?, access.renew_unix));
         }
         opened.get(name).filter(|(_, due)| Now::read().unix < *due).map(|(token, _)| token.clone())

@@ -1,6 +1,6 @@
 //! Makes the console's calls of the control API. Each is admitted and recorded like one that came over gRPC.
 
-use std::{cell::RefCell, collections::HashMap, sync::Arc};
+use std::{cell::RefCell, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -8,6 +8,7 @@ use http::{HeaderValue, Method, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use octelium_control::Grpc;
 use octelium_http::Response;
+use octelium_policy::BoundedMap;
 use octelium_portal::console::api::{Call, Failure, Need};
 use octelium_proxy::{
     Now, Proxy, console_call,
@@ -30,7 +31,7 @@ const PREFIX_BYTES: usize = 5;
 
 thread_local! {
     /// When this worker last recorded a Session's call of a method, for the page whose URL has this digest.
-    static RECORDED: RefCell<HashMap<(u128, &'static str, u64), i64>> = RefCell::default();
+    static RECORDED: RefCell<BoundedMap<(u128, &'static str, u64), i64, REMEMBERED_MAX>> = RefCell::default();
 }
 
 /// The calls of one request for a page.
@@ -107,9 +108,6 @@ impl Calls<'_> {
         RECORDED.with_borrow_mut(|recorded| {
             if self.is_update && recorded.get(&key).is_some_and(|at| (0..RECORD_EVERY_SECONDS).contains(&(now - at))) {
                 return false;
-            }
-            if recorded.len() >= REMEMBERED_MAX {
-                recorded.clear();
             }
             recorded.insert(key, now);
             true

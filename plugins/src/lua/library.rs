@@ -10,7 +10,6 @@ mod target;
 use std::{
     borrow::Cow,
     cell::RefCell,
-    collections::HashMap,
     ops::Deref,
     rc::Rc,
     sync::Arc,
@@ -19,6 +18,7 @@ use std::{
 
 use mlua::{BorrowedBytes, Error, FromLua, FromLuaMulti, IntoLua, IntoLuaMulti, Lua, Result, Table, Value};
 use octelium_api::json::well_formed;
+use octelium_policy::BoundedMap;
 
 use super::{
     ctx::Ctx,
@@ -151,17 +151,16 @@ fn append(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
 }
 
 /// What a worker has compiled, by source text.
-type Compiled<T> = RefCell<HashMap<String, T>>;
+type Compiled<T> = RefCell<BoundedMap<String, T, COMPILED_MAX>>;
 
 fn compile_once<T: Clone>(known: &Compiled<T>, source: &str, compile: impl FnOnce(&str) -> T) -> T {
     let mut known = known.borrow_mut();
     if let Some(compiled) = known.get(source) {
         return compiled.clone();
     }
-    if known.len() >= COMPILED_MAX {
-        known.clear();
-    }
-    known.entry(source.to_owned()).or_insert(compile(source)).clone()
+    let compiled = compile(source);
+    known.insert(source.to_owned(), compiled.clone());
+    compiled
 }
 
 /// The error that `pcall` returns: a string in place of mlua's userdata. Lack of memory ends the call all the same.

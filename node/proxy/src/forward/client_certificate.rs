@@ -1,10 +1,11 @@
 //! The certificates that the gateway shows to upstreams: opened and checked once for each version of their Secret.
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc};
+use std::{cell::RefCell, rc::Rc, sync::Arc};
 
 use octelium_actors::router::{Routes, Upstream};
 use octelium_api::{Object, core::secret::spec::data};
 use octelium_consensus::Stored;
+use octelium_policy::BoundedMap;
 use rustls::{
     crypto::aws_lc_rs::sign,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -24,7 +25,7 @@ const CERTIFICATES_MAX: usize = 256;
 
 /// The certificates of one worker, by the upstreams' pool keys.
 #[derive(Default)]
-pub struct ClientCertificates(RefCell<HashMap<Arc<str>, Rc<ClientCertificate>>>);
+pub struct ClientCertificates(RefCell<BoundedMap<Arc<str>, Rc<ClientCertificate>, CERTIFICATES_MAX>>);
 
 /// The certificate that one upstream is shown.
 pub struct ClientCertificate {
@@ -78,9 +79,6 @@ impl ClientCertificates {
             tls: TlsConnector::from(tls::client(&upstream.tls, Some(certified_key))?),
             pool_key: format!("{} {} {}", version.0, version.1, upstream.pool_key).into(),
         });
-        if known.len() >= CERTIFICATES_MAX {
-            known.clear();
-        }
         known.insert(upstream.pool_key.clone(), certificate.clone());
         Ok(certificate)
     }

@@ -18,6 +18,7 @@ use octelium_actors::{
 };
 use octelium_http::Timeouts;
 use octelium_http1::{Connect, Lane};
+use octelium_policy::BoundedMap;
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -49,7 +50,7 @@ pub type Overrides = Arc<HashMap<String, Vec<SocketAddr>>>;
 pub struct Dialer {
     overrides: Overrides,
     addresses: Addresses,
-    tls: RefCell<HashMap<Tls, TlsConnector>>,
+    tls: RefCell<BoundedMap<Tls, TlsConnector, TLS_CONFIGS_MAX>>,
     pub(super) client_certificates: ClientCertificates,
     opened: Cell<u64>,
 }
@@ -142,9 +143,6 @@ impl Dialer {
             return Ok(connector.clone());
         }
         let connector = TlsConnector::from(tls::client(settings, None).map_err(io::Error::other)?);
-        if known.len() >= TLS_CONFIGS_MAX {
-            known.clear();
-        }
         known.insert(Tls::clone(settings), connector.clone());
         Ok(connector)
     }

@@ -1,7 +1,7 @@
 //! Regular expressions and globs, with the dialect and the costs that CEL has. The library's take a global lock, and `\d` is
 //! any script's digit there.
 
-use std::{cell::RefCell, collections::HashMap, iter::Peekable, str::Chars, sync::Arc};
+use std::{cell::RefCell, iter::Peekable, str::Chars, sync::Arc};
 
 use regorus::{
     Value as Rego,
@@ -10,7 +10,7 @@ use regorus::{
 
 use super::{Builtin, REFUSED, UNSUPPORTED, string, text::is_accepted};
 use crate::{
-    EvalError,
+    BoundedMap, EvalError,
     builtins::regexes::{self, Pattern, PatternError},
     rego::{
         evaluation::Evaluation,
@@ -21,14 +21,14 @@ use crate::{
 
 /// The longest regular expression, also one made of a glob.
 const PATTERN_BYTES_MAX: usize = 4096;
-/// The most patterns in a thread's cache. A full cache is emptied.
+/// The most patterns in a thread's cache.
 const CACHED_MAX: usize = 256;
 /// The cost of a pattern in each evaluation that uses it. It is the same with the cache, so that a decision doesn't depend on that.
 const COMPILE_UNITS: u64 = 2000;
 const COMPILE_UNITS_PER_BYTE: u64 = 32;
 
 thread_local! {
-    static CACHE: RefCell<HashMap<String, Arc<Pattern>>> = RefCell::default();
+    static CACHE: RefCell<BoundedMap<String, Arc<Pattern>, CACHED_MAX>> = RefCell::default();
 }
 
 pub(super) const ALL: &[Builtin] = &[
@@ -90,9 +90,6 @@ fn compiled(text: &str) -> Result<Arc<Pattern>, EvalError> {
             PatternError::Invalid(_) => REFUSED,
             PatternError::TooBig => UNSUPPORTED,
         })?);
-        if cache.len() == CACHED_MAX {
-            cache.clear();
-        }
         cache.insert(text.to_owned(), Arc::clone(&pattern));
         Ok(pattern)
     })

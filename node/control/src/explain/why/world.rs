@@ -1,6 +1,6 @@
 //! One state, compiled as the request path needs it.
 
-use std::{cell::RefCell, collections::HashMap, sync::Arc};
+use std::{cell::RefCell, sync::Arc};
 
 use octelium_actors::{
     policies::PolicyCache,
@@ -15,6 +15,7 @@ use octelium_api::{
     name::{self, API_SERVICE},
 };
 use octelium_consensus::{State, Stored};
+use octelium_policy::BoundedMap;
 use uuid::Uuid;
 
 use crate::change::store::Store;
@@ -33,7 +34,7 @@ pub struct World {
     /// The view of Sessions, if the state is the present one.
     view: Option<Arc<Sessions>>,
     /// By the uid of a Session, or by that of a User and whether the Service is public.
-    entries: RefCell<HashMap<(String, bool), Entry>>,
+    entries: RefCell<BoundedMap<(String, bool), Entry, ENTRIES_MAX>>,
 }
 
 impl World {
@@ -78,10 +79,12 @@ impl World {
 
     fn kept(&self, key: (String, bool), make: impl FnOnce() -> Entry) -> Entry {
         let mut entries = self.entries.borrow_mut();
-        if entries.len() >= ENTRIES_MAX {
-            entries.clear();
+        if let Some(entry) = entries.get(&key) {
+            return entry.clone();
         }
-        entries.entry(key).or_insert_with(make).clone()
+        let entry = make();
+        entries.insert(key, entry.clone());
+        entry
     }
 }
 

@@ -1,33 +1,22 @@
 //! Counts failed log-ins by address, and delays the answers to further failures. A valid token or secret is never
 //! delayed, however often others at the same address have failed.
 
-use std::{
-    collections::HashMap,
-    net::IpAddr,
-    num::NonZeroU32,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use governor::{
-    Quota, RateLimiter, clock::Clock, middleware::NoOpMiddleware, nanos::Nanos, state::keyed::HashMapStateStore,
-};
+use moka::{policy::EvictionPolicy, sync::Cache};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::ClientInfo;
 
 /// This many failures at once are answered without delay.
-const FAILURES_FREE: NonZeroU32 = NonZeroU32::new(30).expect("it isn't 0");
+const FAILURES_FREE: i64 = 30;
 /// One more is free after this time.
-const FORGIVEN_EVERY: Duration = Duration::from_secs(4);
+const FORGIVEN_EVERY_SECONDS: i64 = 4;
 /// A clock that goes back further than this begins the count anew.
-const STEP_BACK_SECONDS: u64 = 120;
-/// The most addresses that are counted.
-const ADDRESSES_MAX: usize = 16_384;
+const STEP_BACK_SECONDS: i64 = 120;
+/// The most sources in each table.
+const SOURCES_MAX: u64 = 16_384;
 /// How long an answer is held back where the protocol can't say "later".
 const PAUSE: Duration = Duration::from_secs(1);
 /// Answers that are held back at the same time; further ones aren't.
@@ -40,29 +29,39 @@ const SLOWED_MAX: usize = 8;
 const TURN_WITHIN: Duration = Duration::from_secs(10);
 
 pub struct Throttle {
-    failures: Mutex<Failures>,
+    failing: Cache<Source, Arc<Mutex<Failures>>>,
+    /// Those that have failed too often. They have their own table, so that many sources with few failures can't evict them.
+    exceeded: Cache<Source, Arc<Mutex<Failures>>>,
     paused: Semaphore,
-    /// Who has failed too often: until when, and the permits for their attempts.
-    exceeded: Mutex<HashMap<Source, (i64, Arc<Semaphore>)>>,
 }
 
-type Failures = RateLimiter<Source, HashMapStateStore<Source>, Seconds, NoOpMiddleware<Nanos>>;
-
-/// The control plane's time, as last told.
+/// The failures of one source, counted by the generic cell rate algorithm.
 #[derive(Default)]
-struct Seconds(AtomicU64);
-
-impl Clock for Seconds {
-    type Instant = Nanos;
-
-    fn now(&self) -> Nanos {
-        self.0.load(Relaxed).saturating_mul(1_000_000_000).into()
-    }
+struct Failures {
+    latest_unix: i64,
+    all_forgiven_unix: i64,
+    /// Until when they count as too many, and the permits for the source's attempts.
+    exceeded: Option<(i64, Arc<Semaphore>)>,
 }
 
-fn no_failures() -> Failures {
-    let quota = Quota::with_period(FORGIVEN_EVERY).expect("it isn't 0").allow_burst(FAILURES_FREE);
-    RateLimiter::hashmap_with_clock(quota, Seconds::default())
+impl Failures {
+    /// Returns whether this one is too many.
+    fn count(&mut self, now_unix: i64) -> bool {
+        // Threads read the time before they get the lock, so a small step back is none of the clock.
+        if now_unix + STEP_BACK_SECONDS < self.latest_unix {
+            *self = Self::default();
+        }
+        self.latest_unix = self.latest_unix.max(now_unix);
+        let all_forgiven_unix = self.all_forgiven_unix.max(self.latest_unix) + FORGIVEN_EVERY_SECONDS;
+        let is_exceeded = all_forgiven_unix - self.latest_unix > FAILURES_FREE * FORGIVEN_EVERY_SECONDS;
+        if is_exceeded {
+            let (until, _) = self.exceeded.get_or_insert_with(|| (0, Arc::new(Semaphore::new(SLOWED_MAX))));
+            *until = now_unix + EXCEEDED_SECONDS;
+        } else {
+            self.all_forgiven_unix = all_forgiven_unix;
+        }
+        is_exceeded
+    }
 }
 
 /// Whose failures are counted.
@@ -82,7 +81,9 @@ impl From<&ClientInfo> for Source {
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self { failures: Mutex::new(no_failures()), paused: Semaphore::new(PAUSED_MAX), exceeded: Mutex::default() }
+        // The default policy may refuse a new source, whose failures would then go uncounted.
+        let table = || Cache::builder().max_capacity(SOURCES_MAX).eviction_policy(EvictionPolicy::lru()).build();
+        Self { failing: table(), exceeded: table(), paused: Semaphore::new(PAUSED_MAX) }
     }
 }
 
@@ -90,23 +91,18 @@ impl Throttle {
     /// Counts a failure. Returns whether this source has too many.
     pub fn failed(&self, source: impl Into<Source>, now_unix: i64) -> bool {
         let source = source.into();
-        let is_exceeded = self.count(source, now_unix);
+        let failures = self.exceeded.get(&source).unwrap_or_else(|| self.failing.get_with(source, Arc::default));
+        let is_exceeded = failures.lock().count(now_unix);
         if is_exceeded {
-            let mut exceeded = self.exceeded.lock();
-            if exceeded.len() >= ADDRESSES_MAX {
-                exceeded.clear();
-            }
-            let new = || (0, Arc::new(Semaphore::new(SLOWED_MAX)));
-            exceeded.entry(source).or_insert_with(new).0 = now_unix + EXCEEDED_SECONDS;
+            self.exceeded.insert(source, failures);
         }
         is_exceeded
     }
 
     /// The permits of a source that has recently failed too often.
     pub fn exceeded(&self, source: impl Into<Source>, now_unix: i64) -> Option<Arc<Semaphore>> {
-        let exceeded = self.exceeded.lock();
-        let (until, permits) = exceeded.get(&source.into())?;
-        (now_unix..=now_unix + EXCEEDED_SECONDS + 1).contains(until).then(|| permits.clone())
+        let (until, permits) = self.exceeded.get(&source.into())?.lock().exceeded.clone()?;
+        (now_unix..=now_unix + EXCEEDED_SECONDS + 1).contains(&until).then_some(permits)
     }
 
     /// Delays an attempt that costs work before it can fail, if its address has failed too often. Returns `false` if its
@@ -117,24 +113,6 @@ impl Throttle {
         let Ok(Ok(_permit)) = tokio::time::timeout(TURN_WITHIN, permits.acquire()).await else { return false };
         tokio::time::sleep(PAUSE).await;
         true
-    }
-
-    fn count(&self, source: Source, now_unix: i64) -> bool {
-        // The bound keeps the limiter's sums within 64 bits, whatever the clock says.
-        let now = now_unix.clamp(0, u32::MAX.into()).cast_unsigned();
-        let mut failures = self.failures.lock();
-        let is_full = failures.len() >= ADDRESSES_MAX;
-        if is_full {
-            failures.retain_recent();
-        }
-        // Threads read the time before they get the lock, so a small step back is none of the clock.
-        let is_set_back = now + STEP_BACK_SECONDS < failures.clock().0.load(Relaxed);
-        // If too little was freed, the next sweep would follow at once.
-        if is_set_back || is_full && failures.len() > ADDRESSES_MAX / 2 {
-            *failures = no_failures();
-        }
-        failures.clock().0.fetch_max(now, Relaxed);
-        failures.check_key(&source).is_err()
     }
 
     /// Holds an answer back for a moment.
@@ -166,9 +144,8 @@ mod tests {
     #[test]
     fn only_many_failures_of_one_address_are_too_many() {
         let throttle = Throttle::default();
-        let many = |ip: &str, now| {
-            (0..FAILURES_FREE.get()).map(|_| throttle.failed(&from(ip), now)).filter(|many| *many).count()
-        };
+        let many =
+            |ip: &str, now| (0..FAILURES_FREE).map(|_| throttle.failed(&from(ip), now)).filter(|many| *many).count();
         assert_eq!(many("192.0.2.1", 1_000), 0);
         assert!(throttle.failed(&from("192.0.2.1"), 1_001));
         assert!(!throttle.failed(&from("192.0.2.2"), 1_001), "another address");
@@ -180,18 +157,28 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_bounded() {
+    fn a_full_table_keeps_who_is_throttled_and_counts_who_is_new() {
         let throttle = Throttle::default();
-        for n in 0..3 * ADDRESSES_MAX {
-            throttle.failed(&from(&std::net::Ipv4Addr::from(u32::try_from(n).unwrap()).to_string()), 1_000);
+        let is_throttled_at_last = |ip: &str| {
+            (0..=FAILURES_FREE).any(|_| {
+                throttle.failing.run_pending_tasks();
+                throttle.failed(&from(ip), 1_000)
+            })
+        };
+        assert!(is_throttled_at_last("192.0.2.1"));
+        for uid in 0..SOURCES_MAX + 100 {
+            throttle.failed(Source::User(uid.into()), 1_000);
         }
-        assert!(throttle.failures.lock().len() <= ADDRESSES_MAX);
+        assert!(is_throttled_at_last("192.0.2.2"));
+        assert_eq!(throttle.failing.entry_count(), SOURCES_MAX);
+        assert!(throttle.exceeded(&from("192.0.2.1"), 1_000).is_some());
+        assert!(throttle.failed(&from("192.0.2.1"), 1_000));
     }
 
     #[test]
     fn a_clock_that_goes_back_begins_anew() {
         let throttle = Throttle::default();
-        (0..FAILURES_FREE.get()).for_each(|_| _ = throttle.failed(&from("192.0.2.1"), 1_000));
+        (0..FAILURES_FREE).for_each(|_| _ = throttle.failed(&from("192.0.2.1"), 1_000));
         assert!(throttle.failed(&from("192.0.2.1"), 999), "a thread that was overtaken");
         assert!(!throttle.failed(&from("192.0.2.1"), 10));
     }

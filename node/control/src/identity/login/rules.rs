@@ -1,41 +1,35 @@
 //! Compiles and evaluates the conditions of IdentityProviders and Authenticators.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
+use moka::{policy::EvictionPolicy, sync::Cache};
 use octelium_api::core::Condition;
 use octelium_policy::{LoginCondition, Value};
-use parking_lot::Mutex;
 use prost::{Message, Name};
 
 use crate::change::clock::Now;
 
-/// The most compiled conditions. A full cache is emptied.
-const KNOWN_MAX: usize = 4096;
+/// The most compiled conditions.
+const KNOWN_MAX: u64 = 4096;
 
 /// Compiled conditions, by the type of their `ctx` and their encoding.
-#[derive(Default)]
-pub(super) struct Rules(Mutex<HashMap<Source, Arc<LoginCondition>>>);
+pub(super) struct Rules(Cache<Source, Arc<LoginCondition>>);
 
 type Source = (&'static str, Vec<u8>);
+
+impl Default for Rules {
+    fn default() -> Self {
+        Self(Cache::builder().max_capacity(KNOWN_MAX).eviction_policy(EvictionPolicy::lru()).build())
+    }
+}
 
 impl Rules {
     /// Whether a condition holds for `ctx`, which has the members of `M`. The error says why it failed.
     pub fn holds<M: Name>(&self, condition: Option<&Condition>, ctx: &Value, now: Now) -> Result<bool, String> {
         let condition = condition.ok_or("it has no condition")?;
         let source = (M::NAME, condition.encode_to_vec());
-        let known = self.0.lock().get(&source).cloned();
-        let compiled = match known {
-            Some(compiled) => compiled,
-            None => {
-                let compiled = Arc::new(LoginCondition::compile::<M>(condition, "").map_err(|_| "it doesn't compile")?);
-                let mut known = self.0.lock();
-                if known.len() >= KNOWN_MAX {
-                    known.clear();
-                }
-                known.insert(source, compiled.clone());
-                compiled
-            }
-        };
+        let compile = || LoginCondition::compile::<M>(condition, "").ok().map(Arc::new);
+        let compiled = self.0.optionally_get_with(source, compile).ok_or("it doesn't compile")?;
         compiled.holds(ctx, now.unix_nanos()).map_err(|error| error.to_string())
     }
 
