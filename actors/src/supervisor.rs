@@ -4,25 +4,28 @@
 //! |---|---|---|---|
 //! | `router` | at once, from the replicated state | 10 failures in 60 s | the node exits with the reason |
 //! | `sessions` | the same | the same | the same |
-//! | `membership` | after 5 s, as a new start of gossip; only in a cluster of several nodes | never | |
 //! | `rate_limiter` | the same, without the leases of the one before | the same | the same |
 //! | `accounting` | the same, without the shares of the one before | the same | the same |
+//! | `cache` | at once, with an empty cache | never | |
+//! | `membership` | after 5 s, as a new start of gossip; only in a cluster of several nodes | never | |
 //!
 //! While an actor restarts, its last view stays in force; a view that is too old is the request path's concern.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use octelium_consensus::Replica;
-use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent, rpc::CallResult};
+use parking_lot::Mutex;
+use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SpawnErr, SupervisionEvent, rpc::CallResult};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
     Views,
     accounting::{self, AccountingActor},
+    cache::{self, CacheActor},
     membership::{self, MembershipActor},
     policies::PolicyCache,
     rate_limiter::actor::{self as rate_limiter, RateLimiterActor},
@@ -39,26 +42,60 @@ const GOSSIP_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// one of which may come while another node begins to lead.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How often each actor or task was restarted, by name. Clones share the counts.
+#[derive(Clone, Default)]
+pub struct Restarts(Arc<Mutex<BTreeMap<&'static str, u64>>>);
+
+impl Restarts {
+    /// Lists a name before its first restart, which a collector wouldn't see as an increase otherwise.
+    pub fn register(&self, name: &'static str) {
+        self.0.lock().entry(name).or_default();
+    }
+
+    /// Counts one restart.
+    pub fn count(&self, name: &'static str) {
+        *self.0.lock().entry(name).or_default() += 1;
+    }
+
+    /// The counts since the node started.
+    pub fn read(&self) -> BTreeMap<&'static str, u64> {
+        self.0.lock().clone()
+    }
+}
+
 /// The running actors of a node. Clones are handles to the same ones.
 #[derive(Clone)]
 pub struct Supervisor {
+    /// Those of the actors.
+    pub restarts: Restarts,
     actor: ActorRef<Msg>,
     gave_up: watch::Receiver<Option<String>>,
     accounting: accounting::Args,
 }
 
 impl Supervisor {
-    /// Starts all actors; returns once their first views are published.
+    /// Starts all actors; returns once their first views are published. While `is_view_too_old`, the node may be missing
+    /// purges, so its cache is kept empty.
     ///
     /// # Errors
     /// If an actor can't start.
-    pub async fn start(views: Views, replica: &Replica) -> Result<Self, ractor::SpawnErr> {
+    pub async fn start(
+        views: Views,
+        replica: &Replica,
+        is_view_too_old: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Result<Self, SpawnErr> {
+        let restarts = Restarts::default();
         let feed = replica.watch();
         let (sender, gave_up) = watch::channel(None);
         let policy_cache = Arc::new(PolicyCache::default());
         let accounting = accounting::Args { replica: replica.clone(), budgets: views.budgets, usage: views.usage };
         let args = Args {
             accounting: accounting.clone(),
+            cache: cache::Args {
+                store: views.cache,
+                routes: views.routes.clone(),
+                is_view_too_old: Arc::new(is_view_too_old),
+            },
             router: router::Args { feed: feed.clone(), view: views.routes, policy_cache: policy_cache.clone() },
             sessions: sessions::Args { feed: feed.clone(), view: views.sessions, policy_cache },
             rate_limiter: rate_limiter::Args {
@@ -66,10 +103,11 @@ impl Supervisor {
                 replica: replica.clone(),
                 counters: views.limiter.counters().clone(),
             },
+            restarts: restarts.clone(),
             gave_up: sender,
         };
         let (actor, _) = Actor::spawn(None, SupervisorActor, args).await?;
-        Ok(Self { actor, gave_up, accounting })
+        Ok(Self { restarts, actor, gave_up, accounting })
     }
 
     /// Starts gossip with other nodes.
@@ -102,6 +140,12 @@ impl Supervisor {
             Ok(CallResult::Success(broken)) => broken,
             _ => vec![("*".into(), "the router does not answer".into())],
         }
+    }
+
+    /// Makes the cache actor panic, for tests.
+    #[cfg(debug_assertions)]
+    pub fn inject_cache_panic(&self) {
+        assert!(self.actor.cast(Msg::PanicCache).is_ok(), "the supervisor runs");
     }
 
     /// Fails each actor and waits until its successor answers or the supervisor has given up.
@@ -187,6 +231,8 @@ enum Msg {
     #[cfg(test)]
     Sessions(RpcReplyPort<ActorRef<sessions::Msg>>),
     RateLimiter(RpcReplyPort<ActorRef<rate_limiter::Msg>>),
+    #[cfg(debug_assertions)]
+    PanicCache,
 }
 
 struct Args {
@@ -194,6 +240,8 @@ struct Args {
     sessions: sessions::Args,
     rate_limiter: rate_limiter::Args,
     accounting: accounting::Args,
+    cache: cache::Args,
+    restarts: Restarts,
     gave_up: watch::Sender<Option<String>>,
 }
 
@@ -203,6 +251,7 @@ struct State {
     sessions: ActorRef<sessions::Msg>,
     rate_limiter: ActorRef<rate_limiter::Msg>,
     accounting: ActorRef<()>,
+    cache: ActorRef<cache::Msg>,
     membership: Option<(membership::Args, ActorRef<membership::Msg>)>,
     failures: VecDeque<Instant>,
 }
@@ -210,9 +259,9 @@ struct State {
 impl State {
     /// Starts gossip. If that fails it is tried again: a node goes on without its hints.
     async fn start_gossip(&mut self, args: membership::Args, myself: &ActorRef<Msg>) -> Result<(), String> {
-        let started = Actor::spawn_linked(None, MembershipActor, args.clone(), myself.get_cell()).await;
-        match started {
-            Ok((membership, _)) => {
+        self.args.restarts.register("membership");
+        match spawn(MembershipActor, args.clone(), myself).await {
+            Ok(membership) => {
                 self.membership = Some((args, membership));
                 Ok(())
             }
@@ -224,19 +273,33 @@ impl State {
     }
 }
 
+async fn spawn<A: Actor>(
+    actor: A,
+    args: A::Arguments,
+    supervisor: &ActorRef<Msg>,
+) -> Result<ActorRef<A::Msg>, SpawnErr> {
+    Ok(Actor::spawn_linked(None, actor, args, supervisor.get_cell()).await?.0)
+}
+
 impl Actor for SupervisorActor {
     type Msg = Msg;
     type State = State;
     type Arguments = Args;
 
     async fn pre_start(&self, myself: ActorRef<Msg>, args: Args) -> Result<State, ActorProcessingErr> {
-        let (router, _) = Actor::spawn_linked(None, RouterActor, args.router.clone(), myself.get_cell()).await?;
-        let (sessions, _) = Actor::spawn_linked(None, SessionsActor, args.sessions.clone(), myself.get_cell()).await?;
-        let (rate_limiter, _) =
-            Actor::spawn_linked(None, RateLimiterActor, args.rate_limiter.clone(), myself.get_cell()).await?;
-        let (accounting, _) =
-            Actor::spawn_linked(None, AccountingActor, args.accounting.clone(), myself.get_cell()).await?;
-        Ok(State { args, router, sessions, rate_limiter, accounting, membership: None, failures: VecDeque::new() })
+        for actor in ["router", "sessions", "rate_limiter", "accounting", "cache"] {
+            args.restarts.register(actor);
+        }
+        Ok(State {
+            router: spawn(RouterActor, args.router.clone(), &myself).await?,
+            sessions: spawn(SessionsActor, args.sessions.clone(), &myself).await?,
+            rate_limiter: spawn(RateLimiterActor, args.rate_limiter.clone(), &myself).await?,
+            accounting: spawn(AccountingActor, args.accounting.clone(), &myself).await?,
+            cache: spawn(CacheActor, args.cache.clone(), &myself).await?,
+            membership: None,
+            failures: VecDeque::new(),
+            args,
+        })
     }
 
     async fn handle(&self, myself: ActorRef<Msg>, msg: Msg, state: &mut State) -> Result<(), ActorProcessingErr> {
@@ -246,6 +309,7 @@ impl Actor for SupervisorActor {
                 reply.send(started).ok(); // the caller may have stopped waiting
             }
             Msg::GossipAgain(args) => {
+                state.args.restarts.count("membership");
                 if let Err(reason) = state.start_gossip(*args, &myself).await {
                     tracing::error!(reason, "gossip doesn't start");
                 }
@@ -254,6 +318,8 @@ impl Actor for SupervisorActor {
             #[cfg(test)]
             Msg::Sessions(reply) => drop(reply.send(state.sessions.clone())),
             Msg::RateLimiter(reply) => drop(reply.send(state.rate_limiter.clone())),
+            #[cfg(debug_assertions)]
+            Msg::PanicCache => assert!(state.cache.cast(cache::Msg::Panic).is_ok(), "the cache actor runs"),
         }
         Ok(())
     }
@@ -274,7 +340,7 @@ impl Actor for SupervisorActor {
         if let Some((_, membership)) = &state.membership
             && cell.get_id() == membership.get_id()
         {
-            tracing::error!(reason, "gossip failed and is started again soon");
+            tracing::error!(actor = "membership", reason, "gossip failed and is started again soon");
             if let Some((args, _)) = state.membership.take() {
                 myself.send_after(GOSSIP_RETRY_DELAY, || Msg::GossipAgain(Box::new(args)));
             }
@@ -282,36 +348,35 @@ impl Actor for SupervisorActor {
         }
         let now = Instant::now();
         state.failures.retain(|failure| now.duration_since(*failure) < WINDOW);
-        state.failures.push_back(now);
+        // A node serves well without its cache.
+        if cell.get_id() != state.cache.get_id() {
+            state.failures.push_back(now);
+        }
         if state.failures.len() > FAILURES_MAX {
             state.args.gave_up.send_replace(Some(format!("actors fail again and again: {reason}")));
             return Ok(());
         }
-        let restarted = if cell.get_id() == state.router.get_id() {
-            tracing::error!(reason, "the router failed and is restarted");
-            Actor::spawn_linked(None, RouterActor, state.args.router.clone(), myself.get_cell())
-                .await
-                .map(|(router, _)| state.router = router)
-        } else if cell.get_id() == state.sessions.get_id() {
-            tracing::error!(reason, "the sessions actor failed and is restarted");
-            Actor::spawn_linked(None, SessionsActor, state.args.sessions.clone(), myself.get_cell())
-                .await
-                .map(|(sessions, _)| state.sessions = sessions)
-        } else if cell.get_id() == state.rate_limiter.get_id() {
-            tracing::error!(reason, "the rate limiter failed and is restarted");
-            Actor::spawn_linked(None, RateLimiterActor, state.args.rate_limiter.clone(), myself.get_cell())
-                .await
-                .map(|(rate_limiter, _)| state.rate_limiter = rate_limiter)
-        } else if cell.get_id() == state.accounting.get_id() {
-            tracing::error!(reason, "accounting failed and is restarted");
-            Actor::spawn_linked(None, AccountingActor, state.args.accounting.clone(), myself.get_cell())
-                .await
-                .map(|(accounting, _)| state.accounting = accounting)
+        let State { args, router, sessions, rate_limiter, accounting, cache, .. } = state;
+        let (actor, restarted) = if cell.get_id() == router.get_id() {
+            ("router", spawn(RouterActor, args.router.clone(), &myself).await.map(|new| *router = new))
+        } else if cell.get_id() == sessions.get_id() {
+            ("sessions", spawn(SessionsActor, args.sessions.clone(), &myself).await.map(|new| *sessions = new))
+        } else if cell.get_id() == rate_limiter.get_id() {
+            (
+                "rate_limiter",
+                spawn(RateLimiterActor, args.rate_limiter.clone(), &myself).await.map(|new| *rate_limiter = new),
+            )
+        } else if cell.get_id() == accounting.get_id() {
+            ("accounting", spawn(AccountingActor, args.accounting.clone(), &myself).await.map(|new| *accounting = new))
+        } else if cell.get_id() == cache.get_id() {
+            ("cache", spawn(CacheActor, args.cache.clone(), &myself).await.map(|new| *cache = new))
         } else {
             return Ok(());
         };
+        tracing::error!(actor, reason, "an actor failed and is restarted");
+        args.restarts.count(actor);
         if let Err(error) = restarted {
-            state.args.gave_up.send_replace(Some(format!("an actor does not start again: {error}")));
+            args.gave_up.send_replace(Some(format!("the actor `{actor}` does not start again: {error}")));
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ mod serving;
 use std::{path::PathBuf, sync::Arc, thread::JoinHandle, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
-use octelium_actors::{cache, supervisor::Supervisor};
+use octelium_actors::supervisor::Supervisor;
 use octelium_consensus::{Freshness, Replica};
 use octelium_control::Control;
 use tokio::task::JoinSet;
@@ -79,7 +79,7 @@ impl Node {
         let serving = Box::pin(serving::start(config, &mut claimed, &replicated, &plane, &mut tasks)).await?;
 
         let Claimed { certificates, operator, served, pod, admin_socket, metrics, addresses, writer, .. } = claimed;
-        let Replicated { replica, views, supervisor, .. } = replicated;
+        let Replicated { replica, supervisor, .. } = replicated;
         let ControlPlane { control, membership, root_token, is_new_cluster, ca_file, .. } = plane;
         let (sources, freshness) = (&serving.sources, serving.sources.view_age.freshness.clone());
         if let Some(membership) = membership.clone() {
@@ -96,7 +96,6 @@ impl Node {
         tasks.spawn(background::sweep(control.clone(), membership.clone(), replica.clone()));
         tasks.spawn(control.clone().record_key_uses());
         tasks.spawn(control.logins().run_rechecks());
-        tasks.spawn(cache::sweep(views, freshness.clone(), config.view_age_max));
         tasks.spawn(freshness.clone().keep(replica.clone()));
         tasks.spawn(certificates.watch());
         let listen = addresses.iter().map(Listen::to_string).collect::<Vec<_>>().join(",");
@@ -139,6 +138,12 @@ impl Node {
             restart = watch_pod(self.pod.as_deref(), &self.replica, &self.served) => return restart,
         };
         anyhow!("the node can't go on: {reason}")
+    }
+
+    /// Makes the cache actor panic, for tests.
+    #[cfg(debug_assertions)]
+    pub fn inject_cache_panic(&self) {
+        self.supervisor.inject_cache_panic();
     }
 
     async fn duplicate_node(&self) {

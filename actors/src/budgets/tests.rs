@@ -34,7 +34,7 @@ impl Node {
     async fn start(directory: tempfile::TempDir) -> Self {
         let replica = Replica::open(Options::new(directory.path())).await.unwrap();
         let views = Views::new("example.com");
-        let supervisor = Supervisor::start(views.clone(), &replica).await.unwrap();
+        let supervisor = Supervisor::start(views.clone(), &replica, || false).await.unwrap();
         Self { replica, views, supervisor, directory }
     }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow, bail};
 use octelium_actors::{Views, cache, supervisor::Supervisor};
 use octelium_api::{Kind, Object};
-use octelium_consensus::{Options, Replica, State};
+use octelium_consensus::{Freshness, Options, Replica, State};
+use octelium_proxy::view_age::ViewAge;
 use tokio::task::JoinSet;
 
 use super::claim::Claimed;
@@ -25,6 +26,7 @@ pub struct Replicated {
     /// The server for other nodes, if this node had a certificate already, until it is a full member.
     pub server: Option<Server>,
     pub views: Views,
+    pub view_age: ViewAge,
     pub supervisor: Supervisor,
 }
 
@@ -67,8 +69,10 @@ pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut JoinSet<(
     served.startup.set("it is opening its ports");
     let cache = Arc::new(cache::Store::new(config.cache_bytes_max.unwrap_or_else(memory::for_cache)));
     let views = Views { cache, ..Views::new(&config.domain) };
-    let supervisor = Supervisor::start(views.clone(), &replica).await?;
-    Ok(Replicated { replica, raft_times, server, views, supervisor })
+    let view_age = ViewAge { freshness: Freshness::default(), max: config.view_age_max };
+    let age = view_age.clone();
+    let supervisor = Supervisor::start(views.clone(), &replica, move || age.is_too_old()).await?;
+    Ok(Replicated { replica, raft_times, server, views, view_age, supervisor })
 }
 
 /// Resolves when a pod has to start again.

@@ -4,10 +4,9 @@ use std::{mem, sync::Arc, thread::JoinHandle};
 
 use anyhow::{Context, Result};
 use octelium_api::{Kind, name::DEFAULT_REGION};
-use octelium_consensus::Freshness;
 use octelium_control::access_log::Ring;
 use octelium_http1::PoolLimits;
-use octelium_proxy::{admission::Connections, upstream_tokens::UpstreamTokenCache, view_age::ViewAge};
+use octelium_proxy::{admission::Connections, upstream_tokens::UpstreamTokenCache};
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},
@@ -53,16 +52,15 @@ pub async fn start(
 ) -> Result<Serving> {
     let (mut sockets, udp_sockets) = (mem::take(&mut claimed.sockets), mem::take(&mut claimed.udp_sockets));
     let Claimed { certificates, open_max, served, sealing, addresses, writer, .. } = &*claimed;
-    let (Replicated { replica, raft_times, views, .. }, ControlPlane { control, membership, .. }) = (replicated, plane);
-    let freshness = Freshness::default();
-    if let Err(error) = freshness.ask(replica).await {
+    let Replicated { replica, raft_times, views, view_age, supervisor, .. } = replicated;
+    let ControlPlane { control, membership, .. } = plane;
+    if let Err(error) = view_age.freshness.ask(replica).await {
         tracing::warn!(%error, "no leader is reachable; requests that need a Session are refused until one is");
     }
     let (draining, drained) = watch::channel(false);
     let (leaving, left) = watch::channel(false);
     let (admission, pool) = descriptors::fit(config, *open_max);
     let connections = Connections::new(admission);
-    let view_age = ViewAge { freshness, max: config.view_age_max };
     let parts = tunnel::Parts {
         control,
         views,
@@ -78,7 +76,8 @@ pub async fn start(
         tunnels,
         replica: replica.clone(),
         views: views.clone(),
-        view_age,
+        view_age: view_age.clone(),
+        actor_restarts: supervisor.restarts.clone(),
         connections,
         totals: writer.totals(),
         telemetry: Arc::default(),

@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use octelium_actors::Views;
+use octelium_actors::{Views, supervisor::Restarts};
 use octelium_consensus::Replica;
 use octelium_proxy::{admission::Connections, counts::Totals, view_age::ViewAge};
 use octelium_telemetry::{Telemetry, metrics::Histogram};
@@ -31,6 +31,7 @@ pub struct Sources {
     pub views: Views,
     /// When a leader was last heard.
     pub view_age: ViewAge,
+    pub actor_restarts: Restarts,
     /// Connections and requests of callers.
     pub connections: Arc<Connections>,
     /// The tunnels that end here.

@@ -57,7 +57,7 @@ async fn three(switch: &Switch) -> Vec<Node> {
         }
         replica.ready().await.unwrap();
         let views = Views::new("example.com");
-        let supervisor = Supervisor::start(views.clone(), &replica).await.unwrap();
+        let supervisor = Supervisor::start(views.clone(), &replica, || false).await.unwrap();
         nodes.push(Node { replica, views, supervisor, directory });
     }
     while nodes.iter().any(|node| node.replica.known_members().iter().any(|member| !member.is_voter)) {

@@ -95,7 +95,7 @@ impl Cluster {
     async fn open(directory: TempDir, sealing: Arc<SealingKey>, ahead: Arc<AtomicI64>) -> Self {
         let replica = Replica::open(Options::new(directory.path().join("data"))).await.unwrap();
         let views = Views::new(DOMAIN);
-        let supervisor = Supervisor::start(views.clone(), &replica).await.unwrap();
+        let supervisor = Supervisor::start(views.clone(), &replica, || false).await.unwrap();
         let offset = ahead.clone();
         let wall = Arc::new(move || SystemTime::UNIX_EPOCH + Duration::from_secs(now_unix(&offset).unsigned_abs()));
         let error = Arc::new(AtomicI64::new(0));

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
-use octelium_actors::{membership::envelope::DropReason, rate_limiter::counters::WaitOutcome};
+use octelium_actors::{membership::envelope::DropReason, rate_limiter::counters::WaitOutcome, supervisor::Restarts};
 use octelium_proxy::{admission::AdmissionError, counts::CLASSES, respond::Code};
 use octelium_telemetry::metrics::{Descriptor, Family, Point, SERIES_DEFAULT, Value};
 use opentelemetry_semantic_conventions::attribute as semconv;
@@ -17,6 +17,7 @@ impl Sources {
         self.workers(&mut out);
         self.tunnels(&mut out);
         self.actors(&mut out);
+        self.restarts(&mut out);
         self.exports(&mut out);
         self.raft(&mut out);
         self.gossip(&mut out);
@@ -152,6 +153,17 @@ impl Sources {
         ];
         let backlogs = backlogs.map(|(actor, backlog)| ([("octelium.actor", actor)], backlog));
         out.gauges("octelium.actor.mailbox.backlog", "Log entries or counters that wait for an actor", &backlogs);
+    }
+
+    fn restarts(&self, out: &mut Out) {
+        let series = |label, restarts: &Restarts| -> Vec<_> {
+            restarts.read().into_iter().map(|(name, count)| ([(label, name)], count)).collect()
+        };
+        out.counters(
+            "octelium.actor.restarts",
+            "Restarts of an actor",
+            &series("octelium.actor", &self.actor_restarts),
+        );
     }
 
     fn exports(&self, out: &mut Out) {

@@ -63,6 +63,32 @@ async fn a_purge_drops_what_it_selects_and_nothing_else() {
     until("the same after a change", async || (stats(&cluster.api).await.bytes == 0).then_some(())).await;
 }
 
+#[cfg(debug_assertions)]
+#[tokio::test]
+async fn purges_hold_and_free_memory_although_the_cache_actor_panics() {
+    use crate::metrics::{ask, value, with_metrics};
+
+    let (cluster, upstream) = (with_metrics().await, scripted().await);
+    cluster.api.apply(&[anonymous(cached(&upstream.url(), shared()))]).await;
+    let series = "octelium_actor_restarts_total{octelium_actor=\"cache\"}";
+    let restarts = async || value(&ask(&cluster, "/metrics").await.text(), series);
+    assert_eq!(restarts().await, 0.0);
+    let old = cluster.call(&get("svc", "/a")).await;
+    assert_eq!(told(&old), STORED);
+    purge(&cluster.api, ["/a", "", ""]).await;
+    cluster.node.inject_cache_panic();
+    assert_ne!(cluster.call(&get("svc", "/a")).await.body, old.body);
+    until("the restart", async || (restarts().await == 1.0).then_some(())).await;
+
+    for target in ["/a", "/b"] {
+        until("a hit", async || (told(&cluster.call(&get("svc", target)).await) == "hit").then_some(())).await;
+    }
+    purge(&cluster.api, ["/a", "", ""]).await;
+    until("the memory to be freed", async || (stats(&cluster.api).await.entries == 1).then_some(())).await;
+    assert_eq!(told(&cluster.call(&get("svc", "/b")).await), "hit");
+    assert_eq!(restarts().await, 1.0);
+}
+
 #[tokio::test]
 async fn a_purge_that_could_select_nothing_is_refused() {
     let (cluster, upstream) = start(json!({})).await;
