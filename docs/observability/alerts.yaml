@@ -75,6 +75,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full, so it refuses changes."
+      - alert: OcteliumRestartsInsideNode
+        expr: increase(octelium_task_restarts_total[10m]) > 0 or increase(octelium_actor_restarts_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} restarted {{ $labels.octelium_task }}{{ $labels.octelium_actor }}. Its log says why."
       - alert: OcteliumWorkersBusy
         expr: max by (instance) (rate(octelium_worker_busy_seconds_total[5m])) > 0.8
         for: 10m

@@ -169,7 +169,7 @@ impl Controller {
                 return users.for_each(Entry::start_over);
             }
             Some(done) = self.writes.join_next() => {
-                let (name, result) = done.expect("writes are never cancelled, and a panic starts the operator again");
+                let (name, result) = done.expect("writes are never cancelled, and a panic restarts the controller");
                 return self.entries.entry(name.clone()).or_default().finish_write(&name, result);
             }
         };

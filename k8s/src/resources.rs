@@ -59,7 +59,7 @@ pub async fn run(release: Release, control: Control, class: Option<String>, not_
     let feed = Feed { states, seen, next_look: Instant::now() };
     let reconciler = Reconciler::new(&release);
     let mut controller = Box::new(Controller { control, sources, feed, reconciler, second_look: Retry::default() });
-    // A pass fails only by a panic, after which the operator starts over.
+    // A pass fails only by a panic, after which the controller is restarted.
     while let Ok(passed) = controller.pass().instrument(info_span!("reconcile resources")).await {
         controller = passed;
         let items = controller.sources.iter().flat_map(|source| source.items().values());

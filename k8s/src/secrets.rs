@@ -13,7 +13,7 @@ use octelium_api::backoff::Backoff;
 use serde_json::Value;
 use tokio::{
     sync::{Semaphore, mpsc},
-    task::{AbortHandle, JoinSet},
+    task::{AbortHandle, JoinError, JoinSet},
     time::{Instant, sleep, timeout},
 };
 use zeroize::Zeroizing;
@@ -61,7 +61,7 @@ impl Secrets {
         for (_, (task, _)) in self.known.extract_if(.., |name, _| !names.contains(name)) {
             task.abort();
         }
-        while self.tasks.try_join_next().is_some() {}
+        std::iter::from_fn(|| self.tasks.try_join_next()).for_each(propagate_panic);
         for name in names {
             let follow = |name: &String| (self.tasks.spawn(self.reader.clone().follow(name.clone())), None);
             self.known.entry(name).or_insert_with_key(follow);
@@ -81,7 +81,10 @@ impl Secrets {
     pub async fn changed(&mut self) -> BTreeSet<String> {
         let (mut changed, mut updates) = (BTreeSet::new(), Vec::new());
         while changed.is_empty() {
-            self.updates.recv_many(&mut updates, usize::MAX).await;
+            tokio::select! {
+                _ = self.updates.recv_many(&mut updates, usize::MAX) => {}
+                Some(ended) = self.tasks.join_next() => propagate_panic(ended),
+            }
             for (name, content) in updates.drain(..) {
                 if let Some((_, known)) = self.known.get_mut(&name)
                     && known.replace(content) != *known
@@ -91,6 +94,13 @@ impl Secrets {
             }
         }
         changed
+    }
+}
+
+/// Has the controller restarted: nothing else would follow that Secret again.
+fn propagate_panic(ended: Result<(), JoinError>) {
+    if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
+        std::panic::resume_unwind(panic);
     }
 }
 

@@ -21,5 +21,6 @@ pub mod quickstart;
 pub mod served;
 pub mod startup;
 pub mod system;
+pub mod tasks;
 pub mod telemetry;
 pub mod tunnel;

@@ -14,7 +14,6 @@ use anyhow::{Context, Result, anyhow};
 use octelium_actors::supervisor::Supervisor;
 use octelium_consensus::{Freshness, Replica};
 use octelium_control::Control;
-use tokio::task::JoinSet;
 
 use self::{
     claim::Claimed,
@@ -28,6 +27,7 @@ use crate::{
     config::{Config, Listen},
     pod::Pod,
     served::Served,
+    tasks::{Monitor, Tasks},
     telemetry::{access_log::Writer, metrics},
 };
 
@@ -52,8 +52,7 @@ pub struct Node {
     serving: Serving,
     drain_delay: Duration,
     writer: Writer,
-    /// They end when the set is dropped.
-    tasks: JoinSet<()>,
+    tasks: Tasks,
     admin_socket: AdminSocket,
     served: Arc<Served>,
     pod: Option<Arc<Pod>>,
@@ -68,9 +67,9 @@ impl Node {
     /// # Errors
     /// What can't be opened, bound or recovered, and what to do.
     pub async fn start(config: &Config) -> Result<Self> {
-        let mut tasks = JoinSet::new();
         // Boxed: the stages are large.
         let mut claimed = Box::pin(claim::start(config)).await?;
+        let mut tasks = Tasks::new(&claimed.served.monitor);
         let prepared = tokio::task::spawn_blocking(octelium_control::prepare);
         let mut replicated = Box::pin(replicate::start(config, &mut claimed, &mut tasks)).await?;
         let plane = Box::pin(control_plane::start(config, &mut claimed, &mut replicated, &mut tasks)).await?;
@@ -83,21 +82,39 @@ impl Node {
         let ControlPlane { control, membership, root_token, is_new_cluster, ca_file, .. } = plane;
         let (sources, freshness) = (&serving.sources, serving.sources.view_age.freshness.clone());
         if let Some(membership) = membership.clone() {
-            tasks.spawn(background::start_gossip(membership, control.clone(), sources.clone(), supervisor.clone()));
-            tasks.spawn(quorum::watch(served.clone(), sources.view_age.clone()));
+            tasks.finishing(
+                "gossip_start",
+                (membership, control.clone(), sources.clone(), supervisor.clone()),
+                |(membership, control, sources, supervisor)| {
+                    background::start_gossip(membership, control, sources, supervisor)
+                },
+            );
+            tasks.restarting("quorum", (served.clone(), sources.view_age.clone()), |(served, age)| {
+                quorum::watch(served, age)
+            });
         }
-        tasks.spawn(operator.run(replica.clone(), control.clone()));
+        tasks.restarting(
+            "operator",
+            (Arc::new(operator), replica.clone(), control.clone(), served.monitor.clone()),
+            |(operator, replica, control, monitor)| operator.run(replica, control, monitor),
+        );
         served.control.set(control.clone()).ok();
         served.sources.set(sources.clone()).ok();
         // Last: whoever is told that this node is ready finds its sockets open.
         if let Some(metrics) = &metrics {
             metrics.set_sources(sources.clone());
         }
-        tasks.spawn(background::sweep(control.clone(), membership.clone(), replica.clone()));
-        tasks.spawn(control.clone().record_key_uses());
-        tasks.spawn(control.logins().run_rechecks());
-        tasks.spawn(freshness.clone().keep(replica.clone()));
-        tasks.spawn(certificates.watch());
+        tasks.restarting(
+            "sweep",
+            (control.clone(), membership.clone(), replica.clone()),
+            |(control, membership, replica)| background::sweep(control, membership, replica),
+        );
+        tasks.restarting("key_uses", control.clone(), Control::record_key_uses);
+        tasks.restarting("login_rechecks", control.logins(), |logins| logins.run_rechecks());
+        tasks.restarting("view_age", (freshness.clone(), replica.clone()), |(freshness, replica)| {
+            freshness.keep(replica)
+        });
+        tasks.restarting("certificate_files", certificates, |certificates| certificates.watch());
         let listen = addresses.iter().map(Listen::to_string).collect::<Vec<_>>().join(",");
         tracing::info!(domain = config.domain, workers = config.workers, listen, "ready");
         Ok(Self {
@@ -133,11 +150,15 @@ impl Node {
         let reason = tokio::select! {
             reason = self.replica.failed() => reason,
             reason = self.supervisor.gave_up() => reason,
-            () = self.serving.worker_ended.notified() => "a worker thread ended".to_owned(),
+            reason = self.monitor().failed() => reason,
             () = self.duplicate_node() => cluster::DUPLICATE_NODE.to_owned(),
             restart = watch_pod(self.pod.as_deref(), &self.replica, &self.served) => return restart,
         };
         anyhow!("the node can't go on: {reason}")
+    }
+
+    pub fn monitor(&self) -> &Monitor {
+        &self.tasks.monitor
     }
 
     /// Makes the cache actor panic, for tests.
@@ -191,6 +212,7 @@ impl Node {
     }
 
     async fn close(self) -> Result<()> {
+        self.monitor().stop();
         let Serving { sources, workers, draining, exporter, .. } = self.serving;
         sources.tunnels.stop().await;
         draining.send_replace(true);

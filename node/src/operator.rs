@@ -13,11 +13,11 @@ use std::{
 use anyhow::Result;
 use octelium_consensus::Replica;
 use octelium_control::{Control, containers::Runtime};
-use tokio::task::JoinSet;
 
 use crate::{
     certificates::{acme, configured::ConfiguredCertificates},
     config::Config,
+    tasks::{Monitor, Tasks},
 };
 
 /// How often a node checks whether it leads.
@@ -77,7 +77,7 @@ impl Operator {
     }
 
     /// Goes on until it is dropped.
-    pub async fn run(self, replica: Replica, control: Control) {
+    pub async fn run(self: Arc<Self>, replica: Replica, control: Control, monitor: Monitor) {
         // First, so that no order follows the settings of an earlier start.
         self.acme.announce(&control).await;
         let mut tick = tokio::time::interval(CHECK_EVERY);
@@ -88,43 +88,37 @@ impl Operator {
             if !replica.is_leader() || replica.confirm().await.is_err() {
                 continue;
             }
-            let mut controllers = self.start(&replica, &control);
+            let _controllers = self.start(&replica, &control, &monitor);
             while replica.is_leader() {
                 tick.tick().await;
-                if controllers.try_join_next().is_some() {
-                    tracing::error!("one of the operator's controllers has stopped; restarting all of them");
-                    tick.reset_after(Duration::from_secs(5));
-                    break;
-                }
             }
         }
     }
 
-    fn start(&self, replica: &Replica, control: &Control) -> JoinSet<()> {
-        let mut controllers = JoinSet::new();
-        controllers.spawn(self.acme.clone().run(replica.clone(), control.clone()));
+    fn start(&self, replica: &Replica, control: &Control, monitor: &Monitor) -> Tasks {
+        let mut controllers = Tasks::new(monitor);
+        let args = (self.acme.clone(), replica.clone(), control.clone());
+        controllers.restarting("acme", args, |(acme, replica, control)| acme.run(replica, control));
         if !self.has_runtime && control.has_containers() {
-            controllers.spawn(control.clone().withdraw_containers());
+            controllers.restarting("containers", control.clone(), Control::withdraw_containers);
         }
         if let Some(socket) = &self.container_socket {
-            controllers.spawn(docker::run(socket.clone(), replica.node_id(), control.clone()));
+            let args = (socket.clone(), replica.node_id(), control.clone());
+            controllers.restarting("containers", args, |(socket, node, control)| docker::run(socket, node, control));
         }
         #[cfg(feature = "kubernetes")]
         if let Some((release, settings)) = &self.kubernetes {
             if settings.runs_containers {
-                controllers.spawn(octelium_k8s::containers::run(
-                    release.clone(),
-                    control.clone(),
-                    settings.container_egress.clone(),
-                ));
+                let args = (release.clone(), control.clone(), settings.container_egress.clone());
+                controllers.restarting("containers", args, |(release, control, egress)| {
+                    octelium_k8s::containers::run(release, control, egress)
+                });
             }
             if let Some(not_ready) = &self.objects_not_ready {
-                controllers.spawn(octelium_k8s::resources::run(
-                    release.clone(),
-                    control.clone(),
-                    settings.class.clone(),
-                    not_ready.clone(),
-                ));
+                let args = (release.clone(), control.clone(), settings.class.clone(), not_ready.clone());
+                controllers.restarting("kubernetes_resources", args, |(release, control, class, not_ready)| {
+                    octelium_k8s::resources::run(release, control, class, not_ready)
+                });
             }
         }
         controllers

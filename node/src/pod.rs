@@ -28,10 +28,7 @@ use octelium_k8s::{
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::{
-    task::JoinSet,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use self::{
     peers::Cluster,
@@ -41,8 +38,10 @@ use self::{
 use crate::{
     config::{Config, PodSettings},
     operator::Operator,
+    served::Served,
     startup::StartupStage,
     system::restart::Restart,
+    tasks::Tasks,
 };
 
 /// The pause before a step of the start is tried again.
@@ -75,7 +74,7 @@ pub struct Pod {
     order: Mutex<Option<FoundOrder>>,
     /// Set once the node is to start again.
     restart: OnceLock<Restart>,
-    _observer: JoinSet<()>,
+    _observer: Tasks,
 }
 
 impl Pod {
@@ -83,15 +82,16 @@ impl Pod {
     ///
     /// # Errors
     /// If the volume can't be changed.
-    pub(crate) fn new(config: &Config, operator: &Operator, startup: &StartupStage) -> Result<Option<Arc<Self>>> {
+    pub(crate) fn new(config: &Config, operator: &Operator, served: &Served) -> Result<Option<Arc<Self>>> {
         let (Some(settings), Some((release, _)), Some(cluster)) = (&config.pod, &operator.kubernetes, &config.cluster)
         else {
             return Ok(None);
         };
         let volume = Volume::prepare(&config.data_dir)?;
         let (sender, observed) = tokio::sync::watch::channel(Observed::default());
-        let mut observer = JoinSet::new();
-        observer.spawn(objects::observe(release.clone(), sender));
+        let mut observer = Tasks::new(&served.monitor);
+        // After a restart, objects that aren't listed yet would seem to be gone.
+        observer.essential("kubernetes_pods", objects::observe(release.clone(), sender));
         Ok(Some(Arc::new(Self {
             settings: settings.clone(),
             release: release.clone(),
@@ -99,7 +99,7 @@ impl Pod {
             address: cluster.address.clone().unwrap_or_else(|| cluster.listen.to_string()),
             port: cluster.listen.port(),
             volume,
-            startup: startup.clone(),
+            startup: served.startup.clone(),
             observed,
             replaces: OnceLock::new(),
             order: Mutex::default(),
@@ -112,7 +112,7 @@ impl Pod {
     ///
     /// # Errors
     /// [`Restart`] if another pod's cluster was recorded first.
-    pub(crate) async fn settle(&self, replica: &Replica, control: &Control, tasks: &mut JoinSet<()>) -> Result<()> {
+    pub(crate) async fn settle(&self, replica: &Replica, control: &Control, tasks: &mut Tasks) -> Result<()> {
         let (node, pod) = (replica.node_id(), self.settings.name.clone());
         let record = Cluster::of(&self.volume, node)?.context("this node has no certificate")?.record();
         roster::register(replica, control, node, &pod).await?;
@@ -130,7 +130,7 @@ impl Pod {
             replica: replica.clone(),
             control: control.clone(),
         };
-        tasks.spawn(Box::pin(leader.run()));
+        tasks.restarting("kubernetes_members", leader, Leader::run);
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use octelium_control::Control;
 use crate::{
     cluster::{contacts::LastContacts, server::Handlers},
     startup::StartupStage,
+    tasks::Monitor,
     telemetry::metrics::Sources,
 };
 
@@ -16,6 +17,7 @@ use crate::{
 pub struct Served {
     pub domain: String,
     pub startup: StartupStage,
+    pub monitor: Monitor,
     pub replica: OnceLock<Replica>,
     pub contacts: LastContacts,
     pub control: OnceLock<Control>,

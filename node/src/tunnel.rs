@@ -25,10 +25,7 @@ use octelium_control::{
 };
 use octelium_proxy::view_age::ViewAge;
 use octelium_tunnel::{Budget, Endpoint, PrivateKey};
-use tokio::{
-    sync::{mpsc, watch},
-    task::JoinSet,
-};
+use tokio::sync::{mpsc, watch};
 
 pub use self::socket::bind;
 use self::{dns::Dns, host::TunnelHost};
@@ -36,6 +33,7 @@ use crate::{
     cluster::relay::{self, Relay},
     config::Config,
     system::memory,
+    tasks::Tasks,
 };
 
 /// The longest time between two messages on an idle `Connect`. Some networks cut a connection after 30 s without one.
@@ -118,7 +116,7 @@ impl Tunnels {
     ///
     /// # Errors
     /// If the UDP socket can't be set up.
-    pub fn start(config: &Config, parts: Parts<'_>, tasks: &mut JoinSet<()>) -> Result<(Arc<Self>, Vec<WorkerPart>)> {
+    pub fn start(config: &Config, parts: Parts<'_>, tasks: &mut Tasks) -> Result<(Arc<Self>, Vec<WorkerPart>)> {
         let Parts { control, views, view_age, relay, node, sockets } = parts;
         let wireguard = sockets.first().map(|socket| udp(socket, config.tunnel.address)).transpose();
         let wireguard = wireguard.context("tunnelListen: setting up the UDP socket")?;
@@ -138,7 +136,8 @@ impl Tunnels {
                 move |id, address| Arc::new(TunnelHost::new(id, address, routes.clone(), inlet.clone()))
             }),
         });
-        tasks.spawn(running);
+        // It owns the queue of reports that all tunnels write to.
+        tasks.essential("tunnels", running);
         let dns = Dns::new(views.routes.clone(), config.tunnel.resolvers.clone());
         let mut sockets = sockets.into_iter();
         let is_stopping = watch::Sender::new(false);

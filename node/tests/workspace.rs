@@ -154,7 +154,7 @@ fn packages_are_named_after_their_rooms_and_know_only_whom_they_may() {
 }
 
 /// The modules of `node/src`, lowest first.
-const LAYERS: &str = "data_dir join_token startup outbound config system certificates operator cluster tunnel telemetry \
+const LAYERS: &str = "data_dir join_token tasks startup outbound config system certificates operator cluster tunnel telemetry \
                       endpoints served files listener pod admin node quickstart policy_test";
 
 /// The first names of the paths that begin with `crate::`, also within braces.

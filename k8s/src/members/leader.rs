@@ -33,6 +33,7 @@ pub(super) const LAG_MAX: u64 = 100;
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// See the module. Every member runs it.
+#[derive(Clone)]
 pub struct Leader {
     /// The release.
     pub release: Release,

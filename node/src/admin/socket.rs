@@ -31,6 +31,7 @@ use crate::{
     cluster::{server::JoinTokenIssuer, wiped},
     pod::Pod,
     served::Served,
+    tasks::Tasks,
 };
 
 const NAME: &str = "node.sock";
@@ -118,7 +119,7 @@ pub struct Rescued {
 /// The open socket, and this process's claim to the data directory; both end when it is dropped.
 pub struct AdminSocket {
     directory: File,
-    _serving: JoinSet<()>,
+    _serving: Tasks,
 }
 
 impl Drop for AdminSocket {
@@ -143,9 +144,9 @@ impl AdminSocket {
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
             bail!("the data directory `{}` is in use by another process", data_dir.display());
         }
-        let mut serving = JoinSet::new();
+        let mut serving = Tasks::new(&served.monitor);
         match listen(&directory) {
-            Ok(listener) => drop(serving.spawn(accept(listener, served, pod))),
+            Ok(listener) => serving.restarting("admin_socket", (Arc::new(listener), served, pod), accept),
             Err(error) => {
                 let file = data_dir.join(NAME);
                 tracing::warn!(file = %file.display(), %error, "there is no socket for `octelium-node status`, `rescue` and `token create`");
@@ -170,7 +171,7 @@ fn listen(directory: &File) -> std::io::Result<UnixListener> {
     UnixListener::from_std(StdListener::from(OwnedFd::from(socket)))
 }
 
-async fn accept(listener: UnixListener, served: Arc<Served>, pod: Option<Arc<Pod>>) {
+async fn accept((listener, served, pod): (Arc<UnixListener>, Arc<Served>, Option<Arc<Pod>>)) {
     let mut calls = JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {

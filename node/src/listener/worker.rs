@@ -48,6 +48,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
     runtime::{Builder, Handle, LocalOptions},
     sync::{Notify, watch},
+    task::JoinSet,
     time::Instant,
 };
 
@@ -60,6 +61,7 @@ use super::{
 use crate::{
     config::Listen,
     endpoints::{api::Api, control::ControlEndpoints},
+    tasks::Monitor,
     telemetry::{access_log::LogQueue, metrics::workers::WorkerGauges},
     tunnel::{Tunnels, WorkerPart, dial},
 };
@@ -137,8 +139,8 @@ pub struct ListenSocket {
     pub listen: Listen,
 }
 
-/// Starts a worker. It ends after `draining` turned true and its connections ended or ran out of time; `ended` is told
-/// whenever it ends, also by a panic.
+/// Starts a worker. It ends after `draining` turned true and its connections ended or ran out of time. If it ends
+/// earlier, or one of its loops does, the node fails.
 ///
 /// # Errors
 /// If the thread can't be made.
@@ -148,15 +150,16 @@ pub fn start(
     sockets: Vec<ListenSocket>,
     tunnels: WorkerPart,
     draining: watch::Receiver<bool>,
-    ended: Arc<Notify>,
+    monitor: Monitor,
 ) -> io::Result<JoinHandle<io::Result<()>>> {
     std::thread::Builder::new().name(format!("worker-{index}")).spawn(move || {
-        let _ended = NotifyOnDrop(ended);
-        let mut builder = Builder::new_current_thread();
-        // Blocking threads parse large JSON bodies.
-        builder.enable_all().max_blocking_threads(16).on_thread_unpark(octelium_http1::clock::start_round);
-        let runtime = builder.build_local(LocalOptions::default())?;
-        runtime.block_on(run(index, parts, sockets, tunnels, draining))
+        monitor.essential_thread(|| {
+            let mut builder = Builder::new_current_thread();
+            // Blocking threads parse large JSON bodies.
+            builder.enable_all().max_blocking_threads(16).on_thread_unpark(octelium_http1::clock::start_round);
+            let runtime = builder.build_local(LocalOptions::default())?;
+            runtime.block_on(run(index, parts, sockets, tunnels, draining, &monitor))
+        })
     })
 }
 
@@ -166,6 +169,7 @@ async fn run(
     sockets: Vec<ListenSocket>,
     tunnels: WorkerPart,
     mut draining: watch::Receiver<bool>,
+    monitor: &Monitor,
 ) -> io::Result<()> {
     let recorder = Recorder::new(parts.telemetry.clone());
     let access_log = AccessLog::new(
@@ -220,23 +224,33 @@ async fn run(
         warnings: Warnings::default(),
     });
 
-    let flusher = tokio::task::spawn_local(flush_and_sweep(server.clone(), index));
-    let view_follower = tokio::task::spawn_local(follow_views(server.parts.views.clone(), in_flight));
-    let fair_share = tokio::task::spawn_local(octelium_http1::fair_share::run_scheduler());
-    let write_batch = tokio::task::spawn_local(octelium_http1::write_batch::run_writer());
-    let tunnels = tokio::task::spawn_local(tunneled::serve(server.clone(), tunnels));
-    let mut acceptors = Vec::new();
+    // They share their state with the requests, so a panic may have left it broken: none is restarted.
+    let (mut loops, mut acceptors) = (JoinSet::new(), JoinSet::new());
+    let names = [
+        ("flush", loops.spawn_local(flush_and_sweep(server.clone(), index))),
+        ("views", loops.spawn_local(follow_views(server.parts.views.clone(), in_flight))),
+        ("fair_share", loops.spawn_local(octelium_http1::fair_share::run_scheduler())),
+        ("write_batch", loops.spawn_local(octelium_http1::write_batch::run_writer())),
+        ("tunnels", loops.spawn_local(tunneled::serve(server.clone(), tunnels))),
+    ];
     for socket in sockets {
         let listener = TcpListener::from_std(socket.listener)?;
         tcp::keep_alive(&listener)?;
-        acceptors.push(tokio::task::spawn_local(accept(server.clone(), listener, socket.listen, draining.clone())));
+        acceptors.spawn_local(accept(server.clone(), listener, socket.listen, draining.clone()));
     }
-    // An error means that the sender is gone, and with it the node: stop as well.
-    draining.wait_for(|draining| *draining).await.ok();
+    let failed = tokio::select! {
+        // An error means that the sender is gone, and with it the node: stop as well.
+        _ = draining.wait_for(|draining| *draining) => None,
+        _ = loops.join_next() => names.iter().find(|(_, task)| task.is_finished()).map(|(name, _)| *name),
+        Some(Err(_)) = acceptors.join_next() => Some("accept"),
+    };
+    if let Some(name) = failed {
+        let reason = format!("the task `{name}` of worker {index} ended");
+        monitor.fail(reason.clone());
+        return Err(io::Error::other(reason));
+    }
     server.drain.announce();
-    for acceptor in acceptors {
-        acceptor.await.ok(); // an acceptor that panicked has stopped too
-    }
+    while acceptors.join_next().await.is_some() {}
     let arrival = IN_FLIGHT_GRACE.min(server.parts.drain_timeout);
     tokio::time::timeout(arrival, server.open_connections.all_closed()).await.ok();
     server.drain.fire();
@@ -247,11 +261,7 @@ async fn run(
             "connections were cut: they took longer than drainTimeout"
         );
     }
-    flusher.abort();
-    tunnels.abort();
-    view_follower.abort();
-    fair_share.abort();
-    write_batch.abort();
+    loops.abort_all();
     server.proxy.forwarder.pool.clear();
     server.proxy.forwarder.http2.clear();
     access_log.flush();
@@ -296,14 +306,6 @@ async fn follow_views(views: Views, in_flight: Rc<InFlight>) {
         published.changed().await;
         in_flight.recheck();
         tokio::time::sleep(RECHECK_EVERY).await;
-    }
-}
-
-struct NotifyOnDrop(Arc<Notify>);
-
-impl Drop for NotifyOnDrop {
-    fn drop(&mut self) {
-        self.0.notify_one();
     }
 }
 

@@ -8,7 +8,6 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use octelium_control::{Control, callers_ca};
-use tokio::task::JoinSet;
 
 use super::{authorities::Authorities, claim::Claimed, replicate::Replicated};
 use crate::{
@@ -18,6 +17,7 @@ use crate::{
     data_dir::{CA, ROOT_TOKEN, SEALING_KEY, write},
     operator,
     outbound::SharedClient,
+    tasks::Tasks,
 };
 
 pub struct ControlPlane {
@@ -34,7 +34,7 @@ pub async fn start(
     config: &Config,
     claimed: &mut Claimed,
     replicated: &mut Replicated,
-    tasks: &mut JoinSet<()>,
+    tasks: &mut Tasks,
 ) -> Result<ControlPlane> {
     let Claimed { certificates: given, pod, entering, sealing, addresses, .. } = claimed;
     let Replicated { replica, server, views, .. } = replicated;
@@ -77,20 +77,25 @@ pub async fn start(
     control.open_key(callers_ca::KEY).ok_or_else(|| keys_lost(&key_file))?;
     let ca_file = config.data_dir.join(CA);
     let resolver = Arc::new(Certificates::open(ca_file.clone(), given.clone(), views.routes.clone(), control.clone())?);
-    tasks.spawn(resolver.clone().follow());
-    tasks.spawn(control.rotate_keys(Arc::new(Authorities {
+    tasks.restarting("cluster_ca", resolver.clone(), Certificates::follow);
+    let authorities = Arc::new(Authorities {
         control: control.clone(),
         node: replica.node_id(),
         membership: membership.clone(),
         certificates: resolver.clone(),
-    })));
-    tasks.spawn(control.clone().watch_clocks());
-    tasks.spawn(certificates::secrets::follow(given.clone(), control.clone()));
+    });
+    tasks.restarting("key_rotation", (control.clone(), authorities), |(control, authorities)| {
+        control.rotate_keys(authorities)
+    });
+    tasks.restarting("clocks", control.clone(), Control::watch_clocks);
+    tasks.restarting("certificate_secrets", (given.clone(), control.clone()), |(given, control)| {
+        certificates::secrets::follow(given, control)
+    });
     control.set_linter(Arc::new(CertificateLinter { certificates: given.clone(), feed: control.watch() }));
     let listed = given.clone();
     let (resolve, pool) = (config.resolve.clone(), config.pool.clone());
     control.reach_token_providers_by(Arc::new(SharedClient::new(resolve.clone(), pool.clone())));
-    tasks.spawn(control.clone().end_connections());
+    tasks.restarting("user_tokens", control.clone(), Control::end_connections);
     control.reach_providers_by(move |control, tls| {
         let client = SharedClient::new(resolve.clone(), pool.clone());
         Ok(Arc::new(certificates::client::with_settings(client, control, tls)?))

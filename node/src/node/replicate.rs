@@ -7,7 +7,6 @@ use octelium_actors::{Views, cache, supervisor::Supervisor};
 use octelium_api::{Kind, Object};
 use octelium_consensus::{Freshness, Options, Replica, State};
 use octelium_proxy::view_age::ViewAge;
-use tokio::task::JoinSet;
 
 use super::claim::Claimed;
 use crate::{
@@ -17,6 +16,7 @@ use crate::{
     served::Served,
     startup::StartupStage,
     system::memory,
+    tasks::Tasks,
     telemetry::metrics::RaftTimes,
 };
 
@@ -30,7 +30,7 @@ pub struct Replicated {
     pub supervisor: Supervisor,
 }
 
-pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut JoinSet<()>) -> Result<Replicated> {
+pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) -> Result<Replicated> {
     let Claimed { served, pod, entering, sealing, .. } = claimed;
     let mut options = Options::new(config.data_dir.join("raft"));
     if let Some(entering) = &entering {
@@ -42,7 +42,9 @@ pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut JoinSet<(
     served.startup.set(StartupStage::WAITS_FOR_MAJORITY);
     let server = entering.as_mut().map(|entering| entering.open(&replica, sealing)).transpose()?.flatten();
     if entering.is_some() {
-        tasks.spawn(cluster::contacts::keep(replica.clone(), served.contacts.clone()));
+        tasks.restarting("contacts", (replica.clone(), served.contacts.clone()), |(replica, contacts)| {
+            cluster::contacts::keep(replica, contacts)
+        });
     }
     let duplicate_node = async {
         match &entering {

@@ -7,11 +7,7 @@ use octelium_api::{Kind, name::DEFAULT_REGION};
 use octelium_control::access_log::Ring;
 use octelium_http1::PoolLimits;
 use octelium_proxy::{admission::Connections, upstream_tokens::UpstreamTokenCache};
-use tokio::{
-    runtime::Handle,
-    sync::{Notify, watch},
-    task::JoinSet,
-};
+use tokio::{runtime::Handle, sync::watch};
 
 use super::{claim::Claimed, control_plane::ControlPlane, replicate::Replicated};
 use crate::{
@@ -23,6 +19,7 @@ use crate::{
         worker::{self, Parts},
     },
     system::descriptors,
+    tasks::Tasks,
     telemetry::{
         audit,
         export::Exporter,
@@ -35,7 +32,6 @@ use crate::{
 pub struct Serving {
     pub sources: metrics::Sources,
     pub workers: Vec<JoinHandle<std::io::Result<()>>>,
-    pub worker_ended: Arc<Notify>,
     /// Tells load balancers and other nodes that this one stops.
     pub leaving: watch::Sender<bool>,
     /// Tells the workers.
@@ -48,7 +44,7 @@ pub async fn start(
     claimed: &mut Claimed,
     replicated: &Replicated,
     plane: &ControlPlane,
-    tasks: &mut JoinSet<()>,
+    tasks: &mut Tasks,
 ) -> Result<Serving> {
     let (mut sockets, udp_sockets) = (mem::take(&mut claimed.sockets), mem::take(&mut claimed.udp_sockets));
     let Claimed { certificates, open_max, served, sealing, addresses, writer, .. } = &*claimed;
@@ -77,6 +73,7 @@ pub async fn start(
         replica: replica.clone(),
         views: views.clone(),
         view_age: view_age.clone(),
+        task_restarts: tasks.monitor.restarts.clone(),
         actor_restarts: supervisor.restarts.clone(),
         connections,
         totals: writer.totals(),
@@ -89,9 +86,9 @@ pub async fn start(
         leaving: left,
         is_majority_lost: Arc::default(),
     };
-    let exporter = Exporter::start(config, sources.clone(), sealing.clone());
+    let exporter = Exporter::start(config, sources.clone(), sealing.clone(), tasks.monitor.clone());
     let exporter = Box::pin(exporter).await.context("starting the exporter of telemetry")?;
-    tasks.spawn(audit::send(control.clone(), sources.clone()));
+    tasks.restarting("audit", (control.clone(), sources.clone()), |(control, sources)| audit::send(control, sources));
     let ring = (config.recent_records_bytes_max > 0).then(|| Arc::new(Ring::new(config.recent_records_bytes_max)));
     control.set_recent_records(Recent {
         node: replica.node_id(),
@@ -107,14 +104,13 @@ pub async fn start(
     for Listen { address, .. } in addresses {
         probe(*address).with_context(|| format!("listening on {address}"))?;
     }
-    let worker_ended = Arc::new(Notify::new());
     let mut workers = Vec::new();
     for (index, tunnels) in of_workers.into_iter().enumerate() {
         let sockets = sockets.remove(0).into_iter().map(BoundSocket::open);
         let sockets = sockets.collect::<std::io::Result<Vec<_>>>().context("listening")?;
-        workers.push(worker::start(index, parts.clone(), sockets, tunnels, drained.clone(), worker_ended.clone())?);
+        workers.push(worker::start(index, parts.clone(), sockets, tunnels, drained.clone(), tasks.monitor.clone())?);
     }
-    Ok(Serving { sources, workers, worker_ended, leaving, draining, exporter })
+    Ok(Serving { sources, workers, leaving, draining, exporter })
 }
 
 fn worker_parts(

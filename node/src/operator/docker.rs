@@ -43,7 +43,13 @@ pub async fn run(socket: PathBuf, node: u64, control: Control) {
         tokio::select! {
             () = workloads.changed() => {}
             names = &mut inventory, if !is_listed => (is_listed, found) = (true, names),
-            Some(_) = tasks.join_next() => running.retain(|_, task| !task.is_closed()),
+            Some(ended) = tasks.join_next() => {
+                // The restart of the controller has a backoff, and is counted.
+                if let Err(Ok(panic)) = ended.map_err(|error| error.try_into_panic()) {
+                    std::panic::resume_unwind(panic);
+                }
+                running.retain(|_, task| !task.is_closed());
+            }
         }
     }
 }

@@ -5,16 +5,15 @@ use std::{net::SocketAddr, sync::Arc};
 use anyhow::Result;
 use octelium_consensus::Replica;
 use octelium_control::Control;
-use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
-use crate::{config::Config, operator::Operator, served::Served, startup::StartupStage};
+use crate::{config::Config, operator::Operator, served::Served, tasks::Tasks};
 
 /// There is none.
 pub enum Pod {}
 
 impl Pod {
-    pub(crate) fn new(_: &Config, _: &Operator, _: &StartupStage) -> Result<Option<Arc<Self>>> {
+    pub(crate) fn new(_: &Config, _: &Operator, _: &Served) -> Result<Option<Arc<Self>>> {
         Ok(None)
     }
 
@@ -26,7 +25,7 @@ impl Pod {
         match *self {}
     }
 
-    pub(crate) async fn settle(&self, _: &Replica, _: &Control, _: &mut JoinSet<()>) -> Result<()> {
+    pub(crate) async fn settle(&self, _: &Replica, _: &Control, _: &mut Tasks) -> Result<()> {
         match *self {}
     }
 

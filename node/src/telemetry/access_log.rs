@@ -23,7 +23,7 @@ use octelium_proxy::{
 use parking_lot::Mutex;
 
 pub use self::disk_reserve::DiskReserve;
-use crate::config::Output;
+use crate::{config::Output, tasks::Monitor};
 
 /// The spare capacity of a buffer for the record that fills it. Longer records make it grow.
 const RECORD_BYTES: usize = 4 << 10;
@@ -56,7 +56,7 @@ impl Writer {
     ///
     /// # Errors
     /// If the file can't be opened.
-    pub fn start(output: &Output, reserve: DiskReserve) -> io::Result<Self> {
+    pub fn start(output: &Output, reserve: DiskReserve, monitor: Monitor) -> io::Result<Self> {
         let sink = open(output, &reserve)?;
         let (queue, buffers) = sync_channel(QUEUE_BUFFERS);
         let memory = Buffers::default();
@@ -65,7 +65,7 @@ impl Writer {
         let thread = std::thread::Builder::new().name("access-log".into()).spawn({
             let (memory, lost) = (memory.clone(), dropped.clone());
             let reopen = Reopen { output: output.clone(), reserve, is_due: reopening.clone() };
-            move || write_all(sink, &reopen, &buffers, &memory, &lost)
+            move || monitor.essential_thread(|| write_all(sink, &reopen, &buffers, &memory, &lost))
         })?;
         let is_off = *output == Output::Off;
         Ok(Self { totals: Totals::default(), queue, memory, dropped, reopening, thread, is_off })

@@ -6,7 +6,7 @@ mod response;
 mod sender;
 
 use std::{
-    cell::LazyCell,
+    cell::{LazyCell, RefCell},
     io,
     rc::Rc,
     sync::Arc,
@@ -32,7 +32,10 @@ use tokio::{
 
 use self::{connection::Client, plan::Plan};
 use super::{metrics::Sources, own};
-use crate::config::{Config, destination::Destination};
+use crate::{
+    config::{Config, destination::Destination},
+    tasks::{Monitor, OnReturn},
+};
 
 /// How long the last exports may take when the node stops.
 const FINISH_WITHIN: Duration = Duration::from_secs(3);
@@ -51,7 +54,12 @@ impl Exporter {
     ///
     /// # Errors
     /// If the thread or its runtime can't be made.
-    pub async fn start(config: &Config, sources: Sources, sealing: Arc<SealingKey>) -> io::Result<Self> {
+    pub async fn start(
+        config: &Config,
+        sources: Sources,
+        sealing: Arc<SealingKey>,
+        monitor: Monitor,
+    ) -> io::Result<Self> {
         let (stop, stopped) = oneshot::channel();
         let ((ready, is_ready), (end, ended)) = (oneshot::channel(), oneshot::channel());
         let config = config.clone();
@@ -74,6 +82,7 @@ impl Exporter {
                 config,
                 sources,
                 client,
+                monitor,
                 finishing: watch::Sender::new(false),
                 started: Now::read().time,
                 running: Vec::new(),
@@ -98,6 +107,7 @@ struct Exports {
     config: Config,
     sources: Sources,
     client: Rc<Client>,
+    monitor: Monitor,
     finishing: watch::Sender<bool>,
     started: SystemTime,
     running: Vec<Export>,
@@ -119,11 +129,28 @@ impl Drop for Export {
 }
 
 impl Exports {
-    async fn run(mut self, ready: oneshot::Sender<io::Result<()>>, mut stopped: oneshot::Receiver<()>) {
-        let mut states = self.sources.replica.watch();
+    async fn run(self, ready: oneshot::Sender<io::Result<()>>, stopped: oneshot::Receiver<()>) {
+        // The queues outlive a restart.
+        let (monitor, this, mut ready) = (self.monitor.clone(), RefCell::new(self), Some(ready));
+        let following = async {
+            monitor.supervise("exporter", OnReturn::Restart, || Self::follow(&this, ready.take())).await;
+            // Workers that drain still record.
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = following => {}
+            _ = stopped => {}
+        }
+        this.into_inner().finish().await;
+    }
+
+    async fn follow(this: &RefCell<Self>, ready: Option<oneshot::Sender<io::Result<()>>>) {
+        let mut states = this.borrow().sources.replica.watch();
         let mut applied = spec_of(&states.borrow_and_update()).cloned();
-        let mut interval = self.apply(applied.clone());
-        ready.send(Ok(())).ok(); // the start may have been interrupted
+        let mut interval = this.borrow_mut().apply(applied.clone());
+        if let Some(ready) = ready {
+            ready.send(Ok(())).ok(); // the start may have been interrupted
+        }
         let mut collected = Instant::now();
         loop {
             tokio::select! {
@@ -131,17 +158,15 @@ impl Exports {
                     let state = states.borrow_and_update().clone();
                     if spec_of(&state) != applied.as_ref() {
                         applied = spec_of(&state).cloned();
-                        interval = self.apply(applied.clone());
+                        interval = this.borrow_mut().apply(applied.clone());
                     }
                 }
                 () = sleep_until(collected + interval) => {
                     collected = Instant::now();
-                    self.collect(false);
+                    this.borrow_mut().collect(false);
                 }
-                _ = &mut stopped => break,
             }
         }
-        self.finish().await;
     }
 
     /// Starts and ends exports, and tells the workers what to record. Returns the interval of metrics.
@@ -172,8 +197,12 @@ impl Exports {
         // A new receiver must not get all that was ever counted as the change of one interval.
         let from_now = || Deltas::after(&self.sources.collect(), unix_nanos(Now::read().time));
         let deltas = target.0.is_delta.then(|| deltas.unwrap_or_else(from_now));
-        let task =
-            spawn_local(sender::run(self.client.clone(), target.clone(), queue.clone(), self.finishing.subscribe()));
+        let send = {
+            let (client, target, queue) = (self.client.clone(), target.clone(), queue.clone());
+            let finishing = self.finishing.subscribe();
+            move || sender::run(client.clone(), target.clone(), queue.clone(), finishing.clone())
+        };
+        let task = spawn_local(self.monitor.clone().supervise("export_sender", OnReturn::Finish, send));
         Export { target, queue, task, deltas }
     }
 

@@ -31,6 +31,7 @@ pub struct Sources {
     pub views: Views,
     /// When a leader was last heard.
     pub view_age: ViewAge,
+    pub task_restarts: Restarts,
     pub actor_restarts: Restarts,
     /// Connections and requests of callers.
     pub connections: Arc<Connections>,

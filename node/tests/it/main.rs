@@ -82,6 +82,8 @@ mod sigv4;
 mod status;
 mod streams;
 mod support;
+#[cfg(debug_assertions)]
+mod tasks;
 mod telemetry;
 mod timeouts;
 mod tracing;

@@ -149,11 +149,12 @@ impl Control {
     /// Ends routing to containers, for a leader without a runtime: their addresses may become somebody else's. Goes on
     /// until it is dropped or fails.
     pub async fn withdraw_containers(self) {
-        let Ok(mut workloads) = Workloads::new(&self).await else { return };
+        let warn = |error: &dyn std::fmt::Display| tracing::warn!(%error, "managed containers can't be withdrawn now");
+        let Ok(mut workloads) = Workloads::new(&self).await.inspect_err(|error| warn(error)) else { return };
         let status = Status { reason: "NoRuntime".into(), message: admission::NO_RUNTIME.into(), ..Status::default() };
         loop {
             let statuses = workloads.iter().map(|workload| (workload.clone(), status.clone())).collect();
-            if self.report_containers(statuses).await.is_err() {
+            if self.report_containers(statuses).await.inspect_err(|error| warn(error)).is_err() {
                 return;
             }
             workloads.changed().await;

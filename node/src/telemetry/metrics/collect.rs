@@ -164,6 +164,7 @@ impl Sources {
             "Restarts of an actor",
             &series("octelium.actor", &self.actor_restarts),
         );
+        out.counters("octelium.task.restarts", "Restarts of a task", &series("octelium.task", &self.task_restarts));
     }
 
     fn exports(&self, out: &mut Out) {

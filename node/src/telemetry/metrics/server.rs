@@ -14,13 +14,13 @@ use http_body_util::Full;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use octelium_telemetry::metrics::prometheus::{self, Format};
-use tokio::{
-    net::TcpListener,
-    task::{AbortHandle, JoinHandle},
-};
+use tokio::{net::TcpListener, task::AbortHandle};
 
 use super::Sources;
-use crate::startup::StartupStage;
+use crate::{
+    startup::StartupStage,
+    tasks::{Monitor, Tasks},
+};
 
 /// The most connections: one client asks for metrics, or a few. Above that the oldest connection is closed, so that
 /// idle ones hold nobody up.
@@ -36,13 +36,7 @@ pub struct Server {
     /// Where it listens.
     pub address: SocketAddr,
     metrics: Arc<OnceLock<Sources>>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+    _accepting: Tasks,
 }
 
 impl Server {
@@ -50,13 +44,13 @@ impl Server {
     ///
     /// # Errors
     /// If the address can't be had.
-    pub async fn start(address: SocketAddr, startup: StartupStage) -> std::io::Result<Self> {
+    pub async fn start(address: SocketAddr, startup: StartupStage, monitor: &Monitor) -> std::io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         let metrics = Arc::new(OnceLock::new());
-        #[allow(clippy::disallowed_methods, reason = "ended when this is dropped")]
-        let task = tokio::spawn(accept(listener, metrics.clone(), startup));
-        Ok(Self { address, metrics, task })
+        let mut accepting = Tasks::new(monitor);
+        accepting.restarting("metrics_listener", (Arc::new(listener), metrics.clone(), startup), accept);
+        Ok(Self { address, metrics, _accepting: accepting })
     }
 
     /// Serves the metrics of `sources` from now on.
@@ -65,7 +59,7 @@ impl Server {
     }
 }
 
-async fn accept(listener: TcpListener, metrics: Arc<OnceLock<Sources>>, startup: StartupStage) {
+async fn accept((listener, metrics, startup): (Arc<TcpListener>, Arc<OnceLock<Sources>>, StartupStage)) {
     let mut connections = tokio::task::JoinSet::new();
     let mut places: VecDeque<AbortHandle> = VecDeque::new();
     loop {
