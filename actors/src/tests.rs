@@ -287,7 +287,7 @@ async fn an_inline_policy_is_compiled_once_for_all_members() {
     assert!(!Arc::ptr_eq(&before[0], &after[0]), "another version of the Group may have another policy");
 }
 
-/// P-25: attached to a Service and to its Namespace, it is asked once, and paid for once.
+/// Attached to a Service and to its Namespace, it is asked once, and paid for once.
 #[tokio::test]
 async fn a_policy_that_is_attached_twice_is_paid_for_once() {
     let cluster = Cluster::start().await;

@@ -220,7 +220,6 @@ mod tests {
         }
     }
 
-    /// G-01, G-04 … G-09, G-12, G-19 of the identity specification.
     #[test]
     fn gates_answer_in_their_order() {
         use status::AuthenticatorAction as Action;

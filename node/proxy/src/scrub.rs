@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(headers.get("authorization"), Some(&b"Basic x"[..]));
     }
 
-    /// H-H09: another spelling of what is kept would be a second voice.
+    /// Another spelling of what is kept would be a second voice.
     #[test]
     fn what_is_kept_of_where_a_request_came_from_is_spelled_with_hyphens() {
         let mut headers = map(&[

@@ -1,4 +1,4 @@
-//! Rows of `node/tests/acceptance.md` that no other test holds, over the real API.
+//! The rules for Users, Sessions, scopes and OAuth2, over the real API.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use octelium_api::{
@@ -153,7 +153,7 @@ async fn n_08_the_cluster_limits_sessions_where_the_user_does_not() {
     assert_eq!(code(cluster.api.try_log_in(&shown, &[]).await), Code::Ok);
 }
 
-/// S-11 to S-13: which calls of the API a scope covers; a method that isn't there shows whether it was reached.
+/// Which calls of the API a scope covers; a method that isn't there shows whether it was reached.
 #[tokio::test]
 async fn s_11_to_s_13_scopes_of_the_api_name_package_service_and_method() {
     let cluster = Cluster::start().await;
@@ -178,7 +178,7 @@ async fn s_11_to_s_13_scopes_of_the_api_name_package_service_and_method() {
     }
 }
 
-/// S-14: `api:` scopes say nothing about other Services, and nobody else's is in the Namespace of the API.
+/// `api:` scopes say nothing about other Services, and nobody else's is in the Namespace of the API.
 #[tokio::test]
 async fn s_14_scopes_of_the_api_open_no_other_service() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -194,7 +194,7 @@ async fn s_14_scopes_of_the_api_open_no_other_service() {
     }
 }
 
-/// S-04, S-09: a scope may name what isn't there, and is refused where it can't be read.
+/// A scope may name what isn't there, and is refused where it can't be read.
 #[tokio::test]
 async fn s_04_s_09_lists_of_scopes() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -228,7 +228,7 @@ async fn ask(cluster: &Cluster, form: &str, headers: &[(&str, &str)]) -> Answer 
     cluster.connect_tls(DOMAIN).await.call(&call).await
 }
 
-/// O-01 to O-05, O-09, O-15, O-16 as they are on the wire: the door passes everything on that the endpoint decides by.
+/// The door passes everything on that the endpoint decides by.
 #[tokio::test]
 async fn o_01_to_o_16_the_token_endpoint_on_the_wire() {
     let cluster = Cluster::start().await;
@@ -261,7 +261,7 @@ async fn o_01_to_o_16_the_token_endpoint_on_the_wire() {
         assert!(!answer.text().contains(&secret), "{row}");
     }
 
-    // O-04: one who was a client and isn't any more.
+    // One who was a client and isn't any more.
     for spec in [json!({ "type": "WORKLOAD", "isDisabled": true }), json!({ "type": "HUMAN" })] {
         cluster.api.apply(&[resource("User", "robot", spec)]).await;
         let answer = ask(&cluster, &good, &[]).await;
@@ -269,7 +269,7 @@ async fn o_01_to_o_16_the_token_endpoint_on_the_wire() {
     }
 }
 
-/// G-04, G-05, G-19, N-09, O-07: a lock holds against everything that its subject may do, from the next request on, and ends as
+/// A lock holds against everything that its subject may do, from the next request on, and ends as
 /// it began.
 #[tokio::test]
 async fn n_09_o_07_who_is_locked_does_nothing_until_the_lock_ends() {
@@ -315,7 +315,7 @@ async fn n_09_o_07_who_is_locked_does_nothing_until_the_lock_ends() {
     assert_eq!(ask(&cluster, &form, &[]).await.status, 200);
 }
 
-/// what isn't published has no name that a browser or an SDK could reach, whoever asks.
+/// What isn't published has no name that a browser or an SDK could reach, whoever asks.
 #[tokio::test]
 async fn a_06_a_token_does_not_open_what_is_not_public() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -328,7 +328,7 @@ async fn a_06_a_token_does_not_open_what_is_not_public() {
     assert_eq!(upstream.seen().len(), 0);
 }
 
-/// a Session is there for the first request after its log-in, also on a connection that was open before.
+/// A Session is there for the first request after its log-in, also on a connection that was open before.
 #[tokio::test]
 async fn a_13_a_new_session_is_known_at_once() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -341,7 +341,7 @@ async fn a_13_a_new_session_is_known_at_once() {
     }
 }
 
-/// W-06: what has expired is over at once, before anybody sweeps it up: it isn't counted, and no new token revives it.
+/// What has expired is over at once, before anybody sweeps it up: it isn't counted, and no new token revives it.
 #[tokio::test]
 async fn w_06_an_expired_session_is_neither_counted_nor_revived() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -361,7 +361,7 @@ async fn w_06_an_expired_session_is_neither_counted_nor_revived() {
     assert_eq!(cluster.call(&call(&old)).await.status, 401);
 }
 
-/// W-13: of those who show a token that may be used once, one gets in, over as many connections as they like.
+/// Of those who show a token that may be used once, one gets in, over as many connections as they like.
 #[tokio::test]
 async fn w_13_a_token_for_one_use_is_used_once() {
     let cluster = Cluster::start().await;
@@ -392,7 +392,7 @@ async fn w_13_a_token_for_one_use_is_used_once() {
     assert_eq!(admitted, 1);
 }
 
-/// W-20: a Policy that anything refers to can't be taken away, so that no rule of it is skipped in silence.
+/// A Policy that anything refers to can't be taken away, so that no rule of it is skipped in silence.
 #[tokio::test]
 async fn w_20_a_policy_in_use_stays() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);

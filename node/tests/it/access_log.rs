@@ -1,4 +1,4 @@
-//! One record for each request, whatever became of it, and never a credential in any (H-V08, H-V11).
+//! One record for each request, whatever became of it, and never a credential in any.
 
 use octelium_api::core::{ListUserOptions, credential_token::Type};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Bad input of every kind: each has its error, and nothing changes (H-P03).
+//! Bad input of every kind: each has its error, and nothing changes.
 
 use octelium_api::control::{ApplyRequest, Change, change};
 use prost::Message;
@@ -90,7 +90,7 @@ async fn a_malformed_request_is_refused_and_closes_the_connection() {
     assert_eq!(records.len(), cases.len(), "one record each");
 }
 
-/// H-P03: refused whatever the Service and whoever asks, before anybody is looked up.
+/// Refused whatever the Service and whoever asks, before anybody is looked up.
 #[tokio::test]
 async fn a_path_with_two_readings_is_refused() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);

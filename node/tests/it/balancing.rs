@@ -1,4 +1,4 @@
-//! Several upstreams for one Service (P-T03).
+//! Several upstreams for one Service.
 
 use serde_json::{Value, json};
 

@@ -23,7 +23,7 @@ const CHUNKED: &str = "Transfer-Encoding: chunked";
 
 const ADULT: &str = "ctx.request.http.bodyMap.age > 18";
 
-/// H-B01, H-B04: the rule sees the object, the upstream gets the bytes.
+/// The rule sees the object, the upstream gets the bytes.
 #[tokio::test]
 async fn a_rule_reads_the_json_body_and_the_upstream_gets_the_same_bytes() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::echo().await);
@@ -136,7 +136,7 @@ async fn a_body_over_the_limit_is_refused() {
     assert_eq!(cluster.call(&post("small", "/", "0123456789").token(&token)).await.text(), "0123456789");
 }
 
-/// H-B02: to a Service whose body nobody reads, the first part arrives before the last is sent.
+/// To a Service whose body nobody reads, the first part arrives before the last is sent.
 #[tokio::test]
 async fn an_upload_is_streamed_where_no_rule_reads_it() {
     let cluster = Cluster::start().await;
@@ -208,7 +208,7 @@ async fn a_refused_caller_is_not_asked_for_the_body() {
     assert_eq!(upstream.only().header("expect"), None);
 }
 
-/// H-A16: 8 MiB there and back, with a declared length and without, through TLS too.
+/// 8 MiB there and back, with a declared length and without, through TLS too.
 #[tokio::test]
 async fn large_bodies_pass_intact_both_ways() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::echo().await);
@@ -238,7 +238,7 @@ async fn large_bodies_pass_intact_both_ways() {
     assert!(connection.answer().await.body == body);
 }
 
-/// H-B03: byte for byte (in base64, as JSON has it), however it was framed.
+/// Byte for byte (in base64, as JSON has it), however it was framed.
 #[tokio::test]
 async fn rules_see_the_bytes_of_a_buffered_body() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::echo().await);
@@ -260,7 +260,6 @@ async fn rules_see_the_bytes_of_a_buffered_body() {
     assert_eq!(cluster.call(&post("svc", "/", &body[1..]).token(&token)).await.short(), (403, "DENIED"));
 }
 
-/// H-B07.
 #[tokio::test]
 async fn an_empty_body_is_no_mistake() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);

@@ -1,4 +1,4 @@
-//! Pages of other origins (H-C01 to H-C09, H-V11).
+//! Pages of other origins.
 
 use serde_json::{Value, json};
 
@@ -29,7 +29,6 @@ fn allowed(answer: &Answer) -> (Option<&str>, Option<&str>) {
     (answer.header("access-control-allow-origin"), answer.header("access-control-allow-credentials"))
 }
 
-/// H-C01, H-C02, H-C04.
 #[tokio::test]
 async fn a_preflight_is_answered_before_anybody_is_asked_who_he_is() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -87,7 +86,7 @@ async fn a_preflight_is_answered_before_anybody_is_asked_who_he_is() {
     assert!(upstream.seen().is_empty(), "nothing goes further");
 }
 
-/// H-C03: the Service's own pages, under whichever of its names.
+/// The Service's own pages, under whichever of its names.
 #[tokio::test]
 async fn the_services_own_pages_are_allowed_without_any_configuration() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -173,7 +172,6 @@ async fn what_is_no_preflight_goes_the_usual_way() {
     assert_eq!(upstream.seen().len(), 7);
 }
 
-/// H-C05, H-C06, H-C07.
 #[tokio::test]
 async fn every_answer_says_whether_the_page_may_read_it() {
     let cluster = Cluster::start().await;
@@ -219,7 +217,6 @@ async fn every_answer_says_whether_the_page_may_read_it() {
     }
 }
 
-/// H-C08, H-C09.
 #[tokio::test]
 async fn pages_of_the_cluster_are_trusted_where_asked() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -316,7 +313,6 @@ async fn a_preflight_repeats_nothing_but_names() {
     }
 }
 
-/// H-V11.
 #[tokio::test]
 async fn preflights_are_recorded_like_any_request() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);

@@ -1,4 +1,4 @@
-//! Answers without an upstream (H-B05).
+//! Answers without an upstream.
 
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ fn fixed(direct: Value) -> Value {
     json!({ "config": { "upstream": null, "http": { "response": { "direct": direct } } } })
 }
 
-/// H-B05: exactly that status, type and body.
+/// Exactly that status, type and body.
 #[tokio::test]
 async fn a_fixed_answer_needs_no_upstream() {
     let cluster = Cluster::start().await;

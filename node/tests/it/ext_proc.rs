@@ -1,4 +1,4 @@
-//! External processors (P-E01 to P-E05).
+//! External processors.
 
 mod ends;
 mod envoy;

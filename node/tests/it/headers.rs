@@ -1,4 +1,4 @@
-//! What configurations do to headers (H-H01, H-H05, H-H06, H-H09, H-H10).
+//! What configurations do to headers.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use octelium_node::config::Settings;
@@ -26,7 +26,7 @@ fn answered<'a>(answer: &'a Answer, name: &str) -> Vec<&'a str> {
     answer.headers.iter().filter(|(other, _)| other == name).map(|(_, value)| value.as_str()).collect()
 }
 
-/// H-H01: written values and expressions, on both sides; additions first, then removals.
+/// Written values and expressions, on both sides; additions first, then removals.
 #[tokio::test]
 async fn rules_add_and_remove_headers_on_both_sides() {
     let cluster = Cluster::start().await;
@@ -224,7 +224,7 @@ async fn rules_that_can_not_work_are_refused() {
     }
 }
 
-/// H-H06: rules for responses hold however the answer is made, once, and leave its status alone.
+/// Rules for responses hold however the answer is made, once, and leave its status alone.
 #[tokio::test]
 async fn rules_for_responses_hold_for_every_answer_of_the_configuration() {
     let cluster = Cluster::start().await;
@@ -283,7 +283,6 @@ const FORWARDED: [&str; 10] = [
     "X-Real-IP",
 ];
 
-/// H-H09.
 #[tokio::test]
 async fn the_mode_decides_what_the_upstream_learns_about_where_a_request_came_from() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -346,7 +345,6 @@ async fn the_mode_decides_what_the_upstream_learns_about_where_a_request_came_fr
     }
 }
 
-/// H-H10.
 #[tokio::test]
 async fn the_host_is_the_upstreams_unless_another_is_chosen() {
     let upstream = Upstream::ok().await;

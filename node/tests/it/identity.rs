@@ -21,7 +21,6 @@ async fn open() -> (Cluster, Upstream) {
     (cluster, upstream)
 }
 
-///
 #[tokio::test]
 async fn the_first_carrier_that_is_present_decides() {
     let (cluster, upstream) = open().await;
@@ -66,7 +65,6 @@ async fn the_first_carrier_that_is_present_decides() {
     }
 }
 
-/// H-D01, A-01.
 #[tokio::test]
 async fn what_is_no_access_token_of_this_cluster_is_401() {
     let (cluster, upstream) = open().await;
@@ -169,7 +167,7 @@ async fn caller(cluster: &Cluster) -> Caller<'_> {
     caller
 }
 
-/// H-D09, G-01, G-06: the same connection, the very next request.
+/// The same connection, the very next request.
 #[tokio::test]
 async fn a_withdrawn_session_is_refused_on_the_next_request() {
     let (cluster, _upstream) = open().await;
@@ -227,7 +225,7 @@ async fn a_withdrawn_credential_is_refused_on_the_next_request() {
     assert_eq!(who.call().await.short(), (401, "UNAUTHENTICATED"), "deleted");
 }
 
-/// G-02: what ends by the clock ends for connections that are open.
+/// What ends by the clock ends for connections that are open.
 #[tokio::test]
 async fn what_expires_is_refused_from_then_on() {
     let (cluster, _upstream) = open().await;
@@ -247,8 +245,8 @@ async fn what_expires_is_refused_from_then_on() {
     assert_eq!(cluster.api.try_log_in(&who.login.shown, &[]).await.unwrap_err().code(), Code::Unauthenticated);
 }
 
-/// a refresh leaves the old token valid until it expires, as another program may hold it; a new token of an ACCESS_TOKEN
-/// Credential ends the old one at once (U-26).
+/// A refresh leaves the old token valid until it expires, as another program may hold it; a new token of an ACCESS_TOKEN
+/// Credential ends the old one at once.
 #[tokio::test]
 async fn a_refreshed_token_overlaps_and_a_rotated_one_does_not() {
     let (cluster, _upstream) = open().await;
@@ -277,7 +275,6 @@ async fn a_new_session_waits_for_approval_where_its_user_says_so() {
     assert_eq!(cluster.call(&get("svc", "/").token(&token)).await.status, 200);
 }
 
-/// H-D10, S-06 to S-10, S-14.
 #[tokio::test]
 async fn scopes_narrow_what_a_session_reaches() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -312,7 +309,7 @@ async fn scopes_narrow_what_a_session_reaches() {
             }
         }
     }
-    // Scopes hold for the control API too (S-11, S-12).
+    // Scopes hold for the control API too.
     let full = json!({ "authorization": { "policies": ["allow-all"] } });
     for (scopes, code) in [
         (&["service:svc1"][..], Code::PermissionDenied),
@@ -330,7 +327,7 @@ async fn scopes_narrow_what_a_session_reaches() {
     }
 }
 
-/// H-A02: the token endpoint on the cluster's own domain, then a Service.
+/// The token endpoint on the cluster's own domain, then a Service.
 #[tokio::test]
 async fn oauth2_client_credentials_lead_to_a_service() {
     let (cluster, upstream) = open().await;

@@ -1,6 +1,5 @@
 //! A node as its callers see it: real sockets, real TLS, real upstreams. One binary, so that it is linked once.
 //! Tests of Kubernetes, Podman and other projects' clients and suites are in `node/tests/system`.
-//! Ids such as H-A01 are rows of `node/tests/acceptance.md`.
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 #![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
 

@@ -1,4 +1,4 @@
-//! Plugins that check bodies and answer by themselves (H-B06).
+//! Plugins that check bodies and answer by themselves.
 
 use serde_json::{Value, json};
 
@@ -159,7 +159,7 @@ async fn e_06_buffered_bodies_are_checked_too_and_large_ones_never_pass_unread()
     }
 }
 
-/// H-B06: without a plugin, too. What counts is the configuration that applies, and an empty body is no JSON where there should be one.
+/// Without a plugin, too. What counts is the configuration that applies, and an empty body is no JSON where there should be one.
 #[tokio::test]
 async fn b_06_bodies_fit_the_schema_of_the_configuration_that_applies() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);

@@ -74,7 +74,6 @@ impl World {
     }
 }
 
-/// P-01, P-02, P-07 to P-14, P-17, P-18, P-20 to P-24, G-15.
 #[tokio::test]
 async fn rules_of_all_sources_are_decided_by_priority_and_deny_comes_first() {
     let world = World::new().await;
@@ -135,7 +134,7 @@ async fn rules_of_all_sources_are_decided_by_priority_and_deny_comes_first() {
     }
 }
 
-/// P-03, P-04, P-10, P-25: what a disabled policy, a Group without the caller, and a Policy that is attached twice contribute.
+/// What a disabled policy, a Group without the caller, and a Policy that is attached twice contribute.
 #[tokio::test]
 async fn only_what_is_attached_and_enabled_counts() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -169,7 +168,7 @@ async fn only_what_is_attached_and_enabled_counts() {
     }
 }
 
-/// L-21, L-24: whoever reads the record of a refused request learns which rule failed, and how.
+/// Whoever reads the record of a refused request learns which rule failed, and how.
 #[tokio::test]
 async fn a_failing_rule_is_named_in_the_log() {
     let world = World::new().await;
@@ -215,7 +214,6 @@ async fn the_clusters_own_policies_hold_for_every_service() {
     assert_eq!(reason["details"]["policyMatch"]["inlinePolicy"]["resourceRef"]["kind"], "ClusterConfig", "{reason}");
 }
 
-/// P-15, P-16, P-27, E-01, and a changed Policy at the next request.
 #[tokio::test]
 async fn named_policies_are_followed_and_named_in_the_log() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -262,7 +260,6 @@ async fn named_policies_are_followed_and_named_in_the_log() {
     assert_eq!(connection.call(&get("svc", "/child").token(&token)).await.status, 200);
 }
 
-/// G-14.
 #[tokio::test]
 async fn joining_and_leaving_a_group_counts_at_the_next_request() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);

@@ -86,7 +86,7 @@ async fn g_12_a_private_service_answers_client_sessions_alone_and_only_below_loc
     assert_eq!(upstream.seen().len(), 0);
     assert_eq!(cluster.call(&get("svc.local", "/").token(&client)).await.short(), (200, ""));
 
-    // Published, it answers both at both names; withdrawn, it is as before (H-V10).
+    // Published, it answers both at both names; withdrawn, it is as before.
     cluster.api.apply(&[service("svc", &upstream.url(), json!({}))]).await;
     for host in ["svc", "svc.local"] {
         assert_eq!(cluster.call(&get(host, "/").token(&clientless)).await.status, 200, "{host}");
@@ -107,7 +107,6 @@ async fn a_deleted_service_is_gone_at_once() {
     assert_eq!(connection.call(&get("svc", "/").token(&token)).await.short(), (404, "HOST_UNKNOWN"));
 }
 
-/// H-P06, H-P07.
 #[tokio::test]
 async fn no_spelling_of_a_path_gets_past_a_policy() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -157,7 +156,6 @@ async fn no_spelling_of_a_path_gets_past_a_policy() {
     }
 }
 
-/// H-P04.
 #[tokio::test]
 async fn a_canonical_target_arrives_bit_for_bit() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -184,7 +182,6 @@ async fn a_canonical_target_arrives_bit_for_bit() {
     }
 }
 
-/// H-H03, H-H05 and the caller's own credential.
 #[tokio::test]
 async fn what_could_be_taken_for_the_gateways_word_does_not_reach_the_upstream() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -264,7 +261,7 @@ async fn an_upstream_cannot_speak_for_the_gateway() {
     assert_eq!(answer.text(), "body");
 }
 
-/// H-A01, H-A12: over TLS, with the certificate of the cluster's own authority, byte for byte.
+/// Over TLS, with the certificate of the cluster's own authority, byte for byte.
 #[tokio::test]
 async fn an_https_caller_gets_the_upstreams_answer() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -281,7 +278,7 @@ async fn an_https_caller_gets_the_upstreams_answer() {
     }
 }
 
-/// H-A14: what the upstream says is what the caller hears.
+/// What the upstream says is what the caller hears.
 #[tokio::test]
 async fn the_upstreams_status_is_relayed() {
     let cluster = Cluster::start().await;
@@ -296,7 +293,7 @@ async fn the_upstreams_status_is_relayed() {
     }
 }
 
-/// H-H10: host and port of the upstream, as its URL has them.
+/// Host and port of the upstream, as its URL has them.
 #[tokio::test]
 async fn the_upstream_is_asked_by_its_own_name() {
     let upstream = Upstream::ok().await;
@@ -321,7 +318,6 @@ async fn the_upstream_is_asked_by_its_own_name() {
     }
 }
 
-/// H-H11.
 #[tokio::test]
 async fn path_prefixes_are_removed_and_added() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);

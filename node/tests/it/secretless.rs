@@ -1,4 +1,4 @@
-//! The upstream is shown a credential that callers never see (H-A03, H-H02, H-H08).
+//! The upstream is shown a credential that callers never see.
 
 use octelium_node::config::Settings;
 use serde_json::{Value, json};
@@ -15,7 +15,6 @@ fn with_auth(url: &str, auth: Value) -> Value {
     service("svc", url, json!({ "config": { "http": { "auth": auth } } }))
 }
 
-/// H-H02.
 #[tokio::test]
 async fn bearer_basic_and_custom_show_the_secret_and_never_the_callers_token() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -47,7 +46,7 @@ async fn bearer_basic_and_custom_show_the_secret_and_never_the_callers_token() {
     }
 }
 
-/// H-H08: nothing is ever sent without the credential.
+/// Nothing is ever sent without the credential.
 #[tokio::test]
 async fn without_the_secret_nothing_is_sent() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -73,7 +72,6 @@ async fn without_the_secret_nothing_is_sent() {
     assert!(upstream.seen().is_empty());
 }
 
-/// H-A03, and the very next request has the new one.
 #[tokio::test]
 async fn a_changed_secret_is_used_by_the_next_request() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -99,7 +97,7 @@ fn certificate(chain: &str, key: &str) -> Value {
     json!({ "kind": "Secret", "metadata": { "name": "shown" }, "spec": { "data": { "value": chain } }, "data": { "value": key } })
 }
 
-/// H-A05, P-T07: the next request after a change shows the new certificate, whatever connections there are.
+/// The next request after a change shows the new certificate, whatever connections there are.
 #[tokio::test]
 async fn an_upstream_is_shown_a_client_certificate() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();

@@ -1,5 +1,4 @@
-//! Anonymous Services, disabled ones, and the choice among configurations (H-A13, H-D04, H-D07,
-//! H-D08, P-T08, P-T09).
+//! Anonymous Services, disabled ones, and the choice among configurations.
 
 use serde_json::{Value, json};
 
@@ -10,7 +9,6 @@ use crate::support::{
     upstream::Upstream,
 };
 
-/// H-A13.
 #[tokio::test]
 async fn a_disabled_service_is_503_until_it_is_enabled() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -33,7 +31,6 @@ fn anonymous(url: &str, authorization: Value) -> Value {
     document
 }
 
-/// H-D07, A-15.
 #[tokio::test]
 async fn an_anonymous_service_asks_for_nothing_and_keeps_the_callers_authorization() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -62,7 +59,6 @@ async fn an_anonymous_service_asks_for_nothing_and_keeps_the_callers_authorizati
     assert_eq!(cluster.call(&get("svc", "/")).await.short(), (401, "UNAUTHENTICATED"));
 }
 
-/// H-D04, H-D08, A-16.
 #[tokio::test]
 async fn an_anonymous_service_with_policies_is_decided_by_them_alone() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
@@ -100,7 +96,7 @@ fn choice(expression: &str, name: &str) -> Value {
     json!({ "condition": { "match": expression }, "configName": name })
 }
 
-/// P-T08: by path, by header, by who asks; the default one where no rule holds.
+/// By path, by header, by who asks; the default one where no rule holds.
 #[tokio::test]
 async fn the_first_rule_that_holds_chooses_the_configuration() {
     let (cluster, upstream, other) = (Cluster::start().await, Upstream::ok().await, Upstream::ok().await);
@@ -178,7 +174,6 @@ async fn an_expression_makes_the_configuration() {
     assert!(other.seen().is_empty());
 }
 
-/// P-T09.
 #[tokio::test]
 async fn a_configuration_is_laid_over_its_parent() {
     let (cluster, upstream, other) = (Cluster::start().await, Upstream::ok().await, Upstream::ok().await);

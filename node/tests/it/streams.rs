@@ -1,4 +1,4 @@
-//! What outlives one request and its answer: WebSocket, event streams, and the time that a whole request may take (H-A07).
+//! What outlives one request and its answer: WebSocket, event streams, and the time that a whole request may take.
 
 use octelium_node::config::Settings;
 use serde_json::json;

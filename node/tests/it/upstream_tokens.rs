@@ -1,4 +1,4 @@
-//! The upstream is shown a token that an OAuth2 server issues to the gateway (H-A04, P-T06).
+//! The upstream is shown a token that an OAuth2 server issues to the gateway.
 
 use std::{
     net::TcpListener,
@@ -43,7 +43,6 @@ fn basic(seen: &Seen) -> Option<String> {
     Some(String::from_utf8(pair).unwrap())
 }
 
-/// H-A04.
 #[tokio::test]
 async fn the_upstream_is_shown_an_issued_token_which_is_kept() {
     let (cluster, upstream, issuer) = (Cluster::start().await, Upstream::ok().await, issuer(3600).await);
@@ -66,7 +65,7 @@ async fn the_upstream_is_shown_an_issued_token_which_is_kept() {
     assert_eq!(String::from_utf8_lossy(&asked.body), "grant_type=client_credentials&scope=read+write");
 }
 
-/// P-T06: the very next request has a token that was issued for the new Secret.
+/// The very next request has a token that was issued for the new Secret.
 #[tokio::test]
 async fn a_changed_secret_asks_for_another_token_at_once() {
     let (cluster, upstream, issuer) = (Cluster::start().await, Upstream::ok().await, issuer(3600).await);

@@ -1,4 +1,4 @@
-//! Upstreams that fail in every way, and callers that leave (H-V11).
+//! Upstreams that fail in every way, and callers that leave.
 
 use serde_json::{Value, json};
 use tokio::{

@@ -146,7 +146,6 @@ fn nested(kind: usize, depth: usize) -> Json {
     })
 }
 
-/// C-13
 #[test]
 fn conditions_nest_sixteen_deep_and_no_deeper() {
     for kind in 0..4 {
@@ -158,7 +157,6 @@ fn conditions_nest_sixteen_deep_and_no_deeper() {
     }
 }
 
-/// C-14
 #[test]
 fn conditions_have_at_most_a_hundred_children() {
     for name in ["all", "any", "none"] {

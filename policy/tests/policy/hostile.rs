@@ -98,7 +98,6 @@ fn ten_thousand_bytes_are_compiled_soon() {
     }
 }
 
-/// L-20
 #[test]
 fn ten_thousand_bytes_are_accepted_and_one_more_is_not() {
     let text = |length: usize| format!("'{}' == ''", "x".repeat(length - 8));

@@ -320,7 +320,7 @@ async fn policies_are_copied_and_later_edits_do_not_follow() {
     assert!(status.message().contains("Session `svc-"), "{status:?}");
 }
 
-/// U-29: deleting a Credential ends its Sessions; rotating it does so if asked.
+/// Deleting a Credential ends its Sessions; rotating it does so if asked.
 #[tokio::test]
 async fn u_29_rotation_ends_sessions_if_asked() {
     let cluster = Cluster::start().await;

@@ -8,7 +8,6 @@ use tonic::Code;
 
 use crate::support::{Cluster, code, deletion, fields, named, new_policy};
 
-/// E-09, E-12.
 #[tokio::test]
 async fn a_policy_needs_its_parent() {
     let cluster = Cluster::start().await;
@@ -23,7 +22,6 @@ async fn a_policy_needs_its_parent() {
     core.delete_policy(deletion("base")).await.unwrap();
 }
 
-/// E-10, E-11.
 #[tokio::test]
 async fn parents_are_six_labels_deep_at_most() {
     let cluster = Cluster::start().await;

@@ -74,7 +74,7 @@ async fn bad_users_are_refused() {
         let status = core.create_user(user).await.expect_err(id);
         assert!(fields(&status).iter().any(|named| named == field), "{id}: {status:?}");
     }
-    // U-03: a workload has no e-mail; U-09, U-12: what isn't served yet is refused, not ignored.
+    // A workload has no e-mail. What isn't served yet is refused, not ignored.
     let mut user = workload("alice");
     spec(&mut user).email = "alice@example.com".to_owned();
     assert!(fields(&core.create_user(user).await.unwrap_err()).contains(&"spec.email".to_owned()));
