@@ -274,8 +274,8 @@ fn every_page_is_in_the_summary_and_every_link_leads_somewhere() {
     let listed: BTreeSet<PathBuf> = links(&summary).map(|(file, _)| PathBuf::from(file)).collect();
     let expected: BTreeSet<PathBuf> = all.iter().filter(|page| **page != Path::new("SUMMARY.md")).cloned().collect();
     assert_eq!(listed, expected);
-    let readme = root().join("README.md");
-    for page in all.iter().map(|page| top.join(page)).chain([readme]) {
+    let at_the_root = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root().join(name));
+    for page in all.iter().map(|page| top.join(page)).chain(at_the_root) {
         let text = fs::read_to_string(&page).unwrap();
         for (file, anchor) in links(&text) {
             let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
