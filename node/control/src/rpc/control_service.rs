@@ -22,7 +22,10 @@ use crate::{
     Inner,
     change::rejection::Rejection,
     cluster::{backup, key_rotation, nodes},
-    explain::{impact, policy_test, tools, why::Rights},
+    explain::{
+        impact, policy_test, tools,
+        why::{self, Rights},
+    },
     identity::{login::Logins, user_tokens},
     reports::{access_log, cache, models, rate_limits, traffic, usage},
     resources::{apply, certificates, history, lock, wait},
@@ -49,7 +52,8 @@ serve!(impl ControlService for ControlApi {
         &self,
         request: Request<api::TestPoliciesRequest>,
     ) -> Result<Response<api::TestPoliciesResponse>, Status> {
-        let (actor, rights) = (actor(&request, SERVICE, "TestPolicies")?, Rights::of(&self.0, &request));
+        let actor = actor(&request, SERVICE, "TestPolicies")?;
+        let rights = Rights::of(&self.0, &actor);
         Ok(Response::new(policy_test::test(&self.0, actor, rights, request.into_inner()).await?))
     }
 
@@ -57,7 +61,8 @@ serve!(impl ControlService for ControlApi {
         &self,
         request: Request<api::ReplayAccessLogRequest>,
     ) -> Result<Response<api::ReplayAccessLogResponse>, Status> {
-        let (actor, rights) = (actor(&request, SERVICE, "ReplayAccessLog")?, Rights::of(&self.0, &request));
+        let actor = actor(&request, SERVICE, "ReplayAccessLog")?;
+        let rights = Rights::of(&self.0, &actor);
         Ok(Response::new(impact::replay(&self.0, actor, rights, request.into_inner()).await?))
     }
 
@@ -291,15 +296,15 @@ serve!(impl ControlService for ControlApi {
         request: Request<api::ExplainDecisionRequest>,
     ) -> Result<Response<api::Explanation>, Status> {
         let actor = actor(&request, SERVICE, "ExplainDecision")?;
-        Ok(Response::new(crate::explain::why::decision(&self.0, &actor, &request).await?))
+        Ok(Response::new(why::decision(&self.0, &actor, &request).await?))
     }
 
     async fn explain_request(
         &self,
         request: Request<api::ExplainRequestRequest>,
     ) -> Result<Response<api::Explanation>, Status> {
-        actor(&request, SERVICE, "ExplainRequest")?;
-        Ok(Response::new(crate::explain::why::request(&self.0, &request).await?))
+        let actor = actor(&request, SERVICE, "ExplainRequest")?;
+        Ok(Response::new(why::request(&self.0, &actor, &request).await?))
     }
 
     async fn get_cache_stats(

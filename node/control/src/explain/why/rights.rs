@@ -1,14 +1,14 @@
 //! What the caller of an explanation may read: whatever the method that reads it would give them.
 
-use tonic::{Code, Request};
+use tonic::Code;
 
 use crate::{
     Inner,
     change::{
+        plan::Actor,
         rejection::Rejection,
         rights::{self, CONTROL, CORE},
     },
-    rpc::grpc,
 };
 
 const METHODS: [(&str, &str); 12] = [
@@ -34,9 +34,9 @@ impl Rights {
     pub const ALL: Self = Self([true; METHODS.len()]);
 
     /// Decides each method as the gateway would for the same Session and call.
-    pub(crate) fn of<T>(inner: &Inner, request: &Request<T>) -> Self {
-        let all = grpc::actor(request, CONTROL, "").ok().map(|actor| rights::Rights::of(&inner.store, &actor));
-        Self(METHODS.map(|(service, method)| all.as_ref().is_some_and(|all| all.may(service, method))))
+    pub(crate) fn of(inner: &Inner, actor: &Actor) -> Self {
+        let all = rights::Rights::of(&inner.store, actor);
+        Self(METHODS.map(|(service, method)| all.may(service, method)))
     }
 
     /// `method`: its short name, such as `GetPolicy`.
