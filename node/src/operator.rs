@@ -68,12 +68,12 @@ impl Operator {
 
     /// Lets providers of type `kubernetes` read the keys of service accounts.
     #[cfg(feature = "kubernetes")]
-    pub fn lend_api_server(&self, control: &Control) {
-        let Some((release, _)) = self.kubernetes.clone() else { return };
-        control.reach_kubernetes_by(move |path| {
+    pub fn api_server(&self) -> Option<octelium_control::login::KubernetesApi> {
+        let (release, _) = self.kubernetes.clone()?;
+        Some(Arc::new(move |path| {
             let release = release.clone();
             Box::pin(async move { release.document(path).await.map_err(|error| format!("{path}: {error}")) })
-        });
+        }))
     }
 
     /// Goes on until it is dropped.

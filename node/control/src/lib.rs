@@ -2,6 +2,9 @@
 //!
 //! Nothing here is kept in memory alone: every change goes through the replicated log (see [`change::store`]), and every answer
 //! is read from the state that it led to.
+//!
+//! The layers, lowest first, are `change`, `resources`, `reports`, `identity`, `cluster`, `explain` and `rpc`.
+//! Each uses only lower ones and the types defined in this file. The re-exports are for other crates.
 
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
@@ -15,9 +18,10 @@ mod rpc;
 
 use std::sync::{Arc, OnceLock};
 
-use octelium_actors::Views;
+use octelium_actors::{Views, rehearsal::Reader};
 use octelium_api::meta::ObjectReference;
 use octelium_consensus::{Replica, SealingKey, state::TOKEN_KEY_PREFIX};
+use octelium_http::client::HttpClient;
 use octelium_tokens::{KeyError, TokenKeys, seal};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -77,14 +81,40 @@ pub struct ClientInfo {
     pub user_agent: String,
 }
 
+/// What the node supplies to its control plane. Each feature that needs a missing hook is off.
+#[derive(Default)]
+pub struct Hooks {
+    pub clock: Clock,
+    /// What runs managed containers. Without one, Services with containers are refused.
+    pub container_runtime: Option<containers::Runtime>,
+    /// The namespaces of Kubernetes that this node follows. With `None`, `kubernetesService` is refused.
+    pub kubernetes_namespaces: Option<Arc<[String]>>,
+    /// Reads from the API server of the node's Kubernetes cluster.
+    pub kubernetes_api: Option<login::KubernetesApi>,
+    /// Checks each resource that is written, except by a restore.
+    pub linter: Option<Arc<dyn lint::Linter>>,
+    /// Answers `ListCertificates`.
+    pub certificates: Option<certificates::Lister>,
+    /// Reach identity providers.
+    pub login_clients: Option<login::HttpClients>,
+    /// Reaches the providers of `userToken`.
+    pub user_token_client: Option<Arc<dyn HttpClient>>,
+    /// Reads requests as the request path does, for explanations.
+    pub request_reader: Option<Arc<dyn Reader>>,
+    /// Answers the questions of [`Control::ask_nodes`], and returns `None` for any other.
+    pub for_workers: Option<Answerer>,
+}
+
 /// The control plane. Clones are handles to the same one.
 #[derive(Clone)]
 pub struct Control {
     inner: Arc<Inner>,
 }
 
+/// What all layers share. A layer uses only the fields whose types are its own or a lower layer's.
 pub(crate) struct Inner {
     store: Store,
+    hooks: Hooks,
     /// Where the cluster is reached from outside, e.g. `https://octelium.localhost:8443`.
     public_url: String,
     /// The keys that [`Control::token_keys`] opened last, with their sealed forms.
@@ -95,21 +125,17 @@ pub(crate) struct Inner {
     trials: Arc<Semaphore>,
     pages: Arc<paging::Pages>,
     recent: Arc<OnceLock<Box<dyn access_log::Source>>>,
-    /// Answers the questions that workers ask of all nodes.
-    for_workers: Arc<OnceLock<Answerer>>,
     silent_nodes: tokio::sync::Mutex<access_log::SilentNodes>,
     /// Set once this node takes tunnels.
     tunnels: OnceLock<Arc<connect::TunnelTable>>,
-    linter: OnceLock<Arc<dyn lint::Linter>>,
-    certificates: OnceLock<certificates::Lister>,
     login: login::Memory,
     user_tokens: user_tokens::Memory,
     scim_calls: scim::Calls,
-    why: why::Memory,
+    explanations: Arc<Semaphore>,
     rotation: key_rotation::Memory,
 }
 
-type Answerer = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
+type Answerer = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 type Sealed = Vec<(String, Arc<[u8]>)>;
 type OpenedKeys = (Sealed, Arc<TokenKeys>);
 
@@ -125,21 +151,16 @@ pub fn parse_scopes(texts: &[String]) -> Result<Vec<octelium_api::core::Scope>, 
 impl Control {
     /// A control plane over `replica`, whose changes show in `views`.
     ///
-    /// `domain`: the cluster's domain; `public_url`: scheme, host and port under which it is reached from outside, without
-    /// a slash at the end.
-    pub fn new(replica: Replica, views: Views, sealing: Arc<SealingKey>, domain: &str, public_url: &str) -> Self {
-        Self::with_clock(replica, views, sealing, domain, public_url, Clock::system())
-    }
-
-    /// The same with a clock of the caller's.
-    pub fn with_clock(
+    /// `domain`: the cluster's domain; `public_url`: scheme, host and port under which it is reached from outside.
+    pub fn new(
         replica: Replica,
         views: Views,
         sealing: Arc<SealingKey>,
         domain: &str,
         public_url: &str,
-        clock: Clock,
+        hooks: Hooks,
     ) -> Self {
+        let clock = hooks.clock.clone();
         replica.decides_by({
             let views = views.clone();
             move || views.index()
@@ -149,11 +170,10 @@ impl Control {
             move || clock::millis(clock.unix())
         });
         let recent = Arc::new(OnceLock::<Box<dyn access_log::Source>>::new());
-        let for_workers = Arc::new(OnceLock::<Answerer>::new());
         let rotation = key_rotation::Memory::default();
         replica.inspected_by({
             let (feed, sealing, progress) = (replica.watch(), sealing.clone(), rotation.progress.clone());
-            let for_workers = for_workers.clone();
+            let for_workers = hooks.for_workers.clone();
             let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
             let node = replica.node_id();
             move |question| {
@@ -165,16 +185,18 @@ impl Control {
                         let state = feed.borrow().clone();
                         key_rotation::answer(&state, &sealing, &progress, question)
                     })
-                    .or_else(|| for_workers.get()?(question))
+                    .or_else(|| for_workers.as_ref()?(question))
                     .or_else(|| usage::answer(&views, question))
                     .unwrap_or_else(|| rate_limits::answer(&views, question))
             }
         });
-        let store = Store::new(replica, views, sealing, domain, clock);
+        let (runtime, namespaces) = (hooks.container_runtime, hooks.kubernetes_namespaces.clone());
+        let store = Store::new(replica, views, sealing, domain, clock, runtime, namespaces);
         let public_url = public_url.trim_end_matches('/').to_owned();
         Self {
             inner: Arc::new(Inner {
                 store,
+                hooks,
                 public_url,
                 keys: Mutex::new(None),
                 throttle: Throttle::default(),
@@ -183,38 +205,25 @@ impl Control {
                 trials: Arc::new(Semaphore::new(1)),
                 pages: Arc::default(),
                 recent,
-                for_workers,
                 silent_nodes: tokio::sync::Mutex::default(),
                 tunnels: OnceLock::new(),
-                linter: OnceLock::new(),
-                certificates: OnceLock::new(),
                 login: login::Memory::default(),
                 user_tokens: user_tokens::Memory::default(),
                 scim_calls: scim::Calls::default(),
-                why: why::Memory::default(),
+                explanations: Arc::new(Semaphore::new(why::TURNS)),
                 rotation,
             }),
         }
     }
 
-    /// Sets where this node's recent access records are.
+    /// Sets where this node's recent access records are. They begin when it starts to serve, since rates count from then.
     pub fn set_recent_records(&self, source: impl access_log::Source + 'static) {
         self.inner.recent.set(Box::new(source)).ok(); // once is enough
-    }
-
-    /// Sets what answers the questions of [`Self::ask_nodes`]. It returns `None` for any other.
-    pub fn answer_workers_by(&self, answer: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static) {
-        self.inner.for_workers.set(Box::new(answer)).ok(); // once is enough
     }
 
     /// Sends a question of at most 64 KiB to all nodes, this one included. Returns the answers of those that give one.
     pub async fn ask_nodes(&self, question: &[u8]) -> Vec<bytes::Bytes> {
         self.inner.store.replica.inspect(question, &mut Default::default()).await
-    }
-
-    /// Has `linter` check each resource that is written, except by a restore.
-    pub fn set_linter(&self, linter: Arc<dyn lint::Linter>) {
-        self.inner.linter.set(linter).ok(); // once is enough
     }
 
     /// The secret data of a Secret or Config. `None` if it has none, or if it can't be opened.

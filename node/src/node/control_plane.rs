@@ -7,7 +7,8 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-use octelium_control::{Control, callers_ca};
+use octelium_control::{Control, Hooks, callers_ca};
+use octelium_proxy::{mcp, rehearsal::Offline};
 
 use super::{authorities::Authorities, claim::Claimed, replicate::Replicated};
 use crate::{
@@ -28,6 +29,8 @@ pub struct ControlPlane {
     pub ca_file: PathBuf,
     /// What the listeners show.
     pub resolver: Arc<Certificates>,
+    /// Shared by the workers, and reached by those of other nodes through the control plane.
+    pub mcp: Arc<mcp::Memory>,
 }
 
 pub async fn start(
@@ -36,16 +39,12 @@ pub async fn start(
     replicated: &mut Replicated,
     tasks: &mut Tasks,
 ) -> Result<ControlPlane> {
+    let mcp = Arc::<mcp::Memory>::default();
+    let hooks = hooks(config, claimed, replicated, mcp.clone());
     let Claimed { certificates: given, pod, entering, sealing, addresses, .. } = claimed;
     let Replicated { replica, server, views, .. } = replicated;
-    let control = Control::new(replica.clone(), views.clone(), sealing.clone(), &config.domain, &config.public_url);
-    control.read_requests_by(Arc::new(octelium_proxy::rehearsal::Offline::new(sealing.clone())));
-    if let Some(runtime) = operator::container_runtime(config) {
-        control.set_container_runtime(runtime);
-    }
-    if let Some(settings) = &config.kubernetes {
-        control.set_kubernetes_namespaces(&settings.upstream_namespaces);
-    }
+    let control =
+        Control::new(replica.clone(), views.clone(), sealing.clone(), &config.domain, &config.public_url, hooks);
     let root_token =
         control.bootstrap(certificates::authority::generate(&config.domain, config.ca_constraint)?).await?;
     let is_new_cluster = root_token.is_some();
@@ -91,19 +90,28 @@ pub async fn start(
     tasks.restarting("certificate_secrets", (given.clone(), control.clone()), |(given, control)| {
         certificates::secrets::follow(given, control)
     });
-    control.set_linter(Arc::new(CertificateLinter { certificates: given.clone(), feed: control.watch() }));
-    let listed = given.clone();
-    let (resolve, pool) = (config.resolve.clone(), config.pool.clone());
-    control.reach_token_providers_by(Arc::new(SharedClient::new(resolve.clone(), pool.clone())));
     tasks.restarting("user_tokens", control.clone(), Control::end_connections);
-    control.reach_providers_by(move |control, tls| {
-        let client = SharedClient::new(resolve.clone(), pool.clone());
-        Ok(Arc::new(certificates::client::with_settings(client, control, tls)?))
-    });
-    #[cfg(feature = "kubernetes")]
-    claimed.operator.lend_api_server(&control);
-    control.list_certificates_by(move |control| certificates::list::rows(control, &listed));
-    Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver })
+    Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver, mcp })
+}
+
+fn hooks(config: &Config, claimed: &Claimed, replicated: &Replicated, mcp: Arc<mcp::Memory>) -> Hooks {
+    let (given, resolve, pool) = (claimed.certificates.clone(), config.resolve.clone(), config.pool.clone());
+    let client = move || SharedClient::new(resolve.clone(), pool.clone());
+    Hooks {
+        container_runtime: operator::container_runtime(config),
+        kubernetes_namespaces: config.kubernetes.as_ref().map(|settings| settings.upstream_namespaces[..].into()),
+        #[cfg(feature = "kubernetes")]
+        kubernetes_api: claimed.operator.api_server(),
+        linter: Some(Arc::new(CertificateLinter { certificates: given.clone(), feed: replicated.replica.watch() })),
+        certificates: Some(Box::new(move |control| certificates::list::rows(control, &given))),
+        user_token_client: Some(Arc::new(client())),
+        login_clients: Some(Box::new(move |control, tls| {
+            Ok(Arc::new(certificates::client::with_settings(client(), control, tls)?))
+        })),
+        request_reader: Some(Arc::new(Offline::new(claimed.sealing.clone()))),
+        for_workers: Some(Arc::new(move |question| mcp.receive(question))),
+        ..Hooks::default()
+    }
 }
 
 fn keys_lost(key_file: &Path) -> anyhow::Error {

@@ -98,8 +98,6 @@ pub async fn start(
     let parts = worker_parts(config, claimed, plane, &sources, ring, pool);
     #[cfg(feature = "kubernetes")]
     let parts = Parts { kubernetes: claimed.operator.follow_endpoints(tasks), ..parts };
-    let memory = parts.mcp.clone();
-    control.answer_workers_by(move |question| memory.receive(question));
     // Another node may have taken the same addresses before this one listens, and have opened them since.
     for Listen { address, .. } in addresses {
         probe(*address).with_context(|| format!("listening on {address}"))?;
@@ -126,7 +124,7 @@ fn worker_parts(
         local_limits: Arc::default(),
         rate_limit_wait: config.rate_limit_wait,
         upstream_tokens: Arc::new(UpstreamTokenCache::new(config.workload.clone())),
-        mcp: Arc::default(),
+        mcp: plane.mcp.clone(),
         kubernetes: Arc::default(),
         view_age: sources.view_age.clone(),
         sealing: claimed.sealing.clone(),

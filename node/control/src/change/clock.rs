@@ -18,6 +18,12 @@ pub struct Clock {
     pub monotonic: Arc<dyn Fn() -> Duration + Send + Sync>,
 }
 
+impl Default for Clock {
+    fn default() -> Self {
+        Self::system()
+    }
+}
+
 impl Clock {
     /// The system's clocks.
     #[allow(clippy::disallowed_methods, reason = "this is the edge: all else is told the time")]

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 const EXPRESSION_WARNINGS_MAX: usize = 20;
 
-/// Checks what depends on this node's settings. See [`crate::Control::set_linter`].
+/// Checks what depends on this node's settings. See [`crate::Hooks::linter`].
 pub trait Linter: Send + Sync {
     /// Why the secret data of `resource` is rejected, if it is.
     fn violation(&self, resource: &Applied<'_>) -> Option<String>;

@@ -1,9 +1,6 @@
 //! The one way by which anything changes: read the newest state, plan, propose, wait until requests see it.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use octelium_actors::Views;
 use octelium_api::{Object, status};
@@ -32,8 +29,8 @@ pub struct Store {
     pub sealing: Arc<SealingKey>,
     pub domain: Arc<str>,
     pub counted: Counted,
-    pub container_runtime: OnceLock<Runtime>,
-    pub kubernetes_namespaces: OnceLock<Arc<[String]>>,
+    container_runtime: Option<Runtime>,
+    kubernetes_namespaces: Option<Arc<[String]>>,
     /// Changes are planned one after another, so that they seldom conflict.
     one_by_one: Mutex<()>,
 }
@@ -65,15 +62,23 @@ pub async fn catch_up(replica: &Replica) -> Result<(), octelium_consensus::Error
 }
 
 impl Store {
-    pub fn new(replica: Replica, views: Views, sealing: Arc<SealingKey>, domain: &str, clock: Clock) -> Self {
+    pub fn new(
+        replica: Replica,
+        views: Views,
+        sealing: Arc<SealingKey>,
+        domain: &str,
+        clock: Clock,
+        container_runtime: Option<Runtime>,
+        kubernetes_namespaces: Option<Arc<[String]>>,
+    ) -> Self {
         Self {
             counted: Counted::new(clock, &replica.state(), &sealing),
             replica,
             views,
             sealing,
             domain: domain.into(),
-            container_runtime: OnceLock::new(),
-            kubernetes_namespaces: OnceLock::new(),
+            container_runtime,
+            kubernetes_namespaces,
             one_by_one: Mutex::new(()),
         }
     }
@@ -108,7 +113,7 @@ impl Store {
 
     /// An empty plan over the state that this node has.
     pub fn plan(&self, actor: &Actor) -> Plan {
-        let (runtime, namespaces) = (self.container_runtime.get().copied(), self.kubernetes_namespaces.get().cloned());
+        let (runtime, namespaces) = (self.container_runtime, self.kubernetes_namespaces.clone());
         Plan::new(self.state(), self.now(), actor.clone(), self.domain.clone(), runtime, namespaces)
     }
 

@@ -2,17 +2,7 @@
 
 use octelium_api::{Object, config};
 
-use crate::{
-    Control,
-    change::{draft::Draft, rejection::Violation},
-};
-
-impl Control {
-    /// Says which namespaces of Kubernetes this node follows. Until then, `kubernetesService` is refused.
-    pub fn set_kubernetes_namespaces(&self, namespaces: &[String]) {
-        self.inner.store.kubernetes_namespaces.set(namespaces.into()).ok(); // there is one start
-    }
-}
+use crate::change::{draft::Draft, rejection::Violation};
 
 /// The Kubernetes Services of a document that aren't in `namespaces`, which is `None` outside Kubernetes.
 pub(crate) fn violations(namespaces: Option<&[String]>, draft: &Draft) -> Vec<Violation> {

@@ -44,7 +44,7 @@ pub async fn start<T: Send + 'static>(
     inner.store.catch_up().await?;
     // Nothing is changed, so nobody is locked out.
     let plan = inner.store.plan(&Actor { allows_lockout: true, ..actor });
-    let (sealing, linter) = (inner.store.sealing.clone(), inner.linter.get().cloned());
+    let (sealing, linter) = (inner.store.sealing.clone(), inner.hooks.linter.clone());
     Ok(tokio::task::spawn_blocking(move || {
         // The turn ends with the work, also if the caller has left before.
         let _turn = turn;

@@ -12,7 +12,7 @@ mod sample;
 mod words;
 mod world;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use octelium_actors::{
     rehearsal::{Question, Reader, Seen},
@@ -23,7 +23,7 @@ use octelium_api::{
     control::{ExplainDecisionRequest, ExplainRequestRequest, Explanation},
 };
 use octelium_policy::OwnedRequest;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request};
 
 pub(crate) use self::world::assumed_session;
@@ -34,38 +34,20 @@ pub use self::{
     world::World,
 };
 use crate::{
-    Control, Inner,
+    Inner,
     change::{plan::Actor, rejection::Rejection},
     reports::access_log,
     resources::history,
 };
 
 /// Explanations that a node works on at once.
-const TURNS: usize = 4;
+pub(crate) const TURNS: usize = 4;
 
 /// A question for the worker that has brought the call, and what takes its answer.
 pub type WorkerQuestion = (Question, oneshot::Sender<Seen>);
 
-pub(crate) struct Memory {
-    reader: OnceLock<Arc<dyn Reader>>,
-    turns: Arc<Semaphore>,
-}
-
-impl Default for Memory {
-    fn default() -> Self {
-        Self { reader: OnceLock::new(), turns: Arc::new(Semaphore::new(TURNS)) }
-    }
-}
-
-impl Control {
-    /// Sets what reads requests as the request path does.
-    pub fn read_requests_by(&self, reader: Arc<dyn Reader>) {
-        self.inner.why.reader.set(reader).ok(); // once is enough
-    }
-}
-
 pub(crate) fn reader(inner: &Inner) -> Result<Arc<dyn Reader>, Rejection> {
-    inner.why.reader.get().cloned().ok_or_else(|| Rejection::new(Code::Unavailable, "this node is starting; try again"))
+    inner.hooks.request_reader.clone().ok_or_else(|| Rejection::new(Code::Unavailable, "this node can't read requests"))
 }
 
 pub(crate) async fn decision(
@@ -132,7 +114,7 @@ async fn explain(
     explain: impl FnOnce(&World) -> Result<Explanation, Rejection> + Send + 'static,
 ) -> Result<Explanation, Rejection> {
     let stopped = || Rejection::new(Code::Unavailable, "the node stops");
-    let turn = inner.why.turns.clone().acquire_owned().await.map_err(|_| stopped())?;
+    let turn = inner.explanations.clone().acquire_owned().await.map_err(|_| stopped())?;
     inner.store.catch_up_views().await?;
     let world = World::present(&inner.store, reader);
     let explaining = tokio::task::spawn_blocking(move || {

@@ -41,7 +41,7 @@ pub use self::{
     console::{Borrowed, CallingToken},
     device_code::DeviceRequest,
     factors::{Factor, Registered},
-    issuers::{Asserted, KubernetesDocument, TokenRefusal},
+    issuers::{Asserted, KubernetesApi, TokenRefusal},
     overview::Usage,
     passkeys::Challenge,
     provider::{Attempt, Begin, Finished, ProviderResponse},
@@ -66,12 +66,11 @@ pub(crate) const KEY_PREFIX: &str = "login/";
 pub(crate) const DEVICE_CODE_PREFIX: &str = device_code::PREFIX;
 
 /// Makes a client with a provider's settings for TLS.
-type HttpClients = Box<dyn Fn(&Control, Option<&Tls>) -> Result<Arc<dyn HttpClient>, String> + Send + Sync>;
+pub type HttpClients = Box<dyn Fn(&Control, Option<&Tls>) -> Result<Arc<dyn HttpClient>, String> + Send + Sync>;
 
 /// What a node remembers for log-ins. All of it can be lost.
 #[derive(Default)]
 pub(crate) struct Memory {
-    http_clients: std::sync::OnceLock<HttpClients>,
     /// Fetches the metadata documents of OAuth clients, which must not hold up providers.
     documents: std::sync::OnceLock<Arc<dyn HttpClient>>,
     providers: providers::Providers,
@@ -96,14 +95,6 @@ pub struct Choice {
 impl Control {
     pub fn logins(&self) -> Logins {
         Logins(self.inner.clone())
-    }
-
-    /// Sets how identity providers are reached.
-    pub fn reach_providers_by(
-        &self,
-        clients: impl Fn(&Self, Option<&Tls>) -> Result<Arc<dyn HttpClient>, String> + Send + Sync + 'static,
-    ) {
-        self.inner.login.http_clients.set(Box::new(clients)).ok(); // once is enough
     }
 
     /// Waits until requests are decided by every change that any node has acknowledged. Returns `false` if that can't be confirmed.
@@ -159,8 +150,8 @@ impl Logins {
     }
 
     pub(crate) fn document_client(&self) -> Result<Arc<dyn HttpClient>, Refusal> {
-        let clients = self.0.login.http_clients.get();
-        let clients = clients.ok_or_else(|| Reason::Unavailable.because("the node is starting"))?;
+        let clients = self.0.hooks.login_clients.as_ref();
+        let clients = clients.ok_or_else(|| Reason::Unavailable.because("this node has no HTTP client"))?;
         // A client costs nothing before its first request.
         let new = clients(&Control { inner: self.0.clone() }, None).map_err(|it| Reason::Unavailable.because(it))?;
         Ok(self.0.login.documents.get_or_init(|| new).clone())

@@ -9,7 +9,7 @@ mod upkeep;
 
 use std::{
     collections::HashMap,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -38,7 +38,7 @@ use zeroize::Zeroizing;
 
 pub use self::consent::{CALLBACK_PREFIX, Connecting, Offer};
 use crate::{
-    Control, Inner,
+    Inner,
     change::{
         plan::{Actor, Plan},
         random,
@@ -62,7 +62,6 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// What a node remembers for connections. All of it can be lost.
 #[derive(Default)]
 pub(crate) struct Memory {
-    http: OnceLock<Arc<dyn HttpClient>>,
     turns: Mutex<HashMap<String, Weak<Semaphore>>>,
     /// Since when this node knows of each renewal that it had to wait for, by the key's name.
     awaited: Mutex<HashMap<String, Instant>>,
@@ -114,18 +113,11 @@ impl Record {
     }
 }
 
-impl Control {
-    /// Sets how the providers of `userToken` are reached.
-    pub fn reach_token_providers_by(&self, http: Arc<dyn HttpClient>) {
-        self.inner.user_tokens.http.set(http).ok(); // once is enough
-    }
+fn http_client(inner: &Inner) -> Result<&dyn HttpClient, String> {
+    inner.hooks.user_token_client.as_deref().ok_or_else(|| "this node has no HTTP client".to_owned())
 }
 
 impl Memory {
-    fn http(&self) -> Result<&dyn HttpClient, String> {
-        self.http.get().map(|http| &**http).ok_or_else(|| "the node is starting".to_owned())
-    }
-
     /// Waits until fewer than `at_once` of this node's tasks work on `subject`.
     async fn turn(&self, subject: &str, at_once: usize) -> Result<OwnedSemaphorePermit, String> {
         let queue = {

@@ -93,7 +93,7 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     let store = &inner.store;
     let now = store.now();
     // Checking thousands of documents takes time; other calls go on meanwhile.
-    let linter = inner.linter.get().cloned();
+    let linter = inner.hooks.linter.clone();
     let checking = tokio::task::spawn_blocking(move || {
         let prepared = prepare(changes, now, linter.as_deref());
         (warnings_of(&prepared, linter.as_deref()), Arc::new(prepared))

@@ -27,7 +27,7 @@ pub const PROGRESS_PREFIX: &str = "acme/";
 /// Begins the keys that hold a node's own settings for ACME. The node's ID follows.
 const SETTINGS_PREFIX: &str = "nodes/acme/";
 
-pub(crate) type Lister = Box<dyn Fn(&Control) -> Vec<Certificate> + Send + Sync>;
+pub type Lister = Box<dyn Fn(&Control) -> Vec<Certificate> + Send + Sync>;
 
 /// One write of [`Control::change_certificates`].
 pub enum Edit<'a> {
@@ -64,16 +64,11 @@ fn settings_key(node: u64) -> String {
 }
 
 pub(crate) fn list(inner: &Arc<Inner>) -> ListCertificatesResponse {
-    let list = inner.certificates.get().map(|list| list(&Control { inner: inner.clone() }));
+    let list = inner.hooks.certificates.as_ref().map(|list| list(&Control { inner: inner.clone() }));
     ListCertificatesResponse { certificates: list.unwrap_or_default() }
 }
 
 impl Control {
-    /// Sets what answers `ListCertificates`.
-    pub fn list_certificates_by(&self, list: impl Fn(&Self) -> Vec<Certificate> + Send + Sync + 'static) {
-        self.inner.certificates.set(Box::new(list)).ok(); // once is enough
-    }
-
     /// The settings in force: the ClusterConfig's, or else those of the member with the lowest ID that has any. So they are the same
     /// under each leader.
     pub fn acme(&self, state: &State) -> Option<Acme> {

@@ -135,11 +135,6 @@ fn service<'s>(state: &'s State, name: &str) -> Option<(&'s Arc<Stored>, &'s Ser
 }
 
 impl Control {
-    /// Says what runs managed containers. Until then, Services with containers are refused.
-    pub fn set_container_runtime(&self, runtime: Runtime) {
-        self.inner.store.container_runtime.set(runtime).ok(); // there is one start
-    }
-
     /// Whether any Service has a container.
     pub fn has_containers(&self) -> bool {
         let has = |stored: &Arc<Stored>| matches!(&stored.object, Object::Service(service) if !container::statuses(service).is_empty());

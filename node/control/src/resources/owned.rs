@@ -135,7 +135,7 @@ impl Control {
     /// Checks each document on its own. This compiles expressions, so it belongs on a blocking thread.
     pub fn check_owned(&self, documents: &[(Object, Owner)]) -> Vec<Result<Document, Refusal>> {
         let now = self.inner.store.now().system_time();
-        let linter = self.inner.linter.get().map(Arc::as_ref);
+        let linter = self.inner.hooks.linter.as_deref();
         octelium_policy::compile_each(documents, |(object, owner)| {
             let draft = Draft::new(path(object.kind(), object.name()), object.clone(), now).checked_by(linter);
             let mut warnings = draft.warnings().to_vec();
@@ -156,7 +156,7 @@ impl Control {
 
     /// Warnings about the owned Services, by name. They depend on the certificates, so they may change while a Service doesn't.
     pub fn lint_owned_services<'s>(&self, state: &'s State) -> HashMap<&'s str, Vec<String>> {
-        let Some(linter) = self.inner.linter.get() else { return HashMap::new() };
+        let Some(linter) = &self.inner.hooks.linter else { return HashMap::new() };
         let all = state.list(Kind::Service).map(|stored| &stored.object);
         let owned: Vec<_> = all.filter(|object| kubernetes::owner(object).is_some()).collect();
         let applied: Vec<_> = owned.iter().map(|object| Some(Applied { object, secret: None })).collect();

@@ -125,7 +125,7 @@ impl CoreApi {
         let expected = if_match(request.metadata(), mode)?;
         let mut object: Object = request.into_inner().into();
         self.name_by_uid(&mut object, mode);
-        let (now, linter) = (store.now().system_time(), self.0.linter.get().cloned());
+        let (now, linter) = (store.now().system_time(), self.0.hooks.linter.clone());
         // Compiling expressions takes its time; other calls go on meanwhile.
         let draft = tokio::task::spawn_blocking(move || Draft::new("", object, now).checked_by(linter.as_deref()))
             .await

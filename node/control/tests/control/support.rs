@@ -37,7 +37,7 @@ use octelium_api::{
     status::{self, BadRequest},
 };
 use octelium_consensus::{Options, Replica, SealingKey};
-use octelium_control::{Caller, ClientInfo, Clock, Control, Grpc};
+use octelium_control::{Caller, ClientInfo, Clock, Control, Grpc, Hooks};
 use octelium_tokens::TokenKind;
 use tempfile::TempDir;
 use tonic::{Code, Request, Status, body::Body};
@@ -101,8 +101,8 @@ impl Cluster {
         let error = Arc::new(AtomicI64::new(0));
         let (offset, wrong) = (ahead.clone(), error.clone());
         let monotonic = move || Duration::from_secs((now_unix(&offset) - wrong.load(Ordering::Relaxed)).unsigned_abs());
-        let clock = Clock { wall, monotonic: Arc::new(monotonic) };
-        let control = Control::with_clock(replica.clone(), views.clone(), sealing.clone(), DOMAIN, PUBLIC_URL, clock);
+        let hooks = Hooks { clock: Clock { wall, monotonic: Arc::new(monotonic) }, ..Hooks::default() };
+        let control = Control::new(replica.clone(), views.clone(), sealing.clone(), DOMAIN, PUBLIC_URL, hooks);
         let root_token = control
             .bootstrap(vec![("ca/key".to_owned(), format!("a key {}", Uuid::new_v4()).into_bytes().into())])
             .await

@@ -18,7 +18,7 @@ use octelium_login::{
 use octelium_policy::Value;
 
 pub(super) use self::keys::Signers;
-pub use self::{assertion::Asserted, keys::KubernetesDocument};
+pub use self::{assertion::Asserted, keys::KubernetesApi};
 use super::{Logins, Reason, Refusal};
 
 /// Why a token stands for nobody.

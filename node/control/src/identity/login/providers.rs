@@ -78,8 +78,8 @@ async fn discover(http: Arc<dyn HttpClient>, issuer: String) -> Result<Discovere
 
 impl Logins {
     pub(super) fn http_client(&self, tls: Option<&Tls>) -> Result<Arc<dyn HttpClient>, Refusal> {
-        let clients = self.0.login.http_clients.get();
-        let clients = clients.ok_or_else(|| Reason::Unavailable.because("the node is starting"))?;
+        let clients = self.0.hooks.login_clients.as_ref();
+        let clients = clients.ok_or_else(|| Reason::Unavailable.because("this node has no HTTP client"))?;
         clients(&Control { inner: self.0.clone() }, tls).map_err(|cause| Reason::ProviderInvalid.because(cause))
     }
 

@@ -16,7 +16,7 @@ use octelium_tokens::browser::{derive, random};
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Record, SERVICE_REQUESTS_MAX, client_secret, describe, end, find, host_of, replace};
+use super::{Record, SERVICE_REQUESTS_MAX, client_secret, describe, end, find, host_of, http_client, replace};
 use crate::identity::{
     caller_view,
     login::{Browser, Holder, Logins, ProviderResponse, Reason, Refusal},
@@ -114,7 +114,7 @@ impl Logins {
         let shared = memory.turn(stored.object.uid(), SERVICE_REQUESTS_MAX).await.map_err(unavailable)?;
         let UserClient { binding, block, upstream, is_tunneled, .. } = client;
         let asked = protected(&upstream).ok().filter(|_| !is_tunneled);
-        let server = Box::pin(Server::find(memory.http().map_err(unavailable)?, &block, asked.as_ref())).await?;
+        let server = Box::pin(Server::find(http_client(&self.0).map_err(unavailable)?, &block, asked.as_ref())).await?;
         let secret = client_secret(&self.0, block.client_secret.as_ref().map_or("", |it| &it.from_secret));
         let secret = secret.map_err(|cause| Reason::ProviderInvalid.because(cause))?;
         let record =
@@ -142,7 +142,7 @@ impl Logins {
         let state = self.sealer().pack(&state_binding(browser, session), &connecting, self.now_unix());
         let (verifier, callback) =
             (derive("verifier", connecting.secret.as_bytes()), self.callback_uri(&record.server));
-        let http = self.0.user_tokens.http().map_err(|cause| Reason::Unavailable.because(cause))?;
+        let http = http_client(&self.0).map_err(|cause| Reason::Unavailable.because(cause))?;
         let url = record.server.authorization(&record.client(http, &callback), &record.scopes, (&state, &verifier))?;
         Ok(Offer {
             service: connecting.service,
@@ -193,7 +193,7 @@ impl Logins {
         if find(&self.0, &self.0.store.state(), prefix).is_some_and(|(_, present)| present.id == record.id) {
             return Ok(());
         }
-        let http = self.0.user_tokens.http().map_err(|cause| Reason::Unavailable.because(cause))?;
+        let http = http_client(&self.0).map_err(|cause| Reason::Unavailable.because(cause))?;
         let (verifier, callback) =
             (derive("verifier", connecting.secret.as_bytes()), self.callback_uri(&record.server));
         let grant = Grant::Code { code, verifier: &verifier };

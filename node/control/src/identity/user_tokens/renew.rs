@@ -13,7 +13,7 @@ use octelium_login::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Memory, PATIENCE, Record, SERVICE_REQUESTS_MAX, client_secret, find, replace, revoke_later};
+use super::{Memory, PATIENCE, Record, SERVICE_REQUESTS_MAX, client_secret, find, http_client, replace, revoke_later};
 use crate::{
     Control, Inner,
     change::{
@@ -134,7 +134,7 @@ async fn change<T>(inner: &Inner, mut build: impl FnMut(&mut Plan) -> T) -> Resu
 
 /// Renews the connection with the key `seen`. `None` if another node has changed that meanwhile.
 async fn renew(inner: &Inner, wanted: &Wanted, seen: &str) -> Result<Option<Option<String>>, String> {
-    let (http, prefix) = (inner.user_tokens.http()?, wanted.prefix.as_str());
+    let (http, prefix) = (http_client(inner)?, wanted.prefix.as_str());
     let secret = client_secret(inner, wanted.client.block.client_secret.as_ref().map_or("", |it| &it.from_secret))?;
     let began = Instant::now();
     let marking = change(inner, |plan| {

@@ -10,7 +10,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{ENDED_PREFIX, KEY_PREFIX, Record, SERVICE_REQUESTS_MAX, client_secret, end_all, open, revoke_later};
+use super::{
+    ENDED_PREFIX, KEY_PREFIX, Record, SERVICE_REQUESTS_MAX, client_secret, end_all, http_client, open, revoke_later,
+};
 use crate::{
     Control, Inner,
     change::{plan::Actor, rejection::Rejection},
@@ -96,7 +98,7 @@ async fn revoke(inner: &Inner, record: Option<Record>) -> Option<Record> {
     if let Ok(present) = client_secret(inner, &record.secret.0) {
         record.secret = present;
     }
-    let Ok(http) = inner.user_tokens.http() else { return Some(record) };
+    let Ok(http) = http_client(inner) else { return Some(record) };
     let error = record.server.revoke(&record.client(http, ""), &record.access.token, &record.refresh).await.err()?;
     record.attempts += 1;
     tracing::warn!(upstream = record.upstream, attempts = record.attempts, %error, "a person's token can't be revoked");

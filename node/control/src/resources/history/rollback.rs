@@ -45,7 +45,7 @@ pub async fn rollback(
     actor: &Actor,
     request: RollbackRequest,
 ) -> Result<RollbackResponse, Rejection> {
-    let (selection, linter) = (Selection::of(&request.kind, &request.name)?, inner.linter.get().cloned());
+    let (selection, linter) = (Selection::of(&request.kind, &request.name)?, inner.hooks.linter.clone());
     let (store, id) = (&inner.store, request.id.clone());
     let preparing = read::reading(inner, actor, move |store, rights| {
         let readable = Selection::of("", "")?.within(rights);

@@ -1,10 +1,6 @@
 //! Where the keys of each issuer come from. Workers look them up for every new bearer JWT, so that takes no lock.
 
-use std::{
-    collections::HashMap,
-    pin::Pin,
-    sync::{Arc, OnceLock},
-};
+use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use arc_swap::ArcSwap;
 use octelium_actors::issuers::{Issuer, settings};
@@ -12,17 +8,14 @@ use octelium_api::{Kind, core::identity_provider::spec::oidc_identity_token::Typ
 use octelium_login::{issuer::Signer, oauth::ProviderError};
 use serde_json::Value;
 
-use crate::{
-    Control,
-    identity::login::{
-        Logins, Refusal,
-        cached::{Cached, Fetching},
-    },
+use crate::identity::login::{
+    Logins, Refusal,
+    cached::{Cached, Fetching},
 };
 
 /// What the Kubernetes API server has at a path, or why it can't be read.
-pub type KubernetesDocument = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
-type Kubernetes = Arc<dyn Fn(&'static str) -> KubernetesDocument + Send + Sync>;
+type KubernetesDocument = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
+pub type KubernetesApi = Arc<dyn Fn(&'static str) -> KubernetesDocument + Send + Sync>;
 /// With the version of the settings and Secrets that it was made for.
 type Known = (String, Arc<Cached<Signer>>);
 
@@ -30,14 +23,6 @@ type Known = (String, Arc<Cached<Signer>>);
 pub(in crate::identity::login) struct Signers {
     /// By the provider's uid.
     known: ArcSwap<HashMap<String, Known>>,
-    kubernetes: OnceLock<Kubernetes>,
-}
-
-impl Control {
-    /// Sets how the API server of the node's Kubernetes cluster is read.
-    pub fn reach_kubernetes_by(&self, get: impl Fn(&'static str) -> KubernetesDocument + Send + Sync + 'static) {
-        self.inner.login.providers.signers.kubernetes.set(Arc::new(get)).ok(); // once is enough
-    }
 }
 
 impl Logins {
@@ -70,7 +55,7 @@ impl Logins {
     fn new_signer(&self, issuer: &Issuer) -> Result<Arc<Cached<Signer>>, Refusal> {
         let providers = &self.0.login.providers;
         let http = self.http_client(settings(issuer.object()).and_then(|(spec, ..)| spec.tls.as_ref()))?;
-        let (block, kubernetes) = (Arc::new(issuer.block.clone()), providers.signers.kubernetes.get().cloned());
+        let (block, kubernetes) = (Arc::new(issuer.block.clone()), self.0.hooks.kubernetes_api.clone());
         Ok(Cached::new(issuer.name(), providers.runtime()?, move || -> Fetching<Signer> {
             let (http, block, kubernetes) = (http.clone(), block.clone(), kubernetes.clone());
             Box::pin(async move {
@@ -86,7 +71,7 @@ impl Logins {
 }
 
 /// The document's own `jwks_uri` is often an address that only the outside, or nobody, can reach.
-async fn of_kubernetes(get: Option<Kubernetes>) -> Result<Signer, ProviderError> {
+async fn of_kubernetes(get: Option<KubernetesApi>) -> Result<Signer, ProviderError> {
     let outside = "this node doesn't run in Kubernetes; use `issuerURL` or `jwksContent`";
     let get = get.ok_or_else(|| ProviderError::Unread(outside.to_owned()))?;
     let document = get("/.well-known/openid-configuration").await.map_err(ProviderError::Unread)?;
