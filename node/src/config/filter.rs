@@ -29,7 +29,7 @@ pub fn parse_filter(text: &str) -> Result<String> {
             );
         }
         // Of two for the same part the last counts: that is the one that is written.
-        let implied = directives.iter().flat_map(|directive| implied(directive));
+        let implied = directives.iter().flat_map(|directive| implied(directive).chain(with_layer(directive)));
         implied.chain(directives.iter().cloned()).collect::<Vec<_>>().join(",")
     };
     tracing_subscriber::EnvFilter::try_new(&filter)
@@ -42,6 +42,8 @@ const CRATES: &[(&str, &[&str])] = &[
     ("octelium_node", &["octelium_proxy", "octelium_plugins"]),
     ("octelium_node::proxy", &["octelium_proxy", "octelium_plugins"]),
     ("octelium_control", &["octelium_tokens"]),
+    ("octelium_control::clock", &["octelium_control::cluster::clocks"]),
+    ("octelium_control::clock::skew", &["octelium_control::cluster::clocks"]),
     ("octelium_node::admin_socket", &["octelium_node::admin"]),
     ("octelium_node::cluster", &["octelium_node::node::quorum"]),
     ("octelium_node::docker", &["octelium_node::operator::docker"]),
@@ -50,6 +52,21 @@ const CRATES: &[(&str, &[&str])] = &[
     ("octelium_node::memory", &["octelium_node::system::memory"]),
     ("octelium_node::time_zones", &["octelium_node::system::time_zones"]),
 ];
+
+/// Modules of `octelium_control` that filters may name without their layer.
+const CONTROL_LAYERS: [(&str, &[&str]); 4] = [
+    ("change", &["plan", "store"]),
+    ("reports", &["rate_limits"]),
+    ("identity", &["auth", "connect", "login", "oauth2", "user_tokens"]),
+    ("cluster", &["key_rotation", "nodes", "rescue", "sweep"]),
+];
+
+fn with_layer(directive: &str) -> Option<String> {
+    let rest = directive.strip_prefix("octelium_control::")?;
+    let module = rest.split([':', '=']).next()?;
+    let (layer, _) = CONTROL_LAYERS.iter().find(|(_, modules)| modules.contains(&module))?;
+    Some(format!("octelium_control::{layer}::{rest}"))
+}
 
 /// The same directive for the crates that its part stands for.
 fn implied(directive: &str) -> impl Iterator<Item = String> {
@@ -91,6 +108,10 @@ mod tests {
             ("INFO, octelium_node=WARNING", "octelium_proxy=warn,octelium_plugins=warn,info,octelium_node=warn"),
             ("octelium_node", "octelium_proxy,octelium_plugins,octelium_node"),
             ("octelium_control=off", "octelium_tokens=off,octelium_control=off"),
+            (
+                "octelium_control::login::recheck=off",
+                "octelium_control::identity::login::recheck=off,octelium_control::login::recheck=off",
+            ),
             ("info,h2", "info,h2"),
             ("octelium_node[request{id=1}]=trace", "octelium_node[request{id=1}]=trace"),
         ] {
