@@ -157,46 +157,137 @@ fn packages_are_named_after_their_rooms_and_know_only_whom_they_may() {
 const LAYERS: &str = "data_dir join_token tasks startup outbound config system certificates operator cluster tunnel telemetry \
                       endpoints served files listener pod admin node quickstart policy_test";
 
-/// The first names of the paths that begin with `crate::`, also within braces.
-fn imports(text: &str) -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    for rest in text.split("crate::").skip(1) {
-        let (mut depth, mut starts) = (0, vec![0]);
-        for (at, sign) in rest.char_indices() {
-            depth += i32::from(sign == '{') - i32::from(sign == '}');
-            match (depth, sign) {
-                (0, _) => break,
-                (1, '{' | ',') => starts.push(at + 1),
-                _ => {}
+/// The modules of `node/control/src`, lowest first.
+const CONTROL_LAYERS: &str = "change resources reports identity cluster explain rpc";
+
+/// The path, layer and code of each file of a library, except its root. Comments are left out.
+fn layered_files(top: &str, layers: &str) -> Vec<(PathBuf, usize, String)> {
+    let top = root().join(top);
+    let (mut paths, mut files) = (vec![top.clone()], Vec::new());
+    while let Some(path) = paths.pop() {
+        let relative = path.strip_prefix(&top).unwrap();
+        if path.is_dir() {
+            paths.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension() == Some("rs".as_ref()) && !["lib.rs", "main.rs"].map(Path::new).contains(&relative) {
+            let module = name_at(relative.to_str().unwrap());
+            let layer = layers.split(' ').position(|layer| layer == module);
+            let text = fs::read_to_string(&path).unwrap();
+            let code = text.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//")).collect();
+            files.push((relative.to_owned(), layer.unwrap_or_else(|| panic!("{module} has no layer")), code));
+        }
+    }
+    files
+}
+
+/// The identifier or `*` with which `text` begins.
+fn name_at(text: &str) -> &str {
+    text.split(|sign: char| !sign.is_alphanumeric() && !matches!(sign, '_' | '*')).next().unwrap_or_default()
+}
+
+/// The names at the crate's root that a path or a tree of imports reaches, from a module `depth` levels below the root.
+fn root_names(path: &str, depth: usize) -> Vec<&str> {
+    let path = path.trim_start();
+    if let Some(rest) = path.strip_prefix("crate::") {
+        return root_names(rest, 0);
+    }
+    if let Some(rest) = path.strip_prefix("super::") {
+        return root_names(rest, depth.saturating_sub(1));
+    }
+    let (mut braces, mut names) = (0, Vec::new());
+    for (at, sign) in path.char_indices() {
+        braces += i32::from(sign == '{') - i32::from(sign == '}');
+        match (braces, sign) {
+            (..=0, _) => break,
+            (1, '{' | ',') => names.extend(root_names(&path[at + 1..], depth)),
+            _ => {}
+        }
+    }
+    match (depth, name_at(path)) {
+        (_, "") => names,
+        // The last two give the root itself another name.
+        (0, name) | (1, name @ "super") | (_, name @ "crate") => vec![name],
+        _ => names,
+    }
+}
+
+/// The same for all paths in a formatted file.
+fn imports(code: &str, depth: usize) -> BTreeSet<&str> {
+    let (mut names, mut inline_modules, mut start) = (BTreeSet::new(), Vec::new(), 0);
+    for line in code.split_inclusive('\n') {
+        let indent = line.len() - line.trim_start().len();
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [.., "mod", _, "{"] => inline_modules.push(indent),
+            ["}"] => inline_modules.retain(|opened| *opened != indent),
+            _ => {}
+        }
+        for word in ["crate::", "super::", "crate as ", "super as "] {
+            for (at, _) in line.match_indices(word) {
+                names.extend(root_names(&code[start + at..], depth + inline_modules.len()));
             }
         }
-        let name = |at: usize| {
-            rest[at..].trim_start().chars().take_while(|sign| sign.is_alphanumeric() || *sign == '_').collect()
-        };
-        names.extend(starts.into_iter().map(name).filter(|name: &String| !name.is_empty()));
+        start += line.len();
     }
     names
 }
 
+/// Beside lower layers, a file may name only the types that `lib.rs` defines. A re-export would hide its layer.
+fn assert_layered(top: &str, layers: &str) {
+    let lib = read(&format!("{top}/lib.rs"));
+    let is_shared = |name: &str| ["struct", "enum"].iter().any(|item| lib.contains(&format!("{item} {name} ")));
+    for (path, layer, code) in layered_files(top, layers) {
+        for import in imports(&code, path.iter().count()) {
+            let is_allowed = is_shared(import) || layers.split(' ').take(layer + 1).any(|lower| lower == import);
+            assert!(is_allowed, "{top}/{} imports `{import}`, which is no lower layer", path.display());
+        }
+    }
+}
+
 #[test]
 fn the_modules_of_the_node_import_only_lower_ones() {
-    let layer =
-        |name: &str| LAYERS.split(' ').position(|layer| layer == name).unwrap_or_else(|| panic!("{name} has no layer"));
-    let top = root().join("node/src");
-    let mut paths = vec![top.clone()];
-    while let Some(path) = paths.pop() {
-        if path.is_dir() {
-            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
-        } else if path.extension() == Some("rs".as_ref())
-            && !path.ends_with("src/lib.rs")
-            && !path.ends_with("src/main.rs")
-        {
-            let module =
-                path.strip_prefix(&top).unwrap().iter().next().unwrap().to_str().unwrap().trim_end_matches(".rs");
-            for import in imports(&fs::read_to_string(&path).unwrap()) {
-                assert!(layer(&import) <= layer(module), "{} imports {import}", path.display());
+    assert_layered("node/src", LAYERS);
+}
+
+#[test]
+fn the_layers_of_control_import_only_lower_ones() {
+    assert_layered("node/control/src", CONTROL_LAYERS);
+}
+
+/// Any layer can add methods to these types, and a call needs no import. Calls are found by the usual names of receivers.
+#[test]
+fn the_layers_of_control_call_no_methods_of_higher_ones() {
+    let files = layered_files("node/control/src", CONTROL_LAYERS);
+    for owner in ["Control", "Inner", "Store", "Plan"] {
+        let (opening, receiver) = (format!("\nimpl {owner} {{"), format!("{}.", owner.to_lowercase()));
+        let (mut layers, mut calls) = (BTreeMap::new(), Vec::new());
+        for (path, layer, code) in &files {
+            let mut note_calls = |code: &str, receiver: &str| {
+                let code: String = code.split_whitespace().collect();
+                calls.extend(code.split(receiver).skip(1).map(|rest| (path, layer, name_at(rest).to_owned())));
+            };
+            note_calls(&code.replace("self.0.", "inner."), &receiver);
+            for block in code.split(&opening).skip(1).filter_map(|rest| rest.split("\n}").next()) {
+                layers.extend(block.split(" fn ").skip(1).map(|rest| (name_at(rest), layer)));
+                note_calls(block, "self.");
             }
         }
+        assert!(!calls.is_empty(), "nothing uses {owner}");
+        for (path, layer, method) in calls {
+            let is_allowed = layers.get(method.as_str()).is_none_or(|defined| *defined <= layer);
+            assert!(is_allowed, "{} calls {owner}::{method} of a higher layer", path.display());
+        }
+    }
+}
+
+#[test]
+fn imports_are_found_however_they_are_written() {
+    for (code, depth, expected) in [
+        ("use crate::{A, b::{c, d}};\nfn f() { $crate::e::f() }", 2, "A b e"),
+        ("use super::{a, super::b};\nuse super::super::{c::d, e};", 2, "b c e"),
+        ("mod tests {\n    use super::*;\n    use super::super::a;\n}\nuse super::b;", 1, "a b"),
+        ("use crate::*;\nuse crate as a;\nuse super::super as b;", 2, "* crate super"),
+        ("pub(crate) use super::super::a;", 3, ""),
+    ] {
+        assert_eq!(Vec::from_iter(imports(code, depth)).join(" "), expected, "{code}");
     }
 }
 
