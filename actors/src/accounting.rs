@@ -42,7 +42,7 @@ const USAGE_EVERY: Duration = Duration::from_secs(60);
 /// The pause after a batch of usage that failed.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// How often members are asked for their versions, while some may be too old.
-const VERSIONS_EVERY: Duration = Duration::from_secs(1);
+const LEVELS_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct Args {
@@ -69,7 +69,7 @@ impl Actor for AccountingActor {
                     Box::pin(hold_shares(replica, budgets, high ^ low)),
                     hold_local_shares(budgets),
                     Box::pin(record_usage(replica, usage, high ^ low)),
-                    Box::pin(learn_versions(replica)),
+                    Box::pin(learn_levels(replica)),
                 )
             });
             AssertUnwindSafe(loops).catch_unwind().await.ok();
@@ -152,7 +152,7 @@ async fn record_usage(replica: &Replica, ledger: &Ledger, sender: u64) {
                     }
                     Err(Error::Members { .. }) => {
                         ledger.flush.ended(ledger.flush.asked(), false);
-                        sleep(VERSIONS_EVERY).await;
+                        sleep(LEVELS_EVERY).await;
                     }
                     Err(_) => sleep(AGAIN_AFTER).await,
                 }
@@ -162,9 +162,9 @@ async fn record_usage(replica: &Replica, ledger: &Ledger, sender: u64) {
     }
 }
 
-async fn learn_versions(replica: &Replica) {
-    while replica.learn_versions().await {
-        sleep(VERSIONS_EVERY).await;
+async fn learn_levels(replica: &Replica) {
+    while replica.learn_levels().await {
+        sleep(LEVELS_EVERY).await;
     }
 }
 

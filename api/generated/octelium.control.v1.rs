@@ -1874,6 +1874,9 @@ pub struct Cluster {
     /// What keeps the cluster from deciding anything, as the node that answers sees it, and what helps; empty: nothing.
     #[prost(string, tag = "2")]
     pub warning: ::prost::alloc::string::String,
+    /// The level that a node needs to be a member. It rises when a feature of a newer version is first used.
+    #[prost(uint32, tag = "3")]
+    pub level: u32,
 }
 impl ::prost::Name for Cluster {
     const NAME: &'static str = "Cluster";
@@ -1932,6 +1935,9 @@ pub struct Node {
     /// Its disk is full, so it takes no changes.
     #[prost(bool, tag = "17")]
     pub is_disk_full: bool,
+    /// The highest level that its version has.
+    #[prost(uint32, tag = "18")]
+    pub level: u32,
 }
 /// Nested message and enum types in `Node`.
 pub mod node {

@@ -12,6 +12,7 @@ pub mod guard;
 pub mod json;
 pub mod kind;
 pub mod kubernetes;
+pub mod level;
 pub mod llm;
 pub mod login;
 pub mod long_form;

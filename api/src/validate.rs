@@ -42,9 +42,7 @@ pub use headers::host;
 pub use identity::is_email;
 pub use references::{Reference, references};
 pub use secret::{READABLE, holds_pem};
-#[cfg(feature = "explain")]
-pub(crate) use supported::value_not_served;
-pub use supported::{not_served, unsupported};
+pub use supported::{not_served, unsupported, value_not_served};
 
 /// The most violations that are reported.
 const VIOLATIONS_MAX: usize = 100;

@@ -1,6 +1,6 @@
 //! What is proposed and replicated: a list of writes that take effect together or not at all.
 
-use octelium_api::{Kind, Object};
+use octelium_api::{Kind, Object, level::Level};
 use prost::Message;
 
 use crate::{
@@ -133,6 +133,17 @@ pub enum Write {
         /// The sealed key.
         sealed: Vec<u8>,
     },
+    /// Sets a key if it still is as it was read: of two who try, one fails. It needs [`Level::RECORDED`].
+    PutKeyIf {
+        /// Its name.
+        name: String,
+        /// The [`crate::seal::head`] of what must be there; `None`: the key must be absent.
+        was: Option<Vec<u8>>,
+        /// The sealed key.
+        sealed: Vec<u8>,
+    },
+    /// Records the cluster's level, unless it is higher already. Only [`crate::Replica::require`] may propose it.
+    RaiseLevel(Level),
     /// Removes a key of the cluster, if there.
     DeleteKey {
         /// Its name.
@@ -214,8 +225,6 @@ impl Command {
 
     /// The version of commands of budgets and usage.
     pub const VERSION_OF_ACCOUNTING: u32 = 3;
-    /// What a node says of itself if it knows [`Write::Reseal`] and [`crate::state::SEALED_BY`]. No command has it.
-    pub(crate) const VERSION_OF_ROTATION: u32 = 4;
 
     /// A command of the present version.
     pub fn new(at_unix_nanos: i64, writes: Vec<Write>) -> Self {
@@ -344,6 +353,14 @@ pub(crate) fn kind(number: u32) -> Result<Kind, String> {
     Kind::from_number(number).ok_or_else(|| format!("the kind {number} is unknown to this program"))
 }
 
+/// The level with this stored number.
+pub(crate) fn level(number: u32) -> Result<Level, String> {
+    match Level(number) <= Level::CURRENT {
+        true => Ok(Level(number)),
+        false => Err(format!("the cluster has level {number} and this program {}: upgrade this node", Level::CURRENT)),
+    }
+}
+
 /// The resource of a kind with this stored form.
 pub(crate) fn object(number: u32, bytes: &[u8]) -> Result<Object, String> {
     let kind = kind(number)?;
@@ -382,6 +399,12 @@ impl From<&Write> for form::Write {
             Write::PutKey { name, sealed } => {
                 form::Operation::PutKey(form::Key { name: name.clone(), sealed: sealed.clone() })
             }
+            Write::PutKeyIf { name, was, sealed } => form::Operation::PutKeyIf(form::PutKeyIf {
+                name: name.clone(),
+                was: was.clone(),
+                sealed: sealed.clone(),
+            }),
+            Write::RaiseLevel(level) => form::Operation::RaiseLevel(level.0),
             Write::DeleteKey { name } => {
                 form::Operation::DeleteKey(form::Key { name: name.clone(), sealed: Vec::new() })
             }
@@ -477,6 +500,8 @@ fn write(stored: form::Write) -> Result<Write, String> {
             Write::Delete { kind: kind(delete.kind)?, uid: delete.uid, expected: delete.expected.into() }
         }
         form::Operation::PutKey(key) => Write::PutKey { name: key.name, sealed: key.sealed },
+        form::Operation::PutKeyIf(form::PutKeyIf { name, was, sealed }) => Write::PutKeyIf { name, was, sealed },
+        form::Operation::RaiseLevel(number) => Write::RaiseLevel(level(number)?),
         form::Operation::DeleteKey(key) => Write::DeleteKey { name: key.name },
         form::Operation::TakeKey(key) => Write::TakeKey { name: key.name },
         form::Operation::Reseal(form::Reseal { kind: of, name, was, sealed }) => {
@@ -512,6 +537,9 @@ mod tests {
                 },
                 Write::Delete { kind: Kind::User, uid: "u3".to_owned(), expected: Expected::Version(String::new()) },
                 Write::PutKey { name: "k".to_owned(), sealed: vec![1, 2] },
+                Write::PutKeyIf { name: "k".to_owned(), was: None, sealed: vec![1] },
+                Write::PutKeyIf { name: "k".to_owned(), was: Some(Vec::new()), sealed: vec![1] },
+                Write::RaiseLevel(Level::CURRENT),
                 Write::DeleteKey { name: "l".to_owned() },
                 Write::TakeKey { name: "m".to_owned() },
                 Write::ResetCounters { counters: vec![[1; 16], [2; 16]] },
@@ -584,6 +612,8 @@ mod tests {
     fn a_newer_version_an_unknown_write_and_an_unknown_kind_are_refused() {
         let newer = Command { version: 2, ..Command::new(0, Vec::new()) };
         assert!(Command::decode(&newer.encode()).is_err_and(|reason| reason.contains("version 2")));
+        let raised = Command::new(0, vec![Write::RaiseLevel(Level(Level::CURRENT.0 + 1))]);
+        assert!(Command::decode(&raised.encode()).is_err_and(|reason| reason.contains("upgrade this node")));
         let unknown =
             form::Command { version: 1, writes: vec![form::Write { operation: None }], ..form::Command::default() };
         assert!(Command::decode(&unknown.encode_to_vec()).is_err_and(|reason| reason.contains("doesn't know")));

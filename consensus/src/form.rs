@@ -69,7 +69,7 @@ pub struct Return {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Write {
-    #[prost(oneof = "Operation", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Operation", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub operation: Option<Operation>,
 }
 
@@ -89,6 +89,20 @@ pub enum Operation {
     ResetCounters(Counters),
     #[prost(message, tag = "7")]
     Reseal(Reseal),
+    #[prost(uint32, tag = "8")]
+    RaiseLevel(u32),
+    #[prost(message, tag = "9")]
+    PutKeyIf(PutKeyIf),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PutKeyIf {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(bytes = "vec", optional, tag = "2")]
+    pub was: Option<Vec<u8>>,
+    #[prost(bytes = "vec", tag = "3")]
+    pub sealed: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -205,7 +219,7 @@ pub struct NodeId {
 /// One record of a snapshot.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Record {
-    #[prost(oneof = "Content", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Content", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub content: Option<Content>,
 }
 
@@ -233,6 +247,8 @@ pub enum Content {
     UsageHead(UsageHead),
     #[prost(message, tag = "11")]
     UsageRow(usage::Row),
+    #[prost(uint32, tag = "12")]
+    Level(u32),
 }
 
 /// What all rows of usage have in common.

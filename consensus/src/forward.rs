@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use octelium_api::level::Level;
 use openraft::{
     BasicNode, ReadPolicy,
     async_runtime::WatchReceiver,
@@ -13,7 +14,7 @@ use prost::Message;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
-    command::{Command, LeaseRequest, Outcome},
+    command::{Accounting, Command, LeaseRequest, Outcome},
     error::Error,
     machine::{self, boot_time_ns},
     metrics::Timed,
@@ -111,8 +112,17 @@ impl Replica {
         Ok(outcome)
     }
 
+    /// Appends a command of budgets or usage to the log. It isn't tried again: the sender repeats it until the state shows it.
+    ///
+    /// # Errors
+    /// [`Error::Members`] if a member isn't known to read it, and nothing was written. Else as [`Self::request_leases`].
+    pub async fn account(&self, accounting: Accounting) -> Result<Outcome, Error> {
+        self.check_level(Level::ACCOUNTING).await?;
+        self.propose_stamped(Command::of_accounting(accounting)).await
+    }
+
     /// Proposes once, through the leader, which stamps the command with log time.
-    pub(crate) async fn propose_stamped(&self, command: Command) -> Result<Outcome, Error> {
+    async fn propose_stamped(&self, command: Command) -> Result<Outcome, Error> {
         let deadline = Instant::now() + LEASES_WITHIN;
         match timeout_at(deadline, self.propose_stamped_here(command.clone())).await {
             Err(_) => return Err(Error::Unknown),

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use octelium_api::level::Level;
 use openraft::{
     BasicNode, ChangeMembers, Instant as _, ServerState,
     async_runtime::WatchReceiver,
@@ -15,7 +16,6 @@ use prost::Message;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    command::Command,
     error::Error,
     form,
     machine::boot_time_ns,
@@ -69,6 +69,8 @@ pub struct Member {
 pub struct Status {
     /// Of its program.
     pub version: String,
+    /// Of its program.
+    pub level: Level,
     /// The last log entry that it applied.
     pub applied: u64,
     /// The log entry whose state its requests are decided by.
@@ -135,13 +137,14 @@ impl Replica {
 
     pub(crate) async fn status_of(&self, member: &Member) -> Result<Status, String> {
         let before = self.inner.wall_clock.unix_millis();
-        let wire::Status { version, applied, decided, up_seconds, unix_millis, is_disk_full, .. } =
+        let wire::Status { version, level, applied, decided, up_seconds, unix_millis, is_disk_full, .. } =
             self.ask_status(member).await?;
         // It read its clock at some moment of the call. Only a reading outside of that span proves an offset.
         let span = before.zip(self.inner.wall_clock.unix_millis());
         let clock_offset_millis =
             unix_millis.zip(span).map(|(told, (from, to))| told.saturating_sub(told.max(from).min(to)));
-        Ok(Status { version, applied, decided, up: Duration::from_secs(up_seconds), clock_offset_millis, is_disk_full })
+        let (level, up) = (Level(level), Duration::from_secs(up_seconds));
+        Ok(Status { version, level, applied, decided, up, clock_offset_millis, is_disk_full })
     }
 
     /// Of the members that answer, the one whose log is the most up to date (Raft §5.4.1); this node among equals.
@@ -178,7 +181,7 @@ impl Replica {
             last_index: last.map_or(0, |last| last.index),
             unix_millis: self.inner.wall_clock.unix_millis(),
             is_disk_full: self.check_disk_space(0).is_err(),
-            command_version: Command::VERSION_OF_ROTATION,
+            level: Level::CURRENT.0,
         }
     }
 
@@ -232,11 +235,6 @@ impl Replica {
         let target = Some((member.id, BasicNode::new(&member.address)));
         let answer = self.send(target, Method::Inspect, question.to_vec(), Instant::now() + STATUS_WITHIN).await;
         answer.ok_or("this node has no cluster address")?.map_err(LinkError::into_reason)
-    }
-
-    /// Whether the member answers, and runs a version that can't replace its keys.
-    pub async fn predates_rotation(&self, member: &Member) -> bool {
-        self.ask_status(member).await.is_ok_and(|status| status.command_version < Command::VERSION_OF_ROTATION)
     }
 
     /// About what the time in the log is now, for showing it.
@@ -354,7 +352,7 @@ impl Replica {
         futures_util::future::join_all(telling).await;
     }
 
-    async fn change(&self, wanted: wire::Wanted) -> Result<(), Error> {
+    pub(crate) async fn change(&self, wanted: wire::Wanted) -> Result<(), Error> {
         let deadline = Instant::now() + CHANGE_WITHIN;
         let request = wire::Change { wanted: Some(wanted.clone()) };
         loop {
@@ -419,6 +417,7 @@ impl Replica {
             wire::Wanted::Remove(id) => self.remove_here(id).await,
             wire::Wanted::StepDown(id) if id == self.inner.node_id => self.step_down_here().await,
             wire::Wanted::StepDown(_) => Ok(()),
+            wire::Wanted::Level(level) => Box::pin(self.raise_level_here(Level(level))).await,
         };
         drop(alone);
         match result {

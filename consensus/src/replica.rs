@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use octelium_api::level::Level;
 use openraft::{
     BasicNode, Config, ServerState, SnapshotPolicy,
     async_runtime::WatchReceiver,
@@ -123,8 +124,8 @@ pub(crate) struct Inner {
     pub changing: tokio::sync::Mutex<()>,
     /// Members that are to give up their votes; see [`Replica::set_leaving`].
     pub leaving: Mutex<BTreeSet<u64>>,
-    /// Members that said that they read the commands of budgets and usage.
-    pub accounting_readers: Mutex<BTreeSet<u64>>,
+    /// The level that each member last reported.
+    pub levels: Mutex<BTreeMap<u64, Level>>,
     /// One snapshot is received at a time.
     pub receiving: tokio::sync::Mutex<()>,
     /// The log index by which requests are decided; see [`Replica::decides_by`].
@@ -222,7 +223,7 @@ impl Replica {
                 clock,
                 changing: tokio::sync::Mutex::new(()),
                 leaving: Mutex::default(),
-                accounting_readers: Mutex::default(),
+                levels: Mutex::default(),
                 receiving: tokio::sync::Mutex::new(()),
                 decided: OnceLock::new(),
                 inspected: OnceLock::new(),

@@ -4,6 +4,7 @@ mod apply;
 pub mod budgets;
 mod changes;
 pub mod grants;
+pub mod keyspace;
 mod records;
 mod requests;
 mod resources;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest;
 use imbl::OrdMap;
-use octelium_api::{Kind, Object};
+use octelium_api::{Kind, Object, level::Level};
 
 pub use apply::apply;
 pub use changes::Change;
@@ -37,6 +38,7 @@ pub const SEALED_BY: &str = "nodes/sealed-by";
 #[derive(Debug, Clone)]
 pub struct State {
     index: u64,
+    recorded_level: Option<Level>,
     tables: OrdMap<Kind, Table>,
     keys: OrdMap<Arc<str>, Arc<[u8]>>,
     requests: Requests,
@@ -60,6 +62,7 @@ impl Default for State {
     fn default() -> Self {
         Self {
             index: 0,
+            recorded_level: None,
             tables: Kind::ALL.iter().map(|kind| (*kind, Table::default())).collect(),
             keys: OrdMap::new(),
             requests: Requests::default(),
@@ -174,9 +177,10 @@ impl State {
         &self.usage
     }
 
-    /// Whether the log has had a command of budgets or usage.
-    pub(crate) fn has_accounting(&self) -> bool {
-        self.budgets.has_begun() || self.usage.has_begun()
+    /// The level that every member has, since it could not have read the log otherwise.
+    pub fn level(&self) -> Level {
+        let has_accounting = self.budgets.has_begun() || self.usage.has_begun();
+        self.recorded_level.or(has_accounting.then_some(Level::ACCOUNTING)).unwrap_or_default()
     }
 
     /// Has this bug in its budgets from now on, which a test must notice.

@@ -3,9 +3,7 @@
 use std::{collections::HashMap, sync::OnceLock};
 
 use prost::Name;
-#[cfg(feature = "explain")]
-use prost_reflect::EnumDescriptor;
-use prost_reflect::{DynamicMessage, FieldDescriptor, ReflectMessage, Value};
+use prost_reflect::{DynamicMessage, EnumDescriptor, FieldDescriptor, ReflectMessage, Value};
 
 use super::{Violation, url};
 use crate::{Object, config, core::service::spec::Mode, descriptor};
@@ -86,8 +84,7 @@ pub fn not_served(field: &FieldDescriptor) -> Option<String> {
 }
 
 /// Why a value of an enum is refused; `None` if it is supported.
-#[cfg(feature = "explain")]
-pub(crate) fn value_not_served(choices: &EnumDescriptor, number: i32) -> Option<String> {
+pub fn value_not_served(choices: &EnumDescriptor, number: i32) -> Option<String> {
     let is_mode = choices.full_name().strip_prefix(PACKAGE) == Some("Service.Spec.Mode");
     is_mode.then(|| unsupported_mode(Mode::try_from(number).ok()?)).flatten()
 }

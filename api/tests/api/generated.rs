@@ -11,6 +11,7 @@ use std::{
     path::Path,
 };
 
+use octelium_api::level::Level;
 use prost_reflect::{
     DescriptorPool, FileDescriptor, Kind, MessageDescriptor,
     prost::Message,
@@ -53,7 +54,9 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(&clients)?;
     let descriptors = protox::compile(PROTOS, [Path::new(env!("CARGO_MANIFEST_DIR")).join("proto")])?;
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
-    fs::write(out.join("docs.txt"), docs(&pool)?)?;
+    let docs = docs(&pool)?;
+    fs::write(out.join("levels.txt"), levels(&docs))?;
+    fs::write(out.join("docs.txt"), docs)?;
     let bare = without_sources(&descriptors);
     fs::write(out.join("descriptors.bin"), bare.encode_to_vec())?;
     for kind in pool.all_messages().filter(is_kind) {
@@ -169,6 +172,20 @@ fn docs(pool: &DescriptorPool) -> Result<String, std::fmt::Error> {
         }
     }
     Ok(lines)
+}
+
+/// A line `full.name N` for each comment that ends with `Since level N.`
+fn levels(docs: &str) -> String {
+    let line = |line: &str| {
+        let (name, comment) = line.split_once('\t')?;
+        let level = comment.rsplit_once("Since level ")?.1.strip_suffix('.').and_then(|number| number.parse().ok());
+        let level = level.map(Level).filter(|level| (Level::RECORDED..=Level::CURRENT).contains(level));
+        Some(format!(
+            "{name} {}\n",
+            level.unwrap_or_else(|| panic!("{name} must end with a level of api/src/level.rs"))
+        ))
+    };
+    docs.lines().filter_map(line).collect()
 }
 
 fn line(lines: &mut String, file: &FileDescriptor, path: &[i32], name: &str) -> std::fmt::Result {

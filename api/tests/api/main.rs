@@ -2,6 +2,7 @@
 
 mod examples;
 mod generated;
+mod levels;
 mod limits;
 mod manifest;
 mod mutants;

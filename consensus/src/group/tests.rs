@@ -448,16 +448,41 @@ async fn accounting_waits_until_every_member_has_said_that_it_reads_it() {
     cluster.switch.cut(&address(old));
     assert!(matches!(account().await, Err(Error::Members { .. })), "it has never answered");
     cluster.switch.heal();
-    assert!(sender.learn_versions().await);
-    cluster.switch.set_old(Some(address(old)));
+    assert!(sender.learn_levels().await);
+    cluster.switch.set_old(Some((address(old), Level(0))));
     assert!(matches!(account().await, Err(Error::Members { .. })), "it was rolled back");
-    assert!(!sender.state().has_accounting());
+    assert_eq!(sender.state().level(), Level(0));
 
     cluster.switch.set_old(None);
-    assert!(sender.learn_versions().await);
+    assert!(sender.learn_levels().await);
     cluster.stop(old).await;
     assert!(matches!(account().await, Ok(Outcome::Applied { .. })), "it is down, but known to be upgraded");
     cluster.equal().await;
     assert!(sender.state().grants().log_time() > 0, "the leader stamps it");
-    assert!(!sender.learn_versions().await);
+    assert_eq!(sender.state().level(), Level::ACCOUNTING);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_level_is_recorded_when_it_is_first_required_and_every_member_has_it() {
+    let mut cluster = Cluster::of(3).await;
+    let leader = cluster.leader().await;
+    let (sender, old) = (cluster.replicas[&((leader + 1) % 3)].clone(), (leader + 2) % 3);
+    cluster.switch.set_old(Some((address(old), Level::ROTATION)));
+    let request = BudgetRequest { sender: 1, sequence: 1, ..BudgetRequest::default() };
+    sender.account(Accounting::Budgets(request)).await.unwrap();
+    sender.require(Level::ROTATION).await.unwrap();
+    let refusal = sender.require(Level::CURRENT).await.unwrap_err().to_string();
+    assert!(refusal.contains(&format!("{:016x}", cluster.replicas[&old].node_id())), "{refusal}");
+
+    cluster.switch.set_old(None);
+    sender.check_level(Level::CURRENT).await.unwrap();
+    assert_eq!(sender.state().level(), Level::ACCOUNTING, "nothing was written that 0.3.0 can't read");
+    sender.require(Level::CURRENT).await.unwrap();
+    cluster.equal().await;
+    assert!(cluster.replicas.values().all(|replica| replica.state().level() == Level::CURRENT));
+    assert!(!sender.learn_levels().await);
+
+    cluster.stop(old).await;
+    cluster.stop(leader).await;
+    sender.require(Level::CURRENT).await.expect("nobody is asked again");
 }

@@ -20,7 +20,10 @@ fn state() -> State {
     let sealed = Write::Put { object: secret.into(), expected: crate::Expected::Absent, sealed: Some(vec![1, 2, 3]) };
     let commands = [
         command(vec![create(user("u2", "zoe", "v1")), create(user("u1", "alice", "v1")), sealed]),
-        command(vec![Write::PutKey { name: "token".to_owned(), sealed: vec![9; 40] }]),
+        command(vec![
+            Write::PutKey { name: "token".to_owned(), sealed: vec![9; 40] },
+            Write::RaiseLevel(crate::Level::CURRENT),
+        ]),
         Command { request_id: "first".to_owned(), ..command(vec![update(user("u1", "alice", "v2"), "v1")]) },
         Command { request_id: "again".to_owned(), ..command(vec![create(user("u1", "alice", "v1"))]) },
     ];

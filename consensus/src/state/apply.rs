@@ -61,6 +61,13 @@ fn change(state: &mut State, index: u64, command: &Command) -> Result<(), Outcom
             Write::PutKey { name, sealed } => {
                 state.keys.insert(name.as_str().into(), sealed.as_slice().into());
             }
+            Write::PutKeyIf { name, was, sealed } => {
+                let present = state.keys.insert(name.as_str().into(), sealed.as_slice().into());
+                if present.as_deref().map(head) != was.as_deref() {
+                    return Err(conflict(Kind::ClusterConfig, name, "it was changed meanwhile"));
+                }
+            }
+            Write::RaiseLevel(level) => state.recorded_level = state.recorded_level.max(Some(*level)),
             Write::DeleteKey { name } => {
                 state.keys.remove(name.as_str());
             }
@@ -85,7 +92,9 @@ fn change(state: &mut State, index: u64, command: &Command) -> Result<(), Outcom
 fn check_sealing_key(state: &State, write: &Write) -> Result<(), Outcome> {
     let (kind, name, sealed) = match write {
         Write::Put { object, sealed: Some(sealed), .. } => (object.kind(), object.name(), sealed),
-        Write::PutKey { name, sealed } => (Kind::ClusterConfig, name.as_str(), sealed),
+        Write::PutKey { name, sealed } | Write::PutKeyIf { name, sealed, .. } => {
+            (Kind::ClusterConfig, name.as_str(), sealed)
+        }
         Write::Reseal { sealed, .. } => (Kind::ClusterConfig, "", sealed),
         _ => return Ok(()),
     };

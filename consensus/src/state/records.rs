@@ -5,7 +5,7 @@ use prost::Message;
 
 use super::{State, Stored, resources::Order};
 use crate::{
-    command::{Outcome, kind, number, object},
+    command::{Outcome, kind, level, number, object},
     form,
 };
 
@@ -41,7 +41,9 @@ impl State {
             form::Content::Request(form::Request { id: request.id.to_string(), index, conflict })
         });
         let accounting = self.budgets.records().chain(self.usage.records());
-        resources.chain(keys).chain(requests).chain(self.grants.records()).chain(accounting)
+        // First, so that an older program says why it can't read the rest.
+        let level = self.recorded_level.map(|level| form::Content::Level(level.0));
+        level.into_iter().chain(resources).chain(keys).chain(requests).chain(self.grants.records()).chain(accounting)
     }
 
     /// Puts one record back.
@@ -72,6 +74,7 @@ impl State {
                 };
                 self.requests.remember(request.index, &request.id, outcome);
             }
+            form::Content::Level(number) => self.recorded_level = Some(level(number)?),
             form::Content::Limits(limits) => self.grants.restore_limits(limits),
             form::Content::Counter(counter) => self.grants.restore_counter(counter)?,
             form::Content::Receipt(receipt) => self.budgets.restore_receipt(receipt),

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use prost::Message;
 
 use super::{Link, LinkError, Method, Parts, wire};
-use crate::replica::Replica;
+use crate::{Level, replica::Replica};
 
 /// Who is where, and between whom nothing passes.
 #[derive(Clone, Default)]
@@ -26,7 +26,7 @@ struct Inner {
     cut: HashSet<String>,
     unanswered: HashSet<String>,
     hanging: HashSet<String>,
-    old: Option<String>,
+    old: Option<(String, Level)>,
 }
 
 impl Switch {
@@ -59,9 +59,9 @@ impl Switch {
         self.inner.lock().unanswered.insert(address.to_owned());
     }
 
-    /// The node at this address describes itself as versions before budgets did.
-    pub fn set_old(&self, address: Option<String>) {
-        self.inner.lock().old = address;
+    /// The node at this address reports this level.
+    pub fn set_old(&self, old: Option<(String, Level)>) {
+        self.inner.lock().old = old;
     }
 
     pub fn heal(&self) {
@@ -109,8 +109,10 @@ impl Link for Port {
             let answer = tokio::time::timeout(within, target.answer(source, method, Box::pin(request.map(Ok)))).await;
             let mut answer =
                 answer.map_err(|_| no_answer("timeout".to_owned()))?.map_err(|error| no_answer(error.to_string()))?;
-            if method == Method::Status && switch.inner.lock().old.as_ref() == Some(&address) {
-                answer = wire::Status { command_version: 0, ..target.status_here() }.encode_to_vec().into();
+            if method == Method::Status
+                && let Some((_, level)) = switch.inner.lock().old.as_ref().filter(|(old, _)| *old == address)
+            {
+                answer = wire::Status { level: level.0, ..target.status_here() }.encode_to_vec().into();
             }
             if switch.inner.lock().unanswered.contains(&from) {
                 return Err(no_answer("the answer is lost".to_owned()));

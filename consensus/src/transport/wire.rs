@@ -125,7 +125,7 @@ pub struct Confirmed {
 /// A change of the members.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Change {
-    #[prost(oneof = "Wanted", tags = "1, 2, 3")]
+    #[prost(oneof = "Wanted", tags = "1, 2, 3, 4")]
     pub wanted: Option<Wanted>,
 }
 
@@ -140,6 +140,9 @@ pub enum Wanted {
     /// Lead no more.
     #[prost(uint64, tag = "3")]
     StepDown(u64),
+    /// Admit no node below this level from now on.
+    #[prost(uint32, tag = "4")]
+    Level(u32),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -203,9 +206,9 @@ pub struct Status {
     /// Its wall clock. Older versions don't tell it.
     #[prost(int64, optional, tag = "7")]
     pub unix_millis: Option<i64>,
-    /// The highest version of commands that it reads. Older versions don't tell it.
+    /// Its program's level. Older versions don't tell it.
     #[prost(uint32, tag = "8")]
-    pub command_version: u32,
+    pub level: u32,
     #[prost(bool, tag = "15")]
     pub is_disk_full: bool,
 }

@@ -4,9 +4,9 @@ use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
-use http::Request;
+use http::{HeaderMap, Request};
 use http_body_util::Full;
-use octelium_consensus::{Member, Replica};
+use octelium_consensus::{Level, Member, Replica};
 use octelium_control::{
     Control, key_rotation,
     nodes::{CA_CERTIFICATE, CA_KEY, CA_OTHER, CLUSTER_ID},
@@ -30,6 +30,8 @@ use crate::{
 /// A request to join is no longer.
 pub(super) const REQUEST_BYTES_MAX: usize = 4 << 10;
 const JOIN_WITHIN: Duration = Duration::from_secs(30);
+/// A joining node's level. It is a header, because 0.3.0 refuses unknown fields in the request.
+const LEVEL: &str = "octelium-level";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -78,7 +80,7 @@ impl JoinHandler {
     ///
     /// # Errors
     /// Why the node isn't taken in.
-    pub(super) async fn take_in(&self, replica: &Replica, request: &[u8]) -> Result<Vec<u8>> {
+    pub(super) async fn take_in(&self, replica: &Replica, level: Level, request: &[u8]) -> Result<Vec<u8>> {
         let asked: JoinRequest =
             serde_json::from_slice(request).map_err(|_| anyhow!("the request to join can't be read"))?;
         let is_name = asked.token_id.len() == 16 && asked.token_id.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -86,10 +88,10 @@ impl JoinHandler {
         let (Some(node), true) = (node, is_name) else { bail!("the request to join can't be read") };
         let secret = Zeroizing::new(from_hex(&asked.secret).context("the request to join can't be read")?);
         // Before the token is used up.
-        self.check_no_rotation()?;
+        self.check_open_to(level)?;
         self.control.take_join_token(&asked.token_id, &JoinToken::digest(&secret)).await?;
-        self.check(replica, node, &asked.address, &asked.domain)?;
-        self.admit(replica, node, &asked.address).await
+        self.check(replica, node, level, &asked.address, &asked.domain)?;
+        self.admit(replica, node, level, &asked.address).await
     }
 
     /// A node that joins gets the keys that are being replaced, and their successors.
@@ -100,9 +102,17 @@ impl JoinHandler {
         Ok(())
     }
 
+    fn check_open_to(&self, level: Level) -> Result<()> {
+        let needed = self.control.watch().borrow().level();
+        if level < needed {
+            bail!("this cluster uses features of level {needed}, which the node's version lacks: upgrade the node");
+        }
+        self.check_no_rotation()
+    }
+
     /// Checks that the node fits this cluster. Only an authenticated caller may learn why it doesn't.
-    pub(crate) fn check(&self, replica: &Replica, node: u64, address: &str, domain: &str) -> Result<()> {
-        self.check_no_rotation()?;
+    pub(crate) fn check(&self, replica: &Replica, node: u64, level: Level, address: &str, domain: &str) -> Result<()> {
+        self.check_open_to(level)?;
         if domain != self.control.domain() {
             bail!("this cluster serves the domain `{}`, the node `{domain}`", self.control.domain());
         }
@@ -118,7 +128,7 @@ impl JoinHandler {
     }
 
     /// Adds an authenticated node as a learner. Returns the answer with its keys.
-    pub(crate) async fn admit(&self, replica: &Replica, node: u64, address: &str) -> Result<Vec<u8>> {
+    pub(crate) async fn admit(&self, replica: &Replica, node: u64, level: Level, address: &str) -> Result<Vec<u8>> {
         let open = |name: &str| self.control.open_key(name).ok_or_else(|| anyhow!("the key `{name}` can't be opened"));
         let text =
             |bytes: Zeroizing<Vec<u8>>| Ok::<_, anyhow::Error>(Zeroizing::new(std::str::from_utf8(&bytes)?.to_owned()));
@@ -128,14 +138,19 @@ impl JoinHandler {
             ca_certificate: text(open(CA_CERTIFICATE)?)?.to_string(),
         };
         replica.add_member(node, address).await?;
-        // A rotation that has started meanwhile may not wait for it.
-        if let Err(error) = self.check_no_rotation() {
+        // A rotation that has started meanwhile may not wait for it, and the level may have risen.
+        if let Err(error) = self.check_open_to(level) {
             replica.remove_member(node).await?;
             return Err(error);
         }
         tracing::info!(node = %format!("{node:016x}"), address, "a node has joined");
         Ok(serde_json::to_vec(&given)?)
     }
+}
+
+/// The level of the node that asks to join. Releases up to 0.3.0 don't tell it.
+pub(super) fn level_in(headers: &HeaderMap) -> Level {
+    headers.get(LEVEL).and_then(|level| level.to_str().ok()?.parse().ok()).map_or(Level::ROTATION, Level)
 }
 
 /// What a new node gets.
@@ -192,7 +207,9 @@ pub(crate) async fn call(
     path: &str,
     body: Vec<u8>,
 ) -> Result<Bytes> {
-    let request = Request::post(format!("https://node/{path}")).body(Full::new(Bytes::from(body)))?;
+    let request = Request::post(format!("https://node/{path}"))
+        .header(LEVEL, Level::CURRENT.0)
+        .body(Full::new(Bytes::from(body)))?;
     let config = tls::joining(ca_digest)?;
     let answer = Box::pin(async {
         let mut sender = connect(config, address, any_server_name(cluster)).await?;

@@ -19,7 +19,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Full, Limited};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use octelium_consensus::{Error, Replica, transport::Method};
+use octelium_consensus::{Error, Level, Replica, transport::Method};
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, UnixTime},
@@ -37,7 +37,7 @@ use uuid::Uuid;
 use super::{
     authority::{Identity, is_of_node},
     incarnation::{Incarnation, Incarnations},
-    join::{JoinHandler, REQUEST_BYTES_MAX},
+    join::{JoinHandler, REQUEST_BYTES_MAX, level_in},
     link::{INCARNATION, NODE},
     relay::Relayed,
     tls,
@@ -70,7 +70,7 @@ pub struct Handlers {
 }
 
 /// Answers the request of another pod.
-pub type AnswerPod = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Result<Vec<u8>>> + Send + Sync>;
+pub type AnswerPod = Arc<dyn Fn(Level, Bytes) -> BoxFuture<'static, Result<Vec<u8>>> + Send + Sync>;
 
 /// The running server; dropping it stops it.
 pub struct Server {
@@ -272,13 +272,14 @@ async fn join(shared: &Shared, request: Request<Incoming>) -> Answer {
     let Ok(_place) = shared.joining.try_acquire() else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "other nodes are joining: try again in a moment");
     };
+    let level = level_in(request.headers());
     let body = match Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect().await {
         Ok(body) => body.to_bytes(),
         Err(_) => return refuse(StatusCode::BAD_REQUEST, "the request to join is too long or cut off"),
     };
     let answer = match (answer_pod, shared.handlers.join_token_issuer.get()) {
-        (Some(answer_pod), _) => answer_pod(body).await,
-        (None, Some(issuer)) => issuer.join_handler.take_in(&shared.replica, &body).await,
+        (Some(answer_pod), _) => answer_pod(level, body).await,
+        (None, Some(issuer)) => issuer.join_handler.take_in(&shared.replica, level, &body).await,
         (None, None) => return refuse(StatusCode::SERVICE_UNAVAILABLE, "this node is starting: try again in a moment"),
     };
     match answer {

@@ -53,7 +53,7 @@ pub async fn start(config: &Config) -> Result<Claimed> {
     body::limit_buffers(config.buffered_bytes_max.unwrap_or_else(memory::for_bodies));
     let served = Arc::new(Served { domain: config.domain.clone(), ..Served::default() });
     let startup = served.startup.clone();
-    let pod = Pod::new(config, &operator, &startup)?;
+    let pod = Pod::new(config, &operator, &served)?;
     let mut belongs_to_cluster = data_dir::belongs_to_cluster(&config.data_dir)?;
     make_directory(&config.data_dir)?;
     // From now on somebody on this machine can ask what the node waits for.
@@ -62,7 +62,7 @@ pub async fn start(config: &Config) -> Result<Claimed> {
     let metrics = match config.metrics_listen {
         None => None,
         Some(address) => {
-            let server = metrics::server::Server::start(address, startup.clone()).await;
+            let server = metrics::server::Server::start(address, startup.clone(), &served.monitor).await;
             let server = server.with_context(|| format!("metricsListen: listening on {address}"))?;
             tracing::info!(address = %server.address, "serving metrics and health checks");
             Some(server)
@@ -87,7 +87,7 @@ pub async fn start(config: &Config) -> Result<Claimed> {
     let (addresses, sockets) = bind::addresses(config)?;
     let udp_sockets = tunnel::bind(config, &addresses)?;
     let reserve = DiskReserve { directory: config.data_dir.clone(), free_bytes_min: config.access_log_free_bytes_min };
-    let writer = Writer::start(&config.access_log, reserve)
+    let writer = Writer::start(&config.access_log, reserve, served.monitor.clone())
         .with_context(|| format!("accessLog: opening {}", config.access_log))?;
     Ok(Claimed {
         certificates,
@@ -110,9 +110,9 @@ fn pod_links(pod: &Arc<Pod>, served: &Arc<Served>) -> PodLinks {
     let (locating, pod, served) = (pod.clone(), pod.clone(), served.clone());
     PodLinks {
         locate: Arc::new(move |address| locating.locate(address)),
-        answer: Arc::new(move |request| {
+        answer: Arc::new(move |level, request| {
             let (pod, served) = (pod.clone(), served.clone());
-            Box::pin(async move { pod.answer(&served, &request).await })
+            Box::pin(async move { pod.answer(&served, level, &request).await })
         }),
     }
 }

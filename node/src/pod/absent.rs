@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Result;
-use octelium_consensus::Replica;
+use octelium_consensus::{Level, Replica};
 use octelium_control::Control;
 use zeroize::Zeroizing;
 
@@ -37,7 +37,7 @@ impl Pod {
         match *self {}
     }
 
-    pub(crate) async fn answer(&self, _: &Served, _: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) async fn answer(&self, _: &Served, _: Level, _: &[u8]) -> Result<Vec<u8>> {
         match *self {}
     }
 

@@ -8,7 +8,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use octelium_consensus::{Freshness, Member, Replica};
+use octelium_consensus::{Freshness, Level, Member, Replica};
 use octelium_control::Control;
 use octelium_k8s::members::{admission, objects, record::Record, roster};
 use serde::{Deserialize, Serialize};
@@ -143,7 +143,7 @@ impl Pod {
     ///
     /// # Errors
     /// Why it is refused.
-    pub(crate) async fn answer(&self, served: &Served, request: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) async fn answer(&self, served: &Served, level: Level, request: &[u8]) -> Result<Vec<u8>> {
         let starting = "this node is starting: try again in a moment";
         let replica = served.replica.get().context(starting)?;
         match serde_json::from_slice(request).map_err(|_| anyhow!("the request can't be read"))? {
@@ -156,10 +156,10 @@ impl Pod {
                 let control = served.control.get().context(starting)?;
                 let handler = &served.handlers.join_token_issuer.get().context(starting)?.join_handler;
                 self.authenticate(&pod, &proof).await?;
-                handler.check(replica, node, &address, &domain)?;
+                handler.check(replica, node, level, &address, &domain)?;
                 roster::replace(replica, node, &pod).await?;
                 roster::register(replica, control, node, &pod).await?;
-                handler.admit(replica, node, &address).await
+                handler.admit(replica, node, level, &address).await
             }
         }
     }

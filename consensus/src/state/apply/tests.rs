@@ -266,3 +266,16 @@ fn resealing_loses_no_write_and_nothing_comes_back_under_the_old_key() {
     let open = |name| state.key(name).map(|sealed| new.open(b"", sealed).unwrap().to_vec());
     assert_eq!(names.map(open), [Some(b"first".to_vec()), Some(b"second".to_vec()), None]);
 }
+
+#[test]
+fn a_conditional_write_of_a_key_needs_what_was_read() {
+    let mut state = State::default();
+    let steps =
+        [(Some(1), 1, None), (None, 2, Some(2)), (None, 3, Some(2)), (Some(2), 4, Some(4)), (Some(2), 5, Some(4))];
+    for (index, (was, new, after)) in (1..).zip(steps) {
+        let write = Write::PutKeyIf { name: "k".to_owned(), was: was.map(|was| vec![was]), sealed: vec![new] };
+        let outcome = apply(&mut state, index, &Command::new(0, vec![write]));
+        assert_eq!(outcome == Outcome::Applied { index }, after == Some(new));
+        assert_eq!(state.key("k").map(|sealed| sealed[0]), after);
+    }
+}

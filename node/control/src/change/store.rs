@@ -248,7 +248,7 @@ impl Store {
         if proposal.writes.is_empty() {
             return Ok((Outcome::Applied { index: 0 }, String::new()));
         }
-        upgrade::check_members(&self.replica, &self.state(), &proposal.writes).await?;
+        upgrade::require_for(&self.replica, &proposal.writes).await?;
         let (kept, id) = describe(proposal)
             .map(|mut revision| (rings::keep(&self.state(), &self.sealing, &mut revision), revision.id))
             .unwrap_or_default();

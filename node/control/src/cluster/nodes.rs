@@ -169,7 +169,7 @@ pub async fn look(replica: &Replica, peers: &BTreeMap<u64, Peer>) -> Cluster {
     });
     let mut nodes: Vec<Node> = told.collect();
     nodes.sort_by(|a, b| a.id.cmp(&b.id));
-    Cluster { warning: warning(&nodes), nodes }
+    Cluster { warning: warning(&nodes), nodes, level: replica.state().level().0 }
 }
 
 /// How many of the nodes that vote answer, and how many there are.
@@ -224,6 +224,7 @@ fn node(member: Member, status: Result<Status, String>, peer: Option<&Peer>) -> 
         silent_milliseconds: member.silent.map(|silent| u64::try_from(silent.as_millis()).unwrap_or(u64::MAX)),
         is_reachable,
         version: status.version,
+        level: status.level.0,
         applied_index: status.applied,
         up_seconds: status.up.as_secs(),
         is_heard: peer.map(|peer| peer.is_live),

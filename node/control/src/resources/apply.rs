@@ -25,6 +25,7 @@ use crate::{
         list,
         plan::{Actor, Id, Mode, Plan, Proposal, parse_expected},
         rejection::{Rejection, Violation},
+        upgrade,
     },
 };
 
@@ -196,7 +197,9 @@ async fn plan_all(
         let ids = enter(&mut plan, prepared.iter())?;
         Ok::<_, Rejection>((ids, plan.into_proposal(&sealing)?))
     });
-    Ok(judging.await.map_err(|_| Status::unavailable("the check was interrupted"))??)
+    let (ids, proposal) = judging.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
+    upgrade::check_for(&inner.store.replica, &proposal.writes).await?;
+    Ok((ids, proposal))
 }
 
 /// Reads and checks each change on its own.

@@ -49,7 +49,7 @@ pub async fn connect(context: &Context) -> Result<Account, Failure> {
         return Ok(account);
     }
     // An older node answers no challenge, and would show a wildcard for the control API.
-    if let Err(error) = context.replica.check_upgraded().await {
+    if let Err(error) = context.replica.require(octelium_consensus::Level::ACCOUNTING).await {
         return Err(Failure::local(format!("{error}; ACME begins once all nodes are upgraded")));
     }
     let external = match &acme.external_account {

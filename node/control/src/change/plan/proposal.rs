@@ -44,9 +44,9 @@ impl Proposal {
     pub fn entry_bytes(&self) -> usize {
         let one = |write: &Write| match write {
             Write::Put { object, sealed, .. } => object.encoded_len() + sealed.as_ref().map_or(0, Vec::len) + 256,
-            Write::PutKey { name, sealed } => name.len() + sealed.len() + 64,
+            Write::PutKey { name, sealed } | Write::PutKeyIf { name, sealed, .. } => name.len() + sealed.len() + 64,
             Write::Reseal { sealed, .. } => sealed.len() + 256,
-            Write::Delete { .. } | Write::DeleteKey { .. } | Write::TakeKey { .. } => 256,
+            Write::Delete { .. } | Write::DeleteKey { .. } | Write::TakeKey { .. } | Write::RaiseLevel(_) => 256,
             Write::ResetCounters { counters } => 18 * counters.len() + 16,
         };
         self.writes.iter().map(one).sum()

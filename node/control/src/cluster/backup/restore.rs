@@ -25,6 +25,7 @@ use crate::{
         draft::Draft,
         plan::{Actor, Plan, Proposal, key},
         rejection::Rejection,
+        upgrade,
     },
     cluster::{
         callers_ca::{self, KEY as CA_KEY},
@@ -279,6 +280,7 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
     });
     let (contents, proposal, knows_keys, left_alone) =
         checked.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
+    upgrade::check_for(&inner.store.replica, &proposal.writes).await?;
     let mut answer = RestoreBackupResponse {
         created_at: contents.head.created_at,
         domain: contents.head.domain.clone(),

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use octelium_api::control::rotation::{Pending, Step};
-use octelium_consensus::{Error, Member, SealingKey, State};
+use octelium_consensus::{Error, Level, Member, SealingKey, State};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -132,7 +132,7 @@ async fn ask(inner: &Inner, record: &Record, member: &Member, key: &str) -> Resu
     match serde_json::from_slice::<Report>(&answer) {
         Ok(report) if report.turn == record.turn() => Ok(report),
         Ok(_) => Err(String::new()),
-        Err(_) if replica.predates_rotation(member).await => Err("it runs an older version: upgrade it".to_owned()),
+        Err(_) if is_too_old(inner, member).await => Err("it runs an older version: upgrade it".to_owned()),
         Err(_) => Err("it is starting".to_owned()),
     }
 }
@@ -159,8 +159,12 @@ pub async fn pending(inner: &Inner, record: &Record) -> Vec<Pending> {
 
 /// A member that answers, and can't replace its keys.
 pub async fn too_old(inner: &Inner) -> Option<u64> {
-    let replica = &inner.store.replica;
-    let asking = replica.known_members().into_iter();
-    let asking = asking.map(|member| async move { replica.predates_rotation(&member).await.then_some(member.id) });
+    let asking = inner.store.replica.known_members().into_iter();
+    let asking = asking.map(|member| async move { is_too_old(inner, &member).await.then_some(member.id) });
     join_all(asking).await.into_iter().flatten().next()
+}
+
+/// Unlike `Replica::require`, this lets a member be away: the rotation itself waits for it.
+async fn is_too_old(inner: &Inner, member: &Member) -> bool {
+    inner.store.replica.level_of(member).await.is_some_and(|level| level < Level::ROTATION)
 }

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use octelium_actors::sessions::{SessionEntry, entry::LiveToken};
-use octelium_api::{Kind, Object, control::ConsoleLink};
+use octelium_api::{Kind, Object, control::ConsoleLink, level::Level};
 use octelium_tokens::{TokenKind, sealer::Sealer};
 use tonic::Code;
 
@@ -72,7 +72,7 @@ impl Logins {
     pub(crate) async fn get_console_link(&self, token: Option<&CallingToken>) -> Result<ConsoleLink, Rejection> {
         let refused = |message: String| Rejection::new(Code::FailedPrecondition, message);
         if !self.routes().offers_login {
-            crate::change::upgrade::require(&self.0.store.replica, "the console").await?;
+            crate::change::upgrade::require(&self.0.store.replica, Level::ACCOUNTING, "the console").await?;
         }
         let url = token.ok_or("the call has no access token").and_then(|token| self.link(*token, LINK_LIFE));
         Ok(ConsoleLink { url: url.map_err(|message| refused(message.to_owned()))? })

@@ -1,9 +1,9 @@
 //! Remembers the states and challenges that were used, until they would have expired anyway.
 //!
-//! A key can't be written on the condition that it is absent. Each change that spends one also writes the User or the
-//! Authenticator, so that of two at once the second conflicts, and is planned again.
+//! A log-in never raises the cluster's level, so the conditional write may be unavailable. Each change that spends one
+//! therefore also writes the User or the Authenticator: of two at once, the second conflicts and is planned again.
 
-use octelium_consensus::{State, Write};
+use octelium_consensus::{Level, State, Write};
 use octelium_tokens::{browser::derive, seal};
 
 use super::{Reason, Refusal, device_code, record, rounds};
@@ -44,7 +44,11 @@ impl Once<'_> {
     pub fn spend(&self, inner: &Inner, plan: &mut Plan) -> Result<(), Refusal> {
         self.check(plan.state(), plan.now().unix())?;
         let name = self.name();
-        plan.key(Write::PutKey { sealed: seal::seal_key(&inner.store.sealing, &name, &[]), name });
+        let sealed = seal::seal_key(&inner.store.sealing, &name, &[]);
+        plan.key(match plan.state().level() >= Level::RECORDED {
+            true => Write::PutKeyIf { name, was: None, sealed },
+            false => Write::PutKey { name, sealed },
+        });
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Two changes of one User conflict by its version. Other things have none: that a name is free, or who is in a group. A
 //! change that relies on such a thing takes its *turn*, a key that it replaces. Of two that take the same, one is planned again.
+//! This works beside members of 0.3.0. New features use `Write::PutKeyIf` instead.
 
 use std::{collections::BTreeSet, time::Duration};
 

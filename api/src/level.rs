@@ -1,0 +1,143 @@
+//! Levels number what nodes can store, so that a cluster of mixed versions stores nothing that a member would drop or misread.
+//!
+//! A field, enum value or kind states its level in the `.proto` file, where its comment ends with `Since level N.`
+
+use std::{collections::HashMap, fmt, sync::LazyLock};
+
+use prost_reflect::{DynamicMessage, FieldDescriptor, ReflectMessage, Value};
+
+use crate::Object;
+
+/// A node of one level knows everything of the lower ones. The numbers are stored, and sent between nodes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Level(pub u32);
+
+impl Level {
+    /// Budgets and usage, and the fields that 0.3.0 added. Release 0.2.0 reports level 0.
+    pub const ACCOUNTING: Self = Self(3);
+    /// The rotation of keys. Release 0.3.0 has this level.
+    pub const ROTATION: Self = Self(4);
+    /// The log records the cluster's level, and has conditional writes of keys.
+    pub const RECORDED: Self = Self(5);
+    /// This program's level.
+    pub const CURRENT: Self = Self::RECORDED;
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A part of a resource that has a level.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Feature {
+    /// The lowest level that knows it.
+    pub level: Level,
+    /// As in a manifest: `spec.rules[0].name`, `spec.mode: NEW` or `kind: New`.
+    pub name: String,
+}
+
+/// The levels of messages, fields and enum values by their full names. A value's name follows that of its enum.
+pub struct Levels(HashMap<&'static str, Level>);
+
+/// Those of `api/proto`.
+pub static SCHEMA: LazyLock<Levels> = LazyLock::new(|| Levels::parse(include_str!("../generated/levels.txt")));
+
+impl Levels {
+    fn parse(lines: &'static str) -> Self {
+        let entry = |line: &'static str| {
+            let (name, level) = line.split_once(' ')?;
+            Some((name, Level(level.parse().ok()?)))
+        };
+        Self(lines.lines().map(|line| entry(line).expect("each generated line has a name and a number")).collect())
+    }
+
+    /// The level that the schema states for this name.
+    pub fn get(&self, full_name: &str) -> Option<Level> {
+        self.0.get(full_name).copied()
+    }
+
+    /// What has the highest level in this resource, its status included; the first among equals.
+    pub fn newest(&self, object: &Object) -> Option<Feature> {
+        let message = object.dynamic();
+        let kind = self.get(message.descriptor().full_name());
+        let kind = kind.map(|level| Feature { level, name: format!("kind: {}", object.kind()) });
+        highest(kind.into_iter().chain(self.in_message(&message)))
+    }
+
+    fn in_message(&self, message: &DynamicMessage) -> Option<Feature> {
+        highest(message.fields().filter_map(|(field, value)| {
+            let own = self.get(field.full_name()).map(|level| Feature { level, name: String::new() });
+            Some(highest(own.into_iter().chain(self.in_value(&field, value)))?.after(field.name()))
+        }))
+    }
+
+    fn in_value(&self, field: &FieldDescriptor, value: &Value) -> Option<Feature> {
+        match value {
+            Value::Message(message) => Some(self.in_message(message)?.after(".")),
+            Value::List(items) => {
+                let found = |(index, item)| Some(self.in_value(field, item)?.after(&format!("[{index}]")));
+                highest(items.iter().enumerate().filter_map(found))
+            }
+            Value::Map(entries) => {
+                let field = field.kind().as_message()?.map_entry_value_field();
+                Some(highest(entries.values().filter_map(|item| self.in_value(&field, item)))?.after(".*"))
+            }
+            Value::EnumNumber(number) => {
+                let value = field.kind().as_enum()?.get_value(*number)?;
+                let level = self.get(&format!("{}.{}", value.parent_enum().full_name(), value.name()))?;
+                Some(Feature { level, name: format!(": {}", value.name()) })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Feature {
+    fn after(mut self, prefix: &str) -> Self {
+        self.name.insert_str(0, prefix);
+        self
+    }
+}
+
+fn highest(features: impl Iterator<Item = Feature>) -> Option<Feature> {
+    features.min_by_key(|feature| std::cmp::Reverse(feature.level))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{Kind, manifest};
+
+    #[test]
+    fn the_highest_field_value_or_kind_is_named() {
+        let levels = Levels::parse(
+            "octelium.api.main.core.v1.Group 6\n\
+             octelium.api.main.core.v1.Policy.Spec.Rule.priority 7\n\
+             octelium.api.main.core.v1.Policy.Spec.Rule.Effect.DENY 8\n\
+             google.protobuf.Value.bool_value 9",
+        );
+        for (kind, spec, expected) in [
+            (Kind::Policy, json!({ "rules": [{ "effect": "ALLOW", "priority": 0 }] }), None),
+            (Kind::Group, json!({}), Some((6, "kind: Group"))),
+            (
+                Kind::Policy,
+                json!({ "rules": [{}, { "priority": 1 }, { "priority": 2 }] }),
+                Some((7, "spec.rules[1].priority")),
+            ),
+            (
+                Kind::Policy,
+                json!({ "rules": [{ "priority": 1 }, { "effect": "DENY" }] }),
+                Some((8, "spec.rules[1].effect: DENY")),
+            ),
+            (Kind::Group, json!({ "attrs": { "a": true } }), Some((9, "spec.attrs.fields.*.bool_value"))),
+        ] {
+            let document = json!({ "kind": kind.name(), "metadata": { "name": "a" }, "spec": spec });
+            let found = levels.newest(&manifest::from_json(kind, &document).unwrap());
+            assert_eq!(found.as_ref().map(|found| (found.level.0, found.name.as_str())), expected);
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Holds back what is new until every member knows it, and then records the cluster's [`Level`].
+//!
+//! An older node can't read the entry that records it, so it never applies what follows.
+
+use futures_util::FutureExt;
+use octelium_api::level::Level;
+
+use crate::{
+    command::{Command, Write},
+    error::Error,
+    group::Member,
+    raft::Proposal,
+    replica::Replica,
+    transport::wire,
+};
+
+impl Replica {
+    /// Makes sure that all members have this level. From [`Level::RECORDED`] on, no node of a lower one can be a member afterwards.
+    ///
+    /// # Errors
+    /// [`Error::Members`] if a member isn't known to have it, or [`Error::NotLeader`].
+    pub async fn require(&self, level: Level) -> Result<(), Error> {
+        self.check_level(level).await?;
+        if level >= Level::RECORDED && level > self.state().level() {
+            self.change(wire::Wanted::Level(level.0)).boxed().await?;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::require`], but records nothing. A member that is down counts with its last answer.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn check_level(&self, level: Level) -> Result<(), Error> {
+        if self.state().level() >= level {
+            return Ok(());
+        }
+        // A node that lags doesn't know all members.
+        self.confirm_now().await?;
+        // A member that was rolled back since its last answer says so now.
+        self.ask_levels(self.known_members()).await;
+        match self.members_below(level).first().filter(|_| self.state().level() < level) {
+            Some(Member { id, address, .. }) => Err(Error::Members {
+                reason: format!("node {id:016x} ({address}) runs an older version or doesn't answer"),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// The leader does this as a change of the members, so that no node is added between the check and the entry.
+    pub(crate) async fn raise_level_here(&self, level: Level) -> Result<(), Error> {
+        self.check_level(level).await?;
+        if self.state().level() < level {
+            match self.propose_here(Proposal::new(Command::new(0, vec![Write::RaiseLevel(level)]))?).await {
+                // It is safe to ask the next leader.
+                Err(Error::Unknown) => return Err(Error::NotLeader),
+                proposed => proposed?,
+            };
+            tracing::info!(%level, "the cluster's level was raised: older versions can no longer be members");
+        }
+        Ok(())
+    }
+
+    /// The level of a member, if it answers.
+    pub async fn level_of(&self, member: &Member) -> Option<Level> {
+        let level = Level(self.ask_status(member).await.ok()?.level);
+        self.inner.levels.lock().insert(member.id, level);
+        Some(level)
+    }
+
+    /// Asks the members that aren't known to be upgraded, so that one that is down later holds nothing back. Returns whether
+    /// that may be worth doing again.
+    pub async fn learn_levels(&self) -> bool {
+        if self.inner.peers.is_none() || self.state().level() >= Level::CURRENT {
+            return false;
+        }
+        self.ask_levels(self.members_below(Level::CURRENT)).await;
+        true
+    }
+
+    fn members_below(&self, level: Level) -> Vec<Member> {
+        let mut members = self.known_members();
+        let mut levels = self.inner.levels.lock();
+        levels.retain(|id, _| members.iter().any(|member| member.id == *id));
+        members.retain(|member| levels.get(&member.id).is_none_or(|known| *known < level));
+        members
+    }
+
+    async fn ask_levels(&self, members: Vec<Member>) {
+        futures_util::future::join_all(members.iter().map(|member| self.level_of(member))).await;
+    }
+}
