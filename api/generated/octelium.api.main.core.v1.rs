@@ -5595,6 +5595,10 @@ pub mod service {
                         pub condition: ::core::option::Option<
                             super::super::super::super::super::Condition,
                         >,
+                        /// The most tokens of output that it is asked for. A request with a higher limit, or none, gets this one.
+                        /// Since level 5.
+                        #[prost(uint32, tag = "6")]
+                        pub max_output_tokens: u32,
                     }
                     impl ::prost::Name for Target {
                         const NAME: &'static str = "Target";

@@ -109,6 +109,8 @@ pub struct Target {
     pub condition: Option<Condition>,
     /// The maximum for a request that names none.
     pub output_default: Option<u64>,
+    /// The most output that it is asked for.
+    pub output_max: Option<u64>,
     /// How it is doing on this node.
     pub health: Arc<Health>,
 }

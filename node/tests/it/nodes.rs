@@ -1,6 +1,7 @@
 //! Several nodes as processes: they find each other by tokens, agree, lose one, and take in nobody else.
 
 pub mod clocks;
+mod levels;
 
 use std::{fs, path::PathBuf, sync::Arc};
 

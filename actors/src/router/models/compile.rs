@@ -207,6 +207,7 @@ impl<'a> Compiler<'a> {
                     ModelName::Fixed(written.model.as_str().into())
                 },
                 weight: written.weight.max(1),
+                output_max: Some(u64::from(written.max_output_tokens)).filter(|tokens| *tokens > 0),
                 written_price: price.transpose().map_err(|error| vec![error])?.map(Arc::new),
                 condition: condition.transpose().map_err(violations)?,
                 ..self.target(provider.clone(), None, &path)
@@ -275,6 +276,7 @@ impl<'a> Compiler<'a> {
             weight: 1,
             written_price: None,
             condition: None,
+            output_max: None,
             output_default: Some(translation.default_max_output_tokens).filter(|tokens| *tokens > 0),
             health: self.lasting(&format!("{path} health")),
         }

@@ -1986,6 +1986,12 @@ spec:
                                       `header` and `translation`. Required.
                                     nullable: true
                                     type: string
+                                  maxOutputTokens:
+                                    description: >-
+                                      The most tokens of output that it is asked for. A request with a higher limit,
+                                      or none, gets this one. Since level 5.
+                                    nullable: true
+                                    type: integer
                                   model:
                                     description: "The model's name there, at most 256 bytes. Default: as the caller asked."
                                     nullable: true
@@ -5771,6 +5777,9 @@ spec:
                                         config:
                                           nullable: true
                                           type: string
+                                        maxOutputTokens:
+                                          nullable: true
+                                          type: integer
                                         model:
                                           nullable: true
                                           type: string

@@ -150,7 +150,7 @@ impl<'a> Need<'a> {
     }
 }
 
-/// Refuses what the budgets can't count, and gives each candidate the maximum that they and the Service enforce.
+/// Refuses what the budgets can't count, and gives each candidate the maximum that they, the Service and its target enforce.
 pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<u64>) -> Result<(), Rejection> {
     let Plan { prompt, limits, candidates, .. } = plan;
     for (limit, _) in limits.iter() {
@@ -172,9 +172,9 @@ pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<
     }
     let caps = limits.iter().filter(|(limit, _)| limit.is_capped && endpoint.has_output());
     let cap = caps.map(|(limit, _)| limit.output_default).min();
-    let output_limit = output_limit.filter(|_| endpoint.has_output());
     for candidate in candidates {
-        candidate.output_max = candidate.output_max.or(cap).into_iter().chain(output_limit).min();
+        let limits = output_limit.into_iter().chain(candidate.target.output_max).filter(|_| endpoint.has_output());
+        candidate.output_max = limits.chain(candidate.output_max.or(cap)).min();
     }
     Ok(())
 }

@@ -60,7 +60,8 @@ fn max_cost(route: &Route, recognized: &Recognized, prompt: &Prompt) -> Option<u
     let targets = route.models().filter_map(|models| models.find(&prompt.model)).flat_map(|model| &model.targets);
     let costs = targets.filter(|target| outgoing::way(recognized, target).is_ok()).filter_map(|target| {
         let (price, _) = target.price(target.model_for(&prompt.model), service.prices.as_deref())?;
-        let each = prompt.output_max.or(target.output_default).or(service.output_max()).unwrap_or(OUTPUT_UNLIMITED);
+        let each = prompt.output_max.or(target.output_default).or(service.output_max());
+        let each = each.into_iter().chain(target.output_max).min().unwrap_or(OUTPUT_UNLIMITED);
         let output = if recognized.endpoint.has_output() { each.saturating_mul(prompt.choices) } else { 0 };
         Some(price.most(prompt.bound, output, prompt.options))
     });

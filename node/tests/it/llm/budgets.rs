@@ -84,6 +84,29 @@ async fn b4_fit_lowers_the_maximum_to_what_is_left() {
 }
 
 #[tokio::test]
+async fn a_targets_output_limit_lowers_the_request_and_its_reservation() {
+    let targets = [("gpt-full", "oai"), ("claude-full", "ant")];
+    let models = targets
+        .map(|(name, config)| json!({ "name": name, "targets": [{ "config": config, "maxOutputTokens": 300 }] }));
+    let plugins = [budget("output", json!({ "limit": 10_000, "scope": "OUTPUT" }))];
+    let gateway = Gateway::serving(json!({ "models": models, "plugins": plugins })).await;
+    // Each format reaches one of them as it is, and the other translated.
+    for (name, _) in targets {
+        let asks = [
+            (chat(name), 300),
+            (chat(name).max(32_000), 300),
+            (chat(name).max(20), 20),
+            (Format::Messages.ask(name).max(32_000), 300),
+        ];
+        for (ask, tokens) in asks {
+            let answer = gateway.ask(&ask).await;
+            assert_eq!(answer.status, 200, "{ask:?}: {}", answer.text());
+            assert_has(&gateway.info(&answer).await["budgets"][0], json!({ "reserved": tokens, "charged": tokens }));
+        }
+    }
+}
+
+#[tokio::test]
 async fn cap_writes_the_reserved_output_into_a_request_without_a_maximum() {
     let gateway =
         limited(json!({ "limit": 100_000, "scope": "OUTPUT", "outputCap": "CAP", "defaultOutputTokens": 300 })).await;
