@@ -11,7 +11,7 @@ use octelium_api::{
     },
     duration, login, name,
 };
-use octelium_consensus::{State, Stored};
+use octelium_consensus::{State, Stored, state::keyspace};
 use uuid::Uuid;
 
 /// The `spec` of the ClusterConfig.
@@ -59,7 +59,7 @@ fn is_withdrawn(state: &State, proof: &session::status::Proof) -> bool {
 }
 
 /// Begins the keys that hold the log-ins at providers.
-pub const LOGIN_PREFIX: &str = "login/provider/";
+pub const LOGIN_PREFIX: &str = keyspace::PROVIDER_LOGINS;
 
 /// The name of a log-in's key. Its ID begins with the User's uid and a dot.
 pub fn login_key(provider_uid: &str, id: &str) -> String {

@@ -20,6 +20,7 @@ use crate::{
     form,
     machine::boot_time_ns,
     replica::{Inner, Replica},
+    state::keyspace,
     transport::{LinkError, Method, wire},
     voters,
 };
@@ -85,13 +86,13 @@ pub struct Status {
 
 /// The name of the key in the state that says that this node is drained.
 pub fn drained_key(id: u64) -> String {
-    format!("drained/{id:016x}")
+    format!("{}{id:016x}", keyspace::DRAINED)
 }
 
 /// The name of the key in the state that says that this node is about to stop, or hasn't started since. It is given
 /// neither a vote nor the lead.
 pub fn stopping_key(id: u64) -> String {
-    format!("nodes/stopping/{id:016x}")
+    format!("{}{id:016x}", keyspace::STOPPING)
 }
 
 impl Replica {

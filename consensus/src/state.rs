@@ -29,10 +29,10 @@ use resources::Table;
 use usage::Usage;
 
 /// Keys of this prefix sign tokens; what follows is the id of the key.
-pub const TOKEN_KEY_PREFIX: &str = "token-mac/";
+pub const TOKEN_KEY_PREFIX: &str = keyspace::TOKEN_KEYS;
 /// While this key is there, only what is sealed with the same key as it is written. So a change that was planned before a
 /// rotation, and arrives after it, leaves nothing behind that only the old key opens.
-pub const SEALED_BY: &str = "nodes/sealed-by";
+pub const SEALED_BY: &str = keyspace::SEALED_BY;
 
 /// The state after one log entry. A clone shares all its structure and costs a few counters.
 #[derive(Debug, Clone)]

@@ -27,7 +27,10 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use octelium_actors::membership;
-use octelium_consensus::{Options, Peers, Recovered, Replica, SealingKey, boot_time_ns};
+use octelium_consensus::{
+    Options, Peers, Recovered, Replica, SealingKey, boot_time_ns,
+    state::keyspace::{self, Scope},
+};
 use octelium_control::{Control, nodes};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
@@ -353,7 +356,7 @@ fn fresh(control: &Control, node: u64, has_joined: bool) -> Result<Identity> {
 /// If the directory is in use or damaged.
 pub async fn recover(data_dir: &Path) -> Result<Recovered> {
     let options = Options::new(data_dir.join("raft"));
-    let recovered = octelium_consensus::recover(&options, octelium_control::nodes::is_of_nodes).await?;
+    let recovered = octelium_consensus::recover(&options, |name| keyspace::has_scope(name, Scope::Members)).await?;
     match std::fs::remove_dir_all(data_dir.join("cluster")) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(error).context("removing the old certificate")

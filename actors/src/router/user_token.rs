@@ -14,12 +14,13 @@ use octelium_api::{
     },
     long_form,
 };
+use octelium_consensus::state::keyspace;
 use prost::Message;
 
 use super::{compile, mcp::hash};
 
 /// Begins the keys of connections.
-pub const PREFIX: &str = "connection/live/";
+pub const PREFIX: &str = keyspace::CONNECTIONS;
 
 /// The gateway as the client of the provider that issues people's tokens for one upstream.
 #[derive(Debug)]

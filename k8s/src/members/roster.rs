@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use octelium_consensus::{Member, Replica};
+use octelium_consensus::{Member, Replica, state::keyspace};
 use octelium_control::Control;
 
 use super::objects::{StatefulSet, ordinal};
 
 /// A mark's name goes on with `<node>/<pod>`.
-const PREFIX: &str = "nodes/pod/";
+const PREFIX: &str = keyspace::PODS;
 /// The address of a member whose pod has come back with an empty volume. Its id follows.
 const REPLACED: &str = "replaced-";
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use octelium_actors::Views;
 use octelium_api::{Object, status};
-use octelium_consensus::{Command, Outcome, Replica, SealingKey, State};
+use octelium_consensus::{Command, Outcome, Replica, SealingKey, State, Write, state::keyspace};
 use tokio::{sync::Mutex, time::timeout};
 use tonic::Code;
 use tracing::{Instrument, field::Empty, info_span};
@@ -59,6 +59,16 @@ pub async fn catch_up(replica: &Replica) -> Result<(), octelium_consensus::Error
         replica.confirm().await?;
     }
     Ok(())
+}
+
+/// Backups, `recover` and the check of levels would all pass over a key that the keyspace doesn't list.
+fn check_listed(write: &Write) -> Result<(), Rejection> {
+    match write {
+        Write::PutKey { name, .. } | Write::PutKeyIf { name, .. } if keyspace::find(name).is_none() => {
+            Err(Rejection::new(Code::Internal, format!("the key `{name}` is not in the keyspace")))
+        }
+        _ => Ok(()),
+    }
 }
 
 impl Store {
@@ -248,6 +258,7 @@ impl Store {
         if proposal.writes.is_empty() {
             return Ok((Outcome::Applied { index: 0 }, String::new()));
         }
+        proposal.writes.iter().try_for_each(check_listed)?;
         upgrade::require_for(&self.replica, &proposal.writes).await?;
         let (kept, id) = describe(proposal)
             .map(|mut revision| (rings::keep(&self.state(), &self.sealing, &mut revision), revision.id))

@@ -8,7 +8,13 @@ mod file;
 mod restore;
 
 use octelium_api::{Kind, Object};
-use octelium_consensus::{State, state::TOKEN_KEY_PREFIX};
+use octelium_consensus::{
+    State,
+    state::{
+        TOKEN_KEY_PREFIX,
+        keyspace::{self, Scope},
+    },
+};
 use octelium_tokens::seal;
 use prost::Message;
 use prost_types::Timestamp;
@@ -19,9 +25,7 @@ pub use self::restore::{Upload, restore};
 use crate::{
     Inner,
     change::{clock::Now, rejection::Rejection},
-    cluster::{nodes, rotation::IMPORTED_AT},
     identity::auth::credential,
-    resources::apply::ANSWER_PREFIX,
 };
 
 const PASSPHRASE_BYTES: std::ops::RangeInclusive<usize> = 12..=1024;
@@ -199,14 +203,8 @@ fn is_kept(object: &Object, now: Now) -> bool {
     }
 }
 
-/// Whether a key belongs into a backup: the history, answers of changes, open orders and log-ins, and notes about keys are this cluster's alone.
+/// Whether a key belongs into a backup.
 fn is_kept_key(name: &str) -> bool {
-    !name.starts_with(ANSWER_PREFIX)
-        && !name.starts_with(crate::change::revision::rings::PREFIX)
-        && !name.starts_with(crate::resources::certificates::PROGRESS_PREFIX)
-        && ![IMPORTED_AT, crate::resources::containers::DIGEST_KEY].contains(&name)
-        && !name.starts_with(crate::identity::login::KEY_PREFIX)
-        && !name.starts_with(crate::identity::user_tokens::KEY_PREFIX)
-        && !nodes::is_of_nodes(name)
-        && !(name.starts_with(TOKEN_KEY_PREFIX) && name.ends_with(octelium_tokens::ANNOUNCED))
+    let is_announced = name.starts_with(TOKEN_KEY_PREFIX) && name.ends_with(octelium_tokens::ANNOUNCED);
+    keyspace::has_scope(name, Scope::Backup) && !is_announced
 }

@@ -4,7 +4,7 @@
 
 use aws_lc_rs::digest;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use octelium_consensus::{SealingKey, State, Write};
+use octelium_consensus::{SealingKey, State, Write, state::keyspace};
 use octelium_tokens::seal;
 use tonic::Code;
 use zeroize::Zeroizing;
@@ -16,12 +16,12 @@ use crate::{
 
 /// Begins the names of all that listeners make certificates from.
 pub const PREFIX: &str = "ca/";
-pub const KEY: &str = "ca/key";
-pub const CERTIFICATE: &str = "ca/certificate";
+pub const KEY: &str = keyspace::CA_KEY;
+pub const CERTIFICATE: &str = keyspace::CA_CERTIFICATE;
 /// With a number that grows.
-pub(crate) const FORMER_PREFIX: &str = "ca/former/";
+pub(crate) const FORMER_PREFIX: &str = keyspace::FORMER_CAS;
 /// With the digest of a key, it marks a CA that was replaced. Backups have these marks too.
-const REPLACED_PREFIX: &str = "replaced-ca/";
+const REPLACED_PREFIX: &str = keyspace::REPLACED_CAS;
 /// After a theft, no earlier backup's keys may come back, also not those of a CA that has no mark of its own.
 const ALL_REPLACED: &str = "replaced-ca/all";
 /// Each one makes chains longer.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
-use octelium_consensus::{SealingKey, State, Write};
+use octelium_consensus::{SealingKey, State, Write, state::keyspace};
 use octelium_tokens::{KeyError, seal};
 use zeroize::Zeroizing;
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// In the state: this, and the number of the key with eight hexadecimal digits.
-const PREFIX: &str = "nodes/gossip/";
+const PREFIX: &str = keyspace::GOSSIP_KEYS;
 /// A key is replaced after this time.
 const REPLACED_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// A new key is used to seal after this time, when all nodes have it.

@@ -8,7 +8,7 @@ use octelium_api::{
     Kind, Object,
     control::{Cluster, Node, node::Role},
 };
-use octelium_consensus::{Member, Replica, Status, Write, drained_key, stopping_key};
+use octelium_consensus::{Member, Replica, Status, Write, drained_key, state::keyspace, stopping_key};
 use octelium_tokens::seal;
 use subtle::ConstantTimeEq;
 use tonic::Code;
@@ -21,21 +21,16 @@ use crate::{
 };
 
 /// The key that signs the nodes' certificates, and what belongs to it.
-pub const CA_KEY: &str = "nodes/ca-key";
+pub const CA_KEY: &str = keyspace::NODES_CA_KEY;
 /// See [`CA_KEY`].
-pub const CA_CERTIFICATE: &str = "nodes/ca-certificate";
+pub const CA_CERTIFICATE: &str = keyspace::NODES_CA_CERTIFICATE;
 /// During a rotation: the certificate of the next CA, and then of the last one. Nodes trust it too.
-pub const CA_OTHER: &str = "nodes/ca-other";
+pub const CA_OTHER: &str = keyspace::NODES_CA_OTHER;
 /// The id of the cluster, a UUID.
-pub const CLUSTER_ID: &str = "nodes/cluster-id";
-pub(crate) const JOIN_PREFIX: &str = "join/";
+pub const CLUSTER_ID: &str = keyspace::CLUSTER_ID;
+pub(crate) const JOIN_PREFIX: &str = keyspace::JOIN_TOKENS;
 /// Tokens that wait to be used, at most.
 const TOKENS_MAX: usize = 256;
-
-/// Whether a key of the cluster belongs to this cluster's nodes alone, and so to no backup.
-pub fn is_of_nodes(name: &str) -> bool {
-    ["nodes/", JOIN_PREFIX, "drained/"].iter().any(|prefix| name.starts_with(prefix))
-}
 
 /// When a token ends, and the digest of its secret.
 fn parse(stored: &[u8]) -> Option<(i64, &[u8])> {

@@ -9,7 +9,7 @@ use octelium_api::{
     Kind, Object,
     core::{Credential, Session, credential::spec::Type, session::status::Authentication},
 };
-use octelium_consensus::{State, Write};
+use octelium_consensus::{State, Write, state::keyspace};
 use octelium_tokens::{self as token, KeyId};
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 const ROTATE_AFTER_SECONDS: i64 = 30 * DAY_SECONDS;
 /// The name of the key that says until when the time of a token doesn't tell its key, in seconds of Unix time.
-pub const IMPORTED_AT: &str = "token-mixed-at";
+pub const IMPORTED_AT: &str = keyspace::TOKEN_KEYS_IMPORTED;
 /// Clocks of nodes differ, and a token may be signed a moment after its time was noted.
 const MARGIN_SECONDS: i64 = DAY_SECONDS;
 

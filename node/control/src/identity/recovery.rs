@@ -1,7 +1,7 @@
 //! What log-ins must know of a rescue, and of a rotation after a theft.
 
 use octelium_api::core::Credential;
-use octelium_consensus::State;
+use octelium_consensus::{State, state::keyspace};
 
 /// The name of the administrator's User.
 pub const ROOT: &str = "root";
@@ -9,7 +9,7 @@ pub const ROOT: &str = "root";
 pub const CREDENTIAL_PREFIX: &str = "root-rescue-";
 /// Exists from the switch until the last old Session has ended. Till then, one of those can still vouch for a new Session, so
 /// only what comes from a rescue may call the API, or stays.
-pub const CLOSED: &str = "nodes/rotation/closed";
+pub const CLOSED: &str = keyspace::ROTATION_CLOSED;
 
 /// Whether the rescue socket has made this Credential. Its Sessions need no second factor.
 pub fn is_of_rescue(credential: &Credential) -> bool {

@@ -19,7 +19,7 @@ use octelium_api::{
     control::{DeleteConnectionsRequest, ListConnectionsRequest, ListConnectionsResponse, UserConnection},
     name, text,
 };
-use octelium_consensus::{State, Write};
+use octelium_consensus::{State, Write, state::keyspace};
 use octelium_http::client::HttpClient;
 use octelium_login::{
     connect::{Issued, Server},
@@ -50,7 +50,7 @@ use crate::{
 /// Begins all keys of this module. No backup has them: a provider punishes a refresh token that comes back from one.
 pub(crate) const KEY_PREFIX: &str = "connection/";
 /// Begins the connections that are yet to be revoked. The time at which that is due follows.
-const ENDED_PREFIX: &str = "connection/ended/";
+const ENDED_PREFIX: &str = keyspace::ENDED_CONNECTIONS;
 /// Connections that are ended in one change. With the largest tokens they still fit.
 const AT_ONCE_MAX: usize = 200;
 const LISTED_MAX: usize = 10_000;

@@ -11,7 +11,7 @@ use octelium_api::{
     control::{ApplyRequest, ApplyResponse, Change, Result as ChangeResult, change, result::Operation},
     meta::ObjectReference,
 };
-use octelium_consensus::{Expected, Outcome, State, Write};
+use octelium_consensus::{Expected, Outcome, State, Write, state::keyspace};
 use octelium_tokens::seal;
 use prost::Message;
 use tonic::{Code, Status};
@@ -42,7 +42,7 @@ const ANSWERS_MAX: usize = 64;
 /// An answer larger than this is kept without the resources before and after.
 const ANSWER_BYTES_MAX: usize = 32 * 1024;
 /// Answers are kept among the cluster's keys, so that they are stored together with their change or not at all.
-pub const ANSWER_PREFIX: &str = "answer/";
+pub const ANSWER_PREFIX: &str = keyspace::ANSWERS;
 
 /// A change that was read and checked on its own.
 enum Prepared {

@@ -9,7 +9,7 @@ use octelium_api::{
     meta::Metadata,
     name,
 };
-use octelium_consensus::{State, Write};
+use octelium_consensus::{State, Write, state::keyspace};
 use octelium_tokens::seal;
 use prost::Message;
 
@@ -25,7 +25,7 @@ use crate::{
 /// Begins the keys that hold open orders and their failures.
 pub const PROGRESS_PREFIX: &str = "acme/";
 /// Begins the keys that hold a node's own settings for ACME. The node's ID follows.
-const SETTINGS_PREFIX: &str = "nodes/acme/";
+const SETTINGS_PREFIX: &str = keyspace::ACME_SETTINGS;
 
 pub type Lister = Box<dyn Fn(&Control) -> Vec<Certificate> + Send + Sync>;
 

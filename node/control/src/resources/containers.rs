@@ -13,7 +13,10 @@ use octelium_api::{
     container::{self, Status},
     core::Service,
 };
-use octelium_consensus::{State, Stored, state::Change};
+use octelium_consensus::{
+    State, Stored,
+    state::{Change, keyspace},
+};
 use octelium_tokens::seal;
 use prost::Message;
 use tokio::sync::watch;
@@ -27,7 +30,7 @@ use crate::{
 };
 
 /// The cluster's key for digests of Secrets. Without a key, whoever reads a pod could guess a short password.
-pub(crate) const DIGEST_KEY: &str = "container-digest";
+pub(crate) const DIGEST_KEY: &str = keyspace::CONTAINER_DIGEST;
 /// A command takes no further Service once it has this size.
 const COMMAND_BYTES: usize = 1 << 20;
 /// Longer messages of a runtime are cut.

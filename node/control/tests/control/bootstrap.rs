@@ -123,3 +123,11 @@ async fn the_sweeper_leaves_nothing_that_has_expired() {
     assert_eq!(cluster.control.sweep().await.unwrap(), 1_100);
     assert_eq!(cluster.control.sweep().await.unwrap(), 0);
 }
+
+#[tokio::test]
+async fn a_key_outside_the_keyspace_is_not_stored() {
+    let cluster = Cluster::start().await;
+    let refusal = cluster.control.change_marks(&["nodes/unlisted".to_owned()], &[]).await.unwrap_err();
+    assert!(refusal.to_string().contains("`nodes/unlisted` is not in the keyspace"), "{refusal}");
+    assert!(cluster.replica.state().key("nodes/unlisted").is_none());
+}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use instant_acme::{Account, AccountCredentials, ExternalAccountKey, NewAccount};
 use octelium_api::validate::acme::secret_of;
+use octelium_consensus::state::keyspace;
 use octelium_control::certificates::Edit;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -21,7 +22,7 @@ struct StoredAccount {
 /// One account for each CA and external account, so that going back to earlier settings finds it again.
 fn key(context: &Context) -> String {
     let external = context.settings.acme.external_account.as_ref().map_or("", |account| &account.key_id);
-    format!("acme-account/{}", digest(format!("{} {external}", context.settings.directory).as_bytes()))
+    format!("{}{}", keyspace::ACME_ACCOUNTS, digest(format!("{} {external}", context.settings.directory).as_bytes()))
 }
 
 /// Reads the CA's directory, and opens or creates the account.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use octelium_api::backoff::Backoff;
+use octelium_consensus::state::keyspace;
 use octelium_control::Control;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,7 @@ use super::{
 };
 
 /// The key for failures that concern all orders: of the directory, and of the account.
-pub const CA_KEY: &str = "acme/ca";
+pub const CA_KEY: &str = keyspace::ACME_CA;
 
 const HOUR: Duration = Duration::from_hours(1);
 /// The longest `Retry-After` that is honoured. Let's Encrypt has weekly limits.

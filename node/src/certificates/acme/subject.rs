@@ -4,13 +4,13 @@ use std::collections::{BTreeSet, HashSet};
 
 use aws_lc_rs::digest::SHA256;
 use octelium_api::{Kind, Object, core::cluster_config::spec::Acme, name};
-use octelium_consensus::State;
+use octelium_consensus::{State, state::keyspace};
 
 use super::schedule::usual_renewal;
 use crate::certificates::{certificate::Certificate, configured::ConfiguredCertificates, index::Index};
 
 /// Begins the keys of orders' progress.
-pub const KEY_PREFIX: &str = "acme/order/";
+pub const KEY_PREFIX: &str = keyspace::ACME_ORDERS;
 
 /// The names of one certificate, separated by commas. Only a wildcard shares its certificate with another name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

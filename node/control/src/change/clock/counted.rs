@@ -7,14 +7,14 @@
 use std::time::Duration;
 
 use octelium_api::Kind;
-use octelium_consensus::{SealingKey, State, Write};
+use octelium_consensus::{SealingKey, State, Write, state::keyspace};
 use octelium_tokens::seal;
 use parking_lot::Mutex;
 
 use super::{Clock, Now, millis};
 
 /// The name of the key that holds the recorded time, in milliseconds of Unix time.
-const RECORDED: &str = "nodes/time";
+const RECORDED: &str = keyspace::TIME;
 /// A start believes a wall clock that is at most this far after the record.
 const RESTART_MILLIS: i64 = 15 * 60 * 1_000;
 const WAIT_MILLIS_MAX: i64 = 7 * 24 * 60 * 60 * 1_000;

@@ -9,7 +9,6 @@ use octelium_tokens::seal;
 use prost::Message;
 use uuid::Uuid;
 
-pub const PREFIX: &str = "history/";
 /// With a position, it marks a revision that no collector has taken yet.
 const UNSENT_PREFIX: &str = "history/unsent/";
 /// Marks that such a revision had to make room. It sorts before all positions.

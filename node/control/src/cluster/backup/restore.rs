@@ -11,7 +11,10 @@ use octelium_api::{
     core::credential::spec::Type,
     kubernetes,
 };
-use octelium_consensus::{Stored, Write, state::TOKEN_KEY_PREFIX};
+use octelium_consensus::{
+    Stored, Write,
+    state::{TOKEN_KEY_PREFIX, keyspace},
+};
 use octelium_tokens::{KEY_BYTES, key_id, seal};
 use prost::Message;
 use tokio::{sync::mpsc, time::Instant};
@@ -200,8 +203,9 @@ impl Contents {
             Some(_) if self.records == 0 => return Err(damaged("its first record is missing")),
             Some(_) if self.is_complete => return Err(damaged("a record is out of place")),
             Some(Content::Resource(resource)) => self.unread.push(resource),
-            // A node of release 0.2.0 writes the history of its newer peers into a backup.
-            Some(Content::Key(Key { name, .. })) if name.starts_with(crate::change::revision::rings::PREFIX) => {}
+            // A node of release 0.2.0 writes the history of its newer peers into a backup, and 0.3.0 the turns of SCIM.
+            Some(Content::Key(Key { name, .. }))
+                if name.starts_with(keyspace::HISTORY) || name.starts_with(keyspace::SCIM_TURNS) => {}
             Some(Content::Key(Key { name, key })) => {
                 // A key that can't be used would keep every other one from being used.
                 let signs = name.starts_with(TOKEN_KEY_PREFIX);

@@ -6,7 +6,7 @@ use octelium_api::{
 };
 use octelium_consensus::{
     SealingKey, State, Write,
-    state::{SEALED_BY, TOKEN_KEY_PREFIX},
+    state::{SEALED_BY, TOKEN_KEY_PREFIX, keyspace},
 };
 use octelium_tokens::{self as token, ANNOUNCED, TokenKeys, seal};
 use uuid::Uuid;
@@ -19,7 +19,7 @@ use crate::{
     identity::{auth::generate::mint, login},
 };
 
-const STAGED_PREFIX: &str = "nodes/rotation/next/";
+const STAGED_PREFIX: &str = keyspace::ROTATION_NEXT;
 /// Stands for the name of a key where root's new Credential waits.
 pub const ROOT_CREDENTIAL: &str = "root-credential";
 /// A token key that begins to sign later than this after its date would mislead the sweep of old ones.

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use octelium_api::control::rotation::{Key, Step};
-use octelium_consensus::{SealingKey, State, seal::KeyId};
+use octelium_consensus::{SealingKey, State, seal::KeyId, state::keyspace};
 use serde::{Deserialize, Serialize};
 
 use super::put;
 use crate::change::{keys::open_key, plan::Plan};
 
-const NAME: &str = "nodes/rotation/record";
+const NAME: &str = keyspace::ROTATION;
 /// The mark that a start takes, so that of two at once one fails.
-pub const FREE: &str = "nodes/rotation/free";
+pub const FREE: &str = keyspace::ROTATION_FREE;
 /// Begins the mark of the present step, which whoever enters the next one takes.
-const TURN_PREFIX: &str = "nodes/rotation/turn/";
+const TURN_PREFIX: &str = keyspace::ROTATION_TURNS;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use octelium_api::{Kind, Object, core::Credential};
-use octelium_consensus::{Replica, SealingKey, State, Stored};
+use octelium_consensus::{Replica, SealingKey, State, Stored, state::keyspace};
 use tonic::Code;
 
 use super::{cluster, failed, keys, put, record::Record};
@@ -21,7 +21,7 @@ use crate::{
 const AT_ONCE_MAX: usize = 500;
 
 /// With a log index: Sessions that were created up to it may not call the API.
-const SHUT_OUT_PREFIX: &str = "nodes/shut-out/";
+const SHUT_OUT_PREFIX: &str = keyspace::SHUT_OUT;
 
 fn shut_out_until(state: &State) -> Option<u64> {
     u64::from_str_radix(&state.key_names(SHUT_OUT_PREFIX).next()?[SHUT_OUT_PREFIX.len()..], 16).ok()

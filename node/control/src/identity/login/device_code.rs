@@ -6,7 +6,7 @@ use std::{collections::HashMap, time::Duration};
 
 use octelium_actors::sessions::SessionEntry;
 use octelium_api::{control::DeviceLogin, core::session::status::Type};
-use octelium_consensus::{State, Write};
+use octelium_consensus::{State, Write, state::keyspace};
 use octelium_login::codes::normalized;
 use octelium_tokens::{
     browser::{derive, random},
@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-pub(crate) const PREFIX: &str = "login/device/";
+pub(crate) const PREFIX: &str = keyspace::DEVICE_CODES;
 const LIFE_SECONDS: u32 = 5 * 60;
 const INTERVAL_SECONDS: u32 = 2;
 /// A little less than the interval, since requests don't arrive evenly.

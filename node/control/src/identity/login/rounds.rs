@@ -11,7 +11,7 @@ use std::{
 
 use octelium_actors::login::offered;
 use octelium_api::{Kind, Object};
-use octelium_consensus::{State, Write};
+use octelium_consensus::{State, Write, state::keyspace};
 use octelium_login::jwt::SKEW_SECONDS;
 use octelium_tokens::{browser::random, seal};
 use tokio::{
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{change::plan::Plan, identity::auth::session};
 
-const CLAIM_PREFIX: &str = "login/recheck/";
+const CLAIM_PREFIX: &str = keyspace::RECHECKS;
 const TICK: Duration = Duration::from_secs(1);
 /// Half of the requests that a provider's client runs at once. The others are left to people who log in.
 const ROUND_MAX: usize = 32;

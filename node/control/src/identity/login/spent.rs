@@ -3,7 +3,7 @@
 //! A log-in never raises the cluster's level, so the conditional write may be unavailable. Each change that spends one
 //! therefore also writes the User or the Authenticator: of two at once, the second conflicts and is planned again.
 
-use octelium_consensus::{Level, State, Write};
+use octelium_consensus::{Level, State, Write, state::keyspace};
 use octelium_tokens::{browser::derive, seal};
 
 use super::{Reason, Refusal, device_code, record, rounds};
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-const PREFIX: &str = "login/spent/";
+const PREFIX: &str = keyspace::SPENT;
 /// Covers the difference between the nodes' clocks.
 const MARGIN_SECONDS: i64 = 15 * 60;
 const AT_ONCE_MAX: usize = 10_000;

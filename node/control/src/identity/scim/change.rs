@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use aws_lc_rs::digest;
 use octelium_api::control::revision::Source;
-use octelium_consensus::Write;
+use octelium_consensus::{Write, state::keyspace};
 use octelium_tokens::seal;
 use uuid::Uuid;
 
@@ -18,7 +18,7 @@ use crate::change::{
     plan::{Actor, Author, Plan},
 };
 
-const TURN_PREFIX: &str = "scim/turn/";
+const TURN_PREFIX: &str = keyspace::SCIM_TURNS;
 /// All subjects share this many turns.
 const TURNS: u8 = 32;
 const PAUSE_MILLISECONDS_MAX: u64 = 32;

@@ -8,7 +8,10 @@ use std::{
 };
 
 use octelium_api::{Kind, Object, core::user::status::provision::Group, login};
-use octelium_consensus::{State, Stored, Write, state::Term};
+use octelium_consensus::{
+    State, Stored, Write,
+    state::{Term, keyspace},
+};
 use octelium_tokens::{browser::derive, seal};
 use prost::Message;
 use serde_json::{Value, json};
@@ -101,12 +104,12 @@ impl Edit {
 
 impl Directory {
     fn group_prefix(&self) -> String {
-        format!("scim/group/{}/", self.name())
+        format!("{}{}/", keyspace::SCIM_GROUPS, self.name())
     }
 
     /// The IDs of the groups with this name or external ID follow it.
     fn name_prefix(&self, name: &str) -> String {
-        format!("scim/name/{}/{}/", self.name(), derive("group", name.to_ascii_lowercase().as_bytes()))
+        format!("{}{}/{}/", keyspace::SCIM_NAMES, self.name(), derive("group", name.to_ascii_lowercase().as_bytes()))
     }
 
     fn name_keys(&self, group: Option<&Group>) -> BTreeSet<String> {
