@@ -1,0 +1,5 @@
+//! The simulations. They are one binary, so that they are linked once and run side by side.
+
+mod budgets;
+mod limits;
+mod raft;
