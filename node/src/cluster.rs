@@ -46,6 +46,7 @@ use self::{
 use crate::{
     config::{Clustered, Config},
     data_dir::make_directory,
+    tasks::Monitor,
 };
 
 /// How often this node's certificate is renewed, beside each start. It is valid for a month.
@@ -78,6 +79,7 @@ pub struct ClusterStart {
     start: octelium_consensus::Start,
     handlers: Arc<Handlers>,
     answer_pod: Option<AnswerPod>,
+    monitor: Monitor,
     incarnation: Incarnation,
 }
 
@@ -107,7 +109,12 @@ impl ClusterStart {
     ///
     /// # Errors
     /// If the address is taken, the data directory belongs to another cluster, or the cluster doesn't take this node in.
-    pub async fn begin(config: &Config, handlers: Arc<Handlers>, pod: Option<PodLinks>) -> Result<Option<Self>> {
+    pub async fn begin(
+        config: &Config,
+        handlers: Arc<Handlers>,
+        pod: Option<PodLinks>,
+        monitor: Monitor,
+    ) -> Result<Option<Self>> {
         let Some(settings) = config.cluster.clone() else { return Ok(None) };
         let bind = || -> Result<_> {
             let listener = TcpListener::bind(settings.listen)
@@ -165,6 +172,7 @@ impl ClusterStart {
             start,
             handlers,
             answer_pod,
+            monitor,
             incarnation,
         }))
     }
@@ -238,6 +246,7 @@ impl ClusterStart {
             replica.clone(),
             self.handlers.clone(),
             self.answer_pod.clone(),
+            &self.monitor,
         )
         .map(Some)
     }
@@ -260,7 +269,14 @@ impl ClusterStart {
                 server.renew(&identity)?;
                 server
             }
-            None => Server::start(self.listener, &identity, replica.clone(), self.handlers.clone(), self.answer_pod)?,
+            None => Server::start(
+                self.listener,
+                &identity,
+                replica.clone(),
+                self.handlers.clone(),
+                self.answer_pod,
+                &self.monitor,
+            )?,
         };
         // Its address may have changed since its last start.
         replica.add_member(node, &self.address).await.context("telling the cluster where this node is")?;

@@ -42,6 +42,7 @@ use super::{
     relay::Relayed,
     tls,
 };
+use crate::tasks::{Monitor, Tasks};
 
 /// Connections at once of those who haven't proved that they are nodes.
 const STRANGERS_MAX: usize = 128;
@@ -77,7 +78,7 @@ pub struct Server {
     /// Where it is, its port filled in.
     pub address: SocketAddr,
     shared: Arc<Shared>,
-    _accepting: JoinSet<()>,
+    _accepting: Tasks,
 }
 
 struct Shared {
@@ -103,6 +104,7 @@ impl Server {
         replica: Replica,
         handlers: Arc<Handlers>,
         answer_pod: Option<AnswerPod>,
+        monitor: &Monitor,
     ) -> Result<Self> {
         listener.set_nonblocking(true).context("listening for nodes")?;
         let listener = TcpListener::from_std(listener).context("listening for nodes")?;
@@ -117,8 +119,8 @@ impl Server {
             incarnations: Incarnations::default(),
             joining: Semaphore::new(JOINS_MAX),
         });
-        let mut accepting = JoinSet::new();
-        accepting.spawn(accept(listener, shared.clone()));
+        let mut accepting = Tasks::new(monitor);
+        accepting.restarting("cluster_listener", (Arc::new(listener), shared.clone()), accept);
         Ok(Self { address, shared, _accepting: accepting })
     }
 
@@ -133,7 +135,7 @@ impl Server {
     }
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>) {
+async fn accept((listener, shared): (Arc<TcpListener>, Arc<Shared>)) {
     let mut connections = JoinSet::new();
     let mut strangers: VecDeque<(AbortHandle, Arc<AtomicBool>)> = VecDeque::new();
     loop {

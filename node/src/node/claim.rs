@@ -78,8 +78,8 @@ pub async fn start(config: &Config) -> Result<Claimed> {
         belongs_to_cluster = true;
     }
     let key_file = config.data_dir.join(SEALING_KEY);
-    let entering =
-        ClusterStart::begin(config, served.handlers.clone(), pod.as_ref().map(|pod| pod_links(pod, &served))).await?;
+    let links = pod.as_ref().map(|pod| pod_links(pod, &served));
+    let entering = ClusterStart::begin(config, served.handlers.clone(), links, served.monitor.clone()).await?;
     let sealing = Arc::new(match belongs_to_cluster {
         true => SealingKey::load(&key_file)?,
         false => SealingKey::load_or_create(&key_file)?,
