@@ -2,7 +2,9 @@
 
 use std::{
     env,
+    fs::File,
     io::{self, Write},
+    os::unix::process::parent_id,
     path::{Path, PathBuf},
     thread,
 };
@@ -12,8 +14,16 @@ use std::{
 pub fn skip(reason: &str) {
     assert!(env::var_os("OCTELIUM_TEST_TOOLS").is_none(), "OCTELIUM_TEST_TOOLS forbids skipping this test: {reason}");
     // libtest names each thread after its test. It captures `eprintln!`, but not a write to the handle.
-    let line = format!("SKIPPED {}: {reason}\n", thread::current().name().unwrap_or("a test"));
-    io::stderr().write_all(line.as_bytes()).expect("standard error is open");
+    let (test, reason) = (thread::current().name().unwrap_or("a test").to_owned(), reason.trim().replace('\n', " "));
+    io::stderr().write_all(format!("SKIPPED {test}: {reason}\n").as_bytes()).expect("standard error is open");
+    let line = format!("{}::{test}\t{reason}\n", env!("CARGO_CRATE_NAME"));
+    let file = File::options().create(true).append(true).open(log());
+    file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the target directory is writable");
+}
+
+/// The tests that this run of Cargo has skipped, each with a tab and its reason. `wrap-up` prints them at the end.
+pub fn log() -> PathBuf {
+    env::current_exe().expect("the test has a path").with_file_name(format!("skipped-{}", parent_id()))
 }
 
 /// A path below `target/tools`. Its first component names the script in `.ci/tools` that installs it. Skips the test if it is missing.

@@ -15,7 +15,8 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 26] = [
+const ROOMS: [(&str, &[&str]); 27] = [
+    (".ci/wrap-up", &[]),
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "plugins", "policy"]),
     ("api", &[]),
     ("api/files", &["api"]),
@@ -113,18 +114,45 @@ fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-fn packages() -> Vec<Value> {
+fn cargo(arguments: &[&str]) -> String {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| env!("CARGO").to_owned());
-    let output = Command::new(cargo)
-        .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
-        .current_dir(root())
-        .output()
-        .expect("cargo runs");
+    let output = Command::new(cargo).args(arguments).arg("--offline").current_dir(root()).output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo writes JSON");
+    String::from_utf8(output.stdout).expect("cargo writes UTF-8")
+}
+
+fn packages() -> Vec<Value> {
+    let metadata: Value =
+        serde_json::from_str(&cargo(&["metadata", "--format-version=1", "--no-deps"])).expect("cargo writes JSON");
     let packages = metadata["packages"].as_array().expect("there are packages");
     // These two have the names of the crates that they replace.
     packages.iter().filter(|package| package["name"] != "base2histogram" && package["name"] != "lru").cloned().collect()
+}
+
+/// Each package that Cargo would compile, with its features.
+fn features(selection: &[&str]) -> BTreeSet<String> {
+    let tree = cargo(&[&["tree", "--color=never", "--prefix=none", "--format={p} {f}"], selection].concat());
+    tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+#[test]
+fn the_tests_compile_nothing_again_that_cargo_programs_has_built() {
+    let (programs, tests) = (features(&["--workspace", "--edges=no-dev"]), features(&["--workspace"]));
+    let again: Vec<_> = programs.difference(&tests).collect();
+    assert!(again.is_empty(), "tests add features to {again:#?}: add them in chaos-tests/Cargo.toml too");
+}
+
+#[test]
+fn only_a_build_of_the_whole_workspace_can_inject_faults() {
+    let can_inject =
+        |selection| features(selection).iter().any(|line| line.split([' ', ',']).any(|word| word == "planted"));
+    assert!(can_inject(&["--workspace", "--edges=no-dev"]));
+    assert!(!can_inject(&["--edges=no-dev"]));
+}
+
+#[test]
+fn the_count_of_skipped_tests_comes_last() {
+    assert_eq!(packages().iter().filter_map(|package| package["name"].as_str()).max(), Some("octelium-wrap-up"));
 }
 
 #[test]

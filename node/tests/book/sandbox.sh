@@ -37,7 +37,7 @@ mount -t tmpfs book usr/local
 mkdir usr/local/bin
 for program in octelium-node octeliumctl octelium; do
     if [ ! -x "$binaries/$program" ]; then
-        echo "there is no $binaries/$program: run \`cargo build\` first" >&2
+        echo "there is no $binaries/$program: run \`cargo programs\` first" >&2
         exit 1
     fi
     share "$binaries/$program" /usr/local/bin/$program

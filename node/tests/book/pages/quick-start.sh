@@ -1,2 +1,2 @@
 # The programs are built already.
-cargo() { [ "$*" = "build --no-default-features --features ext-proc,lua,opa,passkeys" ] && mkdir target && ln -s /usr/local/bin target/debug; }
+cargo() { [ "$*" = programs ] && mkdir target && ln -s /usr/local/bin target/debug; }

@@ -42,7 +42,7 @@ pub fn command(arguments: &[&str]) -> Command {
 pub fn client_program(name: &str) -> Option<PathBuf> {
     let path = Path::new(env!("CARGO_BIN_EXE_octelium-node")).with_file_name(name);
     if !path.exists() {
-        skip(&format!("there is no {}; `cargo build` and `cargo test --workspace` build it", path.display()));
+        skip(&format!("there is no {}; `cargo programs` and `cargo test --workspace` build it", path.display()));
         return None;
     }
     Some(path)
