@@ -1,0 +1,47 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+env:
+  RUSTUP_TOOLCHAIN: "1.95"
+
+jobs:
+  # One job, because the phases share their build.
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # .ci/run needs the whole history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Install Rust
+        run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      # The cache's files belong to root, so the action gets them as an archive.
+      - uses: actions/cache@v5
+        id: cache
+        with:
+          path: ~/octelium-ci.tar
+          key: ubuntu-24.04-rust-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/**', '.ci/**') }}
+      - name: Unpack the cache
+        if: steps.cache.outputs.cache-hit == 'true'
+        run: sudo tar -xf ~/octelium-ci.tar --numeric-owner -C /var/cache && rm -f ~/octelium-ci.tar
+      - name: Run all phases
+        run: sudo --preserve-env=RUSTUP_TOOLCHAIN env "PATH=$PATH" "RUSTUP_HOME=$(rustup show home)" XDG_CACHE_HOME=/var/cache .ci/run
+      - name: Pack the cache
+        if: steps.cache.outputs.cache-hit != 'true'
+        run: sudo tar -cf ~/octelium-ci.tar --numeric-owner --remove-files -C /var/cache octelium-ci
