@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     fs::File,
+    panic::AssertUnwindSafe,
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
@@ -12,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use octelium_api::level::Level;
 use openraft::{
     BasicNode, Config, ServerState, SnapshotPolicy,
@@ -279,7 +281,12 @@ impl Replica {
         self.note_first_entry()?;
         self.set_ticks();
         if self.inner.peers.is_some() {
-            let keeper = crate::group::keep(Arc::downgrade(&self.inner));
+            let (inner, failed) = (Arc::downgrade(&self.inner), self.inner.storage.failed.clone());
+            let keeper = async move {
+                if AssertUnwindSafe(crate::group::keep(inner)).catch_unwind().await.is_err() {
+                    failed.send_replace(Some("the task that chooses the voters panicked".to_owned()));
+                }
+            };
             // Ended by `close`, or when the last handle is gone.
             let keeper = machine::spawn(keeper);
             *self.inner.keeper.lock() = Some(keeper);
