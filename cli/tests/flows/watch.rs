@@ -2,7 +2,7 @@
 
 use std::{
     io::{BufRead, BufReader},
-    process::{Child, ChildStdout, Command},
+    process::{Child, ChildStdout},
 };
 
 use octelium_api::core;
@@ -23,7 +23,7 @@ fn line(out: &mut BufReader<ChildStdout>) -> String {
 }
 
 fn interrupt(mut child: Child) -> i32 {
-    assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
+    rustix::process::kill_process(rustix::process::Pid::from_child(&child), rustix::process::Signal::INT).unwrap();
     child.wait().unwrap().code().unwrap()
 }
 

@@ -88,8 +88,7 @@ async fn nobody_has_to_read_what_a_node_writes() {
         stranger.rest().await;
     }
     assert_eq!(connection.call(&call).await.status, 404);
-    let pid = child.id().unwrap().to_string();
-    assert!(Command::new("kill").args(["-s", "TERM", &pid]).status().await.unwrap().success());
+    crate::support::process::send(&child, "TERM").await;
     assert_eq!(soon("the node's end", child.wait()).await.unwrap().code(), Some(0));
 }
 

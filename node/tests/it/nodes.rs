@@ -27,7 +27,7 @@ use crate::{
         cluster::DOMAIN,
         http::{Connection, get},
         manifest::{self, resource, service, workload},
-        process::{Process, run},
+        process::{Process, run, send_to},
         soon, until,
     },
 };
@@ -225,10 +225,8 @@ async fn a_node_that_waits_for_the_others_says_so() {
         member.process.take().unwrap().kill().await;
     }
     // The third is there, and asleep.
-    let third = members[2].process().id().to_string();
-    let signal = |name: &str| {
-        assert!(std::process::Command::new("kill").args(["-s", name, &third]).status().unwrap().success());
-    };
+    let third = members[2].process().id();
+    let signal = |name: &str| send_to(third, name);
     signal("STOP");
     let free = free();
     let health = async |path: &str| Connection::plain(free).await.call(&get("node", path)).await;

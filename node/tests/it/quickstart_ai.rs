@@ -12,7 +12,7 @@ use crate::{
         http::{Answer, Connection, get, post},
         mcp::{Client, LEGACY, MODERN, result},
         process::{client_program, command},
-        soon, until,
+        skip, soon, until,
         upstream::{Upstream, answer},
     },
 };
@@ -78,6 +78,9 @@ async fn local_server() -> Upstream {
 
 #[tokio::test]
 async fn without_a_key_the_printed_lines_work_as_pasted() {
+    if !std::path::Path::new("/usr/bin/curl").exists() {
+        return skip("there is no curl; .ci/tools/book installs it");
+    }
     let directory = tempfile::tempdir().unwrap();
     let Some(octeliumctl) = client_program("octeliumctl") else { return };
     let gateway = Gateway::start(&directory.path().join("data"), &[], &[]).await;

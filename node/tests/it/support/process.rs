@@ -50,8 +50,14 @@ pub fn client_program(name: &str) -> Option<PathBuf> {
 
 /// Sends a signal, by its name.
 pub async fn send(child: &Child, name: &str) {
-    let id = child.id().unwrap().to_string();
-    assert!(Command::new("kill").args(["-s", name, &id]).status().await.unwrap().success());
+    send_to(child.id().unwrap(), name);
+}
+
+/// The same by a process's ID. The shell has its own `kill`, while a system may lack the program.
+pub fn send_to(id: u32, name: &str) {
+    assert!(
+        std::process::Command::new("/bin/sh").args(["-c", &format!("kill -s {name} {id}")]).status().unwrap().success()
+    );
 }
 
 /// Runs it to its end.

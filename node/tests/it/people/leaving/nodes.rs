@@ -1,9 +1,6 @@
 //! Off-boarding on three nodes, whose leader changes.
 
-use std::{
-    process::Command,
-    sync::atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use octelium_api::control::{GetClusterRequest, WaitForIndexRequest, node::Role};
 use serde_json::{Value, json};
@@ -80,7 +77,7 @@ async fn signal_within_a_recheck(provider: &Provider, member: &Member, signal: &
         if path != "/token" || is_sent.swap(true, Ordering::SeqCst) {
             return None;
         }
-        assert!(Command::new("kill").args(["-s", signal, &id.to_string()]).status().unwrap().success());
+        crate::support::process::send_to(id, signal);
         sender.send_replace(());
         fails.then(|| document("503 Service Unavailable", &json!({})))
     }));
