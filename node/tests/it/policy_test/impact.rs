@@ -69,6 +69,8 @@ async fn a_bad_change_is_caught_shown_applied_anyway_and_rolled_back() {
     let Type::AccessToken(key) = cluster.api.generate("reports").await else { panic!("a key has an access token") };
     assert_eq!(cluster.call(&get("orders", "/reports").token(&key.access_token)).await.status, 200);
     recorded(&cluster.api, 43).await;
+    // Recording the use gives the key a new version, which would conflict with a prune that has just listed it.
+    until("the key's use", async || cluster.api.get_credential("reports").await.status?.last_used_at).await;
 
     let documents: Vec<_> = MANIFESTS.split("---\n").filter(|document| !document.contains("API_KEY")).collect();
     for without_key in [documents.join("---\n"), MANIFESTS.replace("API_KEY", "API_KEY\n  isDisabled: true")] {
