@@ -31,7 +31,7 @@ pub(super) const WAITING_LOGINS_MAX: usize = 4;
 pub(super) async fn take(
     Api { connection, control, waiting_logins, .. }: &Api,
     exchange: &mut Exchange,
-    body: &mut Body,
+    path: &str,
 ) -> Result<Vec<OwnedSemaphorePermit>, Rejection> {
     let permit = &connection.permit;
     let count = |exchange: &mut Exchange| connection.admit_request(exchange).and_then(|()| exchange.charge());
@@ -40,12 +40,12 @@ pub(super) async fn take(
         // Anybody can begin a log-in. It gets a turn only with its whole message, so no caller can drag a turn out.
         let queueing = async {
             let _waiting = waiting_logins.try_acquire().ok()?;
+            let body = &mut exchange.request.body;
             *body = Body::full(std::mem::take(body).collect(LOGIN_BYTES_MAX).await.ok()?);
             control.login_turn().await
         };
         return timeout(LOGIN_WAIT, queueing).await.ok().flatten().map(|turn| vec![turn]).ok_or(full);
     };
-    let path = exchange.request.escaped_path();
     if !grpc::parse_path(path).is_some_and(|name| ADMIN_PACKAGES.contains(&name.package)) {
         permit.make_regular().map_err(|limit| Rejection::new(Code::Overloaded, limit.setting()))?;
         let is_read = descriptor::is_read(path);
