@@ -44,6 +44,9 @@ pub mod namespace {
         /// 100 bytes long.
         #[prost(message, optional, tag = "2")]
         pub attrs: ::core::option::Option<::prost_types::Struct>,
+        /// Hands the Namespace to a team. The team's resources are those named `NAME.NAMESPACE`. Since level 8.
+        #[prost(message, optional, tag = "10000")]
+        pub team: ::core::option::Option<spec::Team>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -65,6 +68,144 @@ pub mod namespace {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.Namespace.Spec.Authorization".into()
+            }
+        }
+        /// Who runs the Namespace, and what its resources may use.
+        #[derive(Clone, PartialEq, ::prost::Message)]
+        pub struct Team {
+            /// They may read and change the team's resources.
+            #[prost(message, optional, tag = "1")]
+            pub owners: ::core::option::Option<team::Members>,
+            /// They may read its resources, records, usage and history.
+            #[prost(message, optional, tag = "2")]
+            pub viewers: ::core::option::Option<team::Members>,
+            /// The servers that its Services and scripts may reach, at most 100: a name, `*.domain` or an address, each with an
+            /// optional `:port`, a network like `10.0.0.0/8`, or `*` for the internet. Loopback, link-local and the node's own
+            /// addresses need an entry with that very address and port. Default: none.
+            #[prost(string, repeated, tag = "3")]
+            pub upstreams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// What its Services may have in `hostnames`: a name or `*.domain`. At most 100. Default: none.
+            #[prost(string, repeated, tag = "4")]
+            pub hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Namespaces of Kubernetes, of no other team. Their custom resources are applied with the rights of an owner, and
+            /// their Services are permitted upstreams. At most 16.
+            #[prost(string, repeated, tag = "5")]
+            pub kubernetes_namespaces: ::prost::alloc::vec::Vec<
+                ::prost::alloc::string::String,
+            >,
+            /// At most 100.
+            #[prost(message, repeated, tag = "6")]
+            pub lent_secrets: ::prost::alloc::vec::Vec<team::LentSecret>,
+            /// The team's Users reach these and the team's own Services, and no others. At most 32.
+            #[prost(message, repeated, tag = "7")]
+            pub shared_services: ::prost::alloc::vec::Vec<team::SharedService>,
+            /// The images that its managed containers may run. A name may end with `*`. At most 100. Default: none.
+            #[prost(string, repeated, tag = "8")]
+            pub images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Lets its Services have `isAnonymous`. Default: false.
+            #[prost(bool, tag = "9")]
+            pub allow_anonymous: bool,
+            /// How much it can have.
+            #[prost(message, optional, tag = "10")]
+            pub quota: ::core::option::Option<team::Quota>,
+        }
+        /// Nested message and enum types in `Team`.
+        pub mod team {
+            /// People and programs.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Members {
+                /// Names of Groups that exist. At most 100.
+                #[prost(string, repeated, tag = "1")]
+                pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+                /// Names of Users, which needn't exist yet, and belong to no other team. At most 100.
+                #[prost(string, repeated, tag = "2")]
+                pub users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            }
+            impl ::prost::Name for Members {
+                const NAME: &'static str = "Members";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Namespace.Spec.Team.Members".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Namespace.Spec.Team.Members".into()
+                }
+            }
+            /// A Secret of the cluster that the team's Services may send, but only to certain servers.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct LentSecret {
+                /// Name of a Secret that exists. Required.
+                #[prost(string, tag = "1")]
+                pub name: ::prost::alloc::string::String,
+                /// Where it may be sent, like `<https://api.stripe.com`.> 1 to 16.
+                #[prost(string, repeated, tag = "2")]
+                pub origins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+                /// The header that may carry it besides `Authorization`, like `x-api-key`.
+                #[prost(string, tag = "3")]
+                pub header: ::prost::alloc::string::String,
+            }
+            impl ::prost::Name for LentSecret {
+                const NAME: &'static str = "LentSecret";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Namespace.Spec.Team.LentSecret".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Namespace.Spec.Team.LentSecret".into()
+                }
+            }
+            /// A Service outside the Namespace that the team's Users may call.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct SharedService {
+                /// Name of the Service. Required.
+                #[prost(string, tag = "1")]
+                pub name: ::prost::alloc::string::String,
+                /// The models that they may ask for. A name may end with `*`. At most 32. Default: all.
+                #[prost(string, repeated, tag = "2")]
+                pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            }
+            impl ::prost::Name for SharedService {
+                const NAME: &'static str = "SharedService";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Namespace.Spec.Team.SharedService".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Namespace.Spec.Team.SharedService".into()
+                }
+            }
+            /// How much the team can have.
+            #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Quota {
+                /// Services, Secrets, Configs, Policies, Users, Credentials and Budgets together. Default: 1000.
+                #[prost(uint32, optional, tag = "1")]
+                pub resources: ::core::option::Option<u32>,
+                /// The size of these and of its Users' Sessions, in MiB. Default: 16.
+                #[prost(uint32, optional, tag = "2")]
+                pub megabytes: ::core::option::Option<u32>,
+                /// Replicas of managed containers. Each counts once for every core or 512 MiB of its limit. Default: 10.
+                #[prost(uint32, optional, tag = "3")]
+                pub replicas: ::core::option::Option<u32>,
+            }
+            impl ::prost::Name for Quota {
+                const NAME: &'static str = "Quota";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Namespace.Spec.Team.Quota".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Namespace.Spec.Team.Quota".into()
+                }
+            }
+        }
+        impl ::prost::Name for Team {
+            const NAME: &'static str = "Team";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Namespace.Spec.Team".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Namespace.Spec.Team".into()
             }
         }
     }
@@ -5083,7 +5224,7 @@ pub mod service {
                             tag = "10006"
                         )]
                         pub on_unavailable: i32,
-                        /// A plain name. The plugins of all Services with this name, unit and period count together.
+                        /// The plugins of all Services with this name, unit and period count together. In a team it is `NAME.NAMESPACE`.
                         #[prost(string, tag = "10007")]
                         pub shared_as: ::prost::alloc::string::String,
                         /// Percentages, 1 to 100. Reaching one is logged and counted, once in each period. At most 8.
@@ -17506,6 +17647,9 @@ pub struct RequestContext {
     /// The claims of the caller's JWT, if one of the Service's `bearerProviders` has issued it; otherwise empty.
     #[prost(message, optional, tag = "10001")]
     pub claims: ::core::option::Option<::prost_types::Struct>,
+    /// Set when Policies decide about one of the resources that a call of the control API reads or changes.
+    #[prost(message, optional, tag = "10002")]
+    pub api: ::core::option::Option<request_context::Api>,
 }
 /// Nested message and enum types in `RequestContext`.
 pub mod request_context {
@@ -18246,6 +18390,38 @@ pub mod request_context {
         }
         fn type_url() -> ::prost::alloc::string::String {
             "/octelium.api.main.core.v1.RequestContext.Upstream".into()
+        }
+    }
+    /// What a call of the control API does to one resource.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Api {
+        /// `get`, `list`, `create`, `update` or `delete`.
+        #[prost(string, tag = "1")]
+        pub verb: ::prost::alloc::string::String,
+        /// Such as `Service`.
+        #[prost(string, tag = "2")]
+        pub kind: ::prost::alloc::string::String,
+        /// The resource's full name.
+        #[prost(string, tag = "3")]
+        pub name: ::prost::alloc::string::String,
+        /// The Namespace of a Service, or of another resource that belongs to a team. Otherwise it is empty.
+        #[prost(string, tag = "4")]
+        pub namespace: ::prost::alloc::string::String,
+        /// The resource as it is read, or as it will be, without secret data. Missing for `delete`.
+        #[prost(message, optional, tag = "5")]
+        pub resource: ::core::option::Option<::prost_types::Struct>,
+        /// The resource as it was, for `update` and `delete`.
+        #[prost(message, optional, tag = "6")]
+        pub old_resource: ::core::option::Option<::prost_types::Struct>,
+    }
+    impl ::prost::Name for Api {
+        const NAME: &'static str = "API";
+        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.api.main.core.v1.RequestContext.API".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.api.main.core.v1.RequestContext.API".into()
         }
     }
 }
@@ -19788,10 +19964,10 @@ pub mod budget {
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
-        /// A Group, a User or a key.
+        /// A Group, a User, a key or a team.
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct For {
-            #[prost(oneof = "r#for::Type", tags = "1, 2, 3")]
+            #[prost(oneof = "r#for::Type", tags = "1, 2, 3, 4")]
             pub r#type: ::core::option::Option<r#for::Type>,
         }
         /// Nested message and enum types in `For`.
@@ -19807,6 +19983,9 @@ pub mod budget {
                 /// Name of an API key or another Credential, which needn't exist yet.
                 #[prost(string, tag = "3")]
                 Key(::prost::alloc::string::String),
+                /// Name of a team's Namespace. The requests of its Users count, and those to its Services. Since level 8.
+                #[prost(string, tag = "4")]
+                Team(::prost::alloc::string::String),
             }
         }
         impl ::prost::Name for For {

@@ -1545,7 +1545,7 @@ impl ::prost::Name for GetRevisionRequest {
 /// One change of the cluster, as the history keeps it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Revision {
-    /// 8 hexadecimal digits.
+    /// 8 hexadecimal digits, or 16 for a team's change.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
@@ -3807,6 +3807,127 @@ impl ::prost::Name for WaitForChangeResponse {
         "/octelium.control.v1.WaitForChangeResponse".into()
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPermissionsRequest {
+    /// At most 1 000.
+    #[prost(message, repeated, tag = "1")]
+    pub questions: ::prost::alloc::vec::Vec<list_permissions_request::Question>,
+    /// The name of a User, for whom a Session without Policies of its own is assumed. Default: the calling Session.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ListPermissionsRequest`.
+pub mod list_permissions_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Question {
+        /// `get`, `list`, `create`, `update` or `delete`.
+        #[prost(string, tag = "1")]
+        pub verb: ::prost::alloc::string::String,
+        /// For example `Service`.
+        #[prost(string, tag = "2")]
+        pub kind: ::prost::alloc::string::String,
+        /// Empty: any resource of that kind.
+        #[prost(string, tag = "3")]
+        pub name: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Question {
+        const NAME: &'static str = "Question";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.ListPermissionsRequest.Question".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.ListPermissionsRequest.Question".into()
+        }
+    }
+}
+impl ::prost::Name for ListPermissionsRequest {
+    const NAME: &'static str = "ListPermissionsRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListPermissionsRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListPermissionsRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPermissionsResponse {
+    /// One for each question.
+    #[prost(message, repeated, tag = "1")]
+    pub permissions: ::prost::alloc::vec::Vec<Permission>,
+}
+impl ::prost::Name for ListPermissionsResponse {
+    const NAME: &'static str = "ListPermissionsResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListPermissionsResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListPermissionsResponse".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Permission {
+    #[prost(enumeration = "permission::Answer", tag = "1")]
+    pub answer: i32,
+    /// The rule or the role that decides, in words.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Permission`.
+pub mod permission {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Answer {
+        No = 0,
+        Yes = 1,
+        /// It depends on the resource's name or content.
+        Sometimes = 2,
+    }
+    impl Answer {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::No => "NO",
+                Self::Yes => "YES",
+                Self::Sometimes => "SOMETIMES",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "NO" => Some(Self::No),
+                "YES" => Some(Self::Yes),
+                "SOMETIMES" => Some(Self::Sometimes),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for Permission {
+    const NAME: &'static str = "Permission";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Permission".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Permission".into()
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLockRequest {
     #[prost(string, tag = "1")]
@@ -4035,7 +4156,17 @@ pub mod control_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// Who changed what, the newest first. It has only the kinds that the caller may list.
+        /// Whether the caller, or another User, may do things to resources. Every Session may ask about itself.
+        async fn list_permissions(
+            &self,
+            request: tonic::Request<super::ListPermissionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPermissionsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Who changed what, the newest first. It has only the resources that the caller may list.
         async fn list_revisions(
             &self,
             request: tonic::Request<super::ListRevisionsRequest>,
@@ -4713,6 +4844,52 @@ pub mod control_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetLockSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/ListPermissions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPermissionsSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::ListPermissionsRequest>
+                    for ListPermissionsSvc<T> {
+                        type Response = super::ListPermissionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPermissionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::list_permissions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPermissionsSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

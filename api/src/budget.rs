@@ -4,7 +4,7 @@ use chrono::NaiveDate;
 
 use crate::core::budget::{Spec, spec::r#for::Type};
 
-/// A plugin's `sharedAs` is a plain name, so it can't begin like this.
+/// A plugin's `sharedAs` has no slash, so it can't begin like this.
 const SHARED_PREFIX: &str = "budget/";
 
 /// The name under which all Services count for this Budget.
@@ -28,6 +28,8 @@ pub enum Subject<'a> {
     User(&'a str),
     /// The Credential with this name.
     Key(&'a str),
+    /// The team of the Namespace with this name.
+    Team(&'a str),
 }
 
 impl<'a> Subject<'a> {
@@ -37,6 +39,7 @@ impl<'a> Subject<'a> {
             Some(Type::Group(name)) => Self::Group(name),
             Some(Type::User(name)) => Self::User(name),
             Some(Type::Key(name)) => Self::Key(name),
+            Some(Type::Team(name)) => Self::Team(name),
             None => Self::Everyone,
         }
     }
@@ -48,6 +51,16 @@ impl<'a> Subject<'a> {
             Self::Group(name) => Some(("group", name)),
             Self::User(name) => Some(("user", name)),
             Self::Key(name) => Some(("key", name)),
+            Self::Team(name) => Some(("team", name)),
+        }
+    }
+
+    /// The team that it is, or that it belongs to.
+    pub fn team(self) -> Option<&'a str> {
+        match self {
+            Self::Team(name) => Some(name),
+            Self::User(name) | Self::Key(name) => crate::name::suffix(name),
+            Self::Everyone | Self::Group(_) => None,
         }
     }
 }

@@ -23,6 +23,11 @@ use crate::{
     long_form,
 };
 
+/// The limit of a container that sets none, in thousandths of a core.
+pub const DEFAULT_MILLICORES: u32 = 1000;
+/// The same for memory, in MiB.
+pub const DEFAULT_MEGABYTES: u32 = 512;
+
 /// A container that a Service asks for.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Managed {

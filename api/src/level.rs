@@ -25,8 +25,10 @@ impl Level {
     pub const LEDGER: Self = Self(7);
     /// Owners for what providers store, files and batches, and more settings for identity providers and headers.
     pub const OWNERS: Self = Self(8);
+    /// Teams, and the resources that are named after their Namespace.
+    pub const TEAMS: Self = Self(9);
     /// This program's level.
-    pub const CURRENT: Self = Self::OWNERS;
+    pub const CURRENT: Self = Self::TEAMS;
 }
 
 impl fmt::Display for Level {

@@ -33,6 +33,7 @@ pub mod revision;
 pub mod status;
 pub mod strict;
 pub mod suggest;
+pub mod team;
 pub mod text;
 pub mod validate;
 pub mod why;

@@ -7,6 +7,8 @@ use crate::Kind;
 /// The error for a name that isn't plain.
 pub(crate) const NOT_PLAIN: &str =
     "not a name: 2 to 40 lower-case letters, digits and single hyphens, a letter first, no hyphen last";
+/// The same for a name that may be a team's.
+pub(crate) const NOT_OWNED: &str = "not a name: 2 to 40 lower-case letters, digits and single hyphens, a letter first, no hyphen last; in a team `name.namespace`";
 /// The namespace of a Service whose name has one label.
 pub const DEFAULT_NAMESPACE: &str = "default";
 /// The name of the first Region.
@@ -19,12 +21,15 @@ pub const API_NAMESPACE: &str = "octelium-api";
 pub const API_SERVICE: &str = "default.octelium-api";
 /// Namespaces that start with these belong to the cluster.
 pub const RESERVED_NAMESPACE_PREFIXES: [&str; 3] = ["octelium", "local", "cordium"];
+/// Begins the names of the Secrets whose certificates callers are shown.
+pub const CERTIFICATE_PREFIX: &str = "crt-ns-";
 /// Begins the names of the Secrets that ACME fills. [`ACME_SECRET_DIGITS`] hexadecimal digits follow.
 pub const ACME_SECRET_PREFIX: &str = "crt-ns-acme-";
 /// See [`ACME_SECRET_PREFIX`].
 pub const ACME_SECRET_DIGITS: usize = 24;
 
-const PLAIN_BYTES_MAX: usize = 40;
+/// The length of the longest plain name.
+pub const PLAIN_BYTES_MAX: usize = 40;
 /// `<user>-<6 characters>`, where the User's name may have 40.
 const SESSION_BYTES_MAX: usize = PLAIN_BYTES_MAX + 7;
 const DOTTED_BYTES_MAX: usize = 128;
@@ -80,16 +85,10 @@ pub fn violation(kind: Kind, name: &str) -> Option<&'static str> {
         Kind::Region | Kind::Gateway => {
             (is_loose(name), "not a name: 2 to 64 lower-case letters, digits and hyphens, no hyphen first or last")
         }
-        Kind::Namespace
-        | Kind::User
-        | Kind::Group
-        | Kind::Budget
-        | Kind::Credential
-        | Kind::Secret
-        | Kind::Config
-        | Kind::IdentityProvider
-        | Kind::Device
-        | Kind::Authenticator => (is_plain(name), NOT_PLAIN),
+        Kind::User | Kind::Budget | Kind::Credential | Kind::Secret | Kind::Config => (is_dotted(name, 1), NOT_OWNED),
+        Kind::Namespace | Kind::Group | Kind::IdentityProvider | Kind::Device | Kind::Authenticator => {
+            (is_plain(name), NOT_PLAIN)
+        }
     };
     (!is_valid).then_some(violation)
 }
@@ -121,7 +120,12 @@ pub fn split_service(name: &str) -> (&str, &str) {
     name.split_once('.').unwrap_or((name, DEFAULT_NAMESPACE))
 }
 
-/// The Policy whose rules `name` inherits: what follows the first dot.
+/// What follows the last dot: the Namespace of a Service or of a team's resource, or the first ancestor of another Policy.
+pub fn suffix(name: &str) -> Option<&str> {
+    name.rsplit_once('.').map(|(_, last)| last)
+}
+
+/// The Policy whose rules `name` inherits: what follows the first dot, unless that is a team's Namespace.
 pub fn parent_policy(name: &str) -> Option<&str> {
     name.split_once('.').map(|(_, parent)| parent)
 }

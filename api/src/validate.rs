@@ -33,6 +33,7 @@ mod retry;
 mod secret;
 mod service;
 mod supported;
+mod team;
 pub mod telemetry;
 mod timeouts;
 mod upstream_auth;
@@ -87,6 +88,9 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                     access::authorization("spec.authorization", &list.policies, &list.inline_policies, &mut report);
                 }
                 values::attrs("spec.attrs", spec.attrs.as_ref(), &mut report);
+                if let Some(block) = &spec.team {
+                    team::check(object.name(), block, &mut report);
+                }
             }
         }
         Object::Group(group) => {
@@ -219,6 +223,15 @@ impl Report {
             self.add(path, "missing");
         } else if !name::is_plain(name) {
             self.add(path, name::NOT_PLAIN);
+        }
+    }
+
+    /// Checks a required name that may be that of a team's resource.
+    fn owned_name(&mut self, path: &str, name: &str) {
+        if name.is_empty() {
+            self.add(path, "missing");
+        } else if !name::is_dotted(name, 1) {
+            self.add(path, name::NOT_OWNED);
         }
     }
 

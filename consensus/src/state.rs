@@ -9,6 +9,7 @@ pub mod keyspace;
 mod records;
 mod requests;
 mod resources;
+mod teams;
 mod terms;
 pub mod usage;
 
@@ -58,6 +59,13 @@ pub struct Stored {
     pub sealed: Option<Arc<[u8]>>,
     /// The log index that created it.
     pub created_index: u64,
+}
+
+impl Stored {
+    /// Its size, with its secret data.
+    pub fn bytes(&self) -> usize {
+        self.object.encoded_len() + self.sealed.as_ref().map_or(0, |sealed| sealed.len())
+    }
 }
 
 impl Default for State {
@@ -149,7 +157,7 @@ impl State {
     }
 
     /// The keys whose names begin with `prefix`, without a look at the others.
-    pub fn keys_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Arc<[u8]>)> {
+    pub fn keys_with<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a Arc<[u8]>)> {
         let from = self.keys.range::<_, Arc<str>>(Arc::from(prefix)..);
         from.map(|(name, sealed)| (&**name, sealed)).take_while(move |(name, _)| name.starts_with(prefix))
     }

@@ -259,7 +259,39 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Who changed what, the newest first. It has only the kinds that the caller may list.
+        /// Whether the caller, or another User, may do things to resources. Every Session may ask about itself.
+        pub async fn list_permissions(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListPermissionsRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::ListPermissionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ListPermissions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "ListPermissions",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Who changed what, the newest first. It has only the resources that the caller may list.
         pub async fn list_revisions(
             &mut self,
             request: impl tonic::IntoRequest<

@@ -16,9 +16,10 @@ const NAMES_MAX: usize = 100;
 
 pub(super) fn check(spec: &Spec, report: &mut Report) {
     match Subject::of(spec).member() {
+        Some((member @ ("user" | "key"), name)) => report.owned_name(&format!("spec.for.{member}"), name),
         Some((member, name)) => report.plain_name(&format!("spec.for.{member}"), name),
         None if spec.r#for.is_some() => {
-            report.add("spec.for", "needs `group`, `user` or `key`; leave it out to count everyone");
+            report.add("spec.for", "needs `group`, `user`, `key` or `team`; leave it out to count everyone");
         }
         None => {}
     }
@@ -42,13 +43,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
         }
     }
     if report.count("spec.models", spec.models.len(), NAMES_MAX) {
-        for (index, model) in spec.models.iter().enumerate() {
-            let path = format!("spec.models[{index}]");
-            report.length(&path, model, 256);
-            if model.is_empty() || model.strip_suffix('*').unwrap_or(model).contains('*') {
-                report.add(&path, "must be the name of a model, or the start of one followed by `*`");
-            }
-        }
+        patterns("spec.models", &spec.models, "a model", report);
     }
     llm::warn_at("spec.warnAt", &spec.warn_at, report);
     if spec.auto_delete && !matches!(Subject::of(spec), Subject::Key(_)) {
@@ -56,11 +51,22 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     }
 }
 
+/// Checks names that may end with `*`.
+pub(super) fn patterns(path: &str, names: &[String], what: &str, report: &mut Report) {
+    for (index, name) in names.iter().enumerate() {
+        let path = format!("{path}[{index}]");
+        report.length(&path, name, 256);
+        if name.is_empty() || name.strip_suffix('*').unwrap_or(name).contains('*') {
+            report.add(&path, format!("must be the name of {what}, or the start of one followed by `*`"));
+        }
+    }
+}
+
 fn exceptions(all: &[Exception], report: &mut Report) {
     let mut users = HashSet::new();
     for (index, Exception { user, amount, until }) in all.iter().enumerate() {
         let path = |member| format!("spec.exceptions[{index}].{member}");
-        report.plain_name(&path("user"), user);
+        report.owned_name(&path("user"), user);
         if !users.insert(user) {
             report.add(&path("user"), "already has an exception");
         }

@@ -111,7 +111,7 @@ fn variable(path: &str, variable: &Env, report: &mut Report) {
     }
     match &variable.r#type {
         Some(env::Type::Value(value)) => report.length(&format!("{path}.value"), value, 2048),
-        Some(env::Type::FromSecret(name)) => report.plain_name(&format!("{path}.fromSecret"), name),
+        Some(env::Type::FromSecret(name)) => report.owned_name(&format!("{path}.fromSecret"), name),
         Some(env::Type::KubernetesSecretRef(entry)) => {
             object_name(&format!("{path}.kubernetesSecretRef.name"), &entry.name, report);
             if !is_made_of(&entry.key, "-_.") {
@@ -134,7 +134,7 @@ fn login(path: &str, block: &Credentials, report: &mut Report) {
     }
     let secret = login.password.as_ref().and_then(|password| password.r#type.as_ref());
     let secret = secret.map_or("", |password::Type::FromSecret(name)| name);
-    report.plain_name(&format!("{path}.password.fromSecret"), secret);
+    report.owned_name(&format!("{path}.password.fromSecret"), secret);
     if !login.server.is_empty() && !is_made_of(&login.server, "-.:") {
         report.add(&format!("{path}.server"), "expected `host` or `host:port`, like `ghcr.io`");
     }

@@ -32,7 +32,7 @@ pub(super) fn check(path: &str, endpoints: &[Endpoint], spec: &Spec, parse: url:
     let mut first_path = None;
     for (index, endpoint) in endpoints.iter().enumerate() {
         if !endpoint.user.is_empty() {
-            report.plain_name(&format!("{path}[{index}].user"), &endpoint.user);
+            report.owned_name(&format!("{path}[{index}].user"), &endpoint.user);
         }
         if let Some(weight) = endpoint.weight.filter(|weight| *weight > WEIGHT_MAX) {
             report.add(&format!("{path}[{index}].weight"), format!("is {weight}; at most {WEIGHT_MAX}"));

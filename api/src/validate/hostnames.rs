@@ -24,7 +24,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     }
 }
 
-fn check_name(name: &str) -> Result<(), String> {
+pub(super) fn check_name(name: &str) -> Result<(), String> {
     // As browsers read it: in lower case and Punycode, or as an address if it ends in a number.
     match Host::parse(name.strip_suffix('.').unwrap_or(name)) {
         Ok(Host::Domain(read)) if is_dns_name(&read) && read == name => Ok(()),

@@ -70,7 +70,7 @@ pub(super) fn credential(spec: &credential::Spec, now: SystemTime, report: &mut 
     if spec.r#type == credential::spec::Type::Unknown as i32 {
         report.add("spec.type", "missing: AUTH_TOKEN, OAUTH2, ACCESS_TOKEN or API_KEY");
     }
-    report.plain_name("spec.user", &spec.user);
+    report.owned_name("spec.user", &spec.user);
     if !spec.payer.is_empty() {
         report.plain_name("spec.payer", &spec.payer);
     }

@@ -147,7 +147,7 @@ fn settings(path: &str, block: &Llm, spec: &Spec, report: &mut Report) {
     let keep_alive = block.keep_alive.as_ref().filter(|time| duration::to_std(time) != Some(Duration::ZERO));
     values::check_duration(&format!("{path}.keepAlive"), keep_alive, report);
     if let Some(prices) = &block.prices {
-        report.plain_name(&format!("{path}.prices.fromConfig"), &prices.from_config);
+        report.owned_name(&format!("{path}.prices.fromConfig"), &prices.from_config);
     }
     translation(&format!("{path}.translation"), block.translation.unwrap_or_default(), report);
     pass_through(&format!("{path}.passThrough"), block, report);
@@ -381,7 +381,7 @@ fn budget(path: &str, limit: &TokenRateLimit, report: &mut Report) {
         report.add(&format!("{path}.mode"), "a budget is STRICT or LOCAL");
     }
     if !limit.shared_as.is_empty() {
-        report.plain_name(&format!("{path}.sharedAs"), &limit.shared_as);
+        report.owned_name(&format!("{path}.sharedAs"), &limit.shared_as);
     }
     warn_at(&format!("{path}.warnAt"), &limit.warn_at, report);
     report.length(&format!("{path}.denyMessage"), &limit.deny_message, 1024);

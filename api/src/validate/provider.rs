@@ -163,7 +163,7 @@ fn user_rules(block: &OidcIdentityToken, spec: &Spec, report: &mut Report) {
         let path = format!("spec.userRules[{index}]");
         access::condition(&format!("{path}.condition"), rule.condition.as_ref(), report);
         match &rule.r#type {
-            Some(user_rule::Type::User(user)) => report.plain_name(&format!("{path}.user"), user),
+            Some(user_rule::Type::User(user)) => report.owned_name(&format!("{path}.user"), user),
             Some(user_rule::Type::EmailEval(text)) => {
                 let path = format!("{path}.emailEval");
                 access::expression(&path, text, access::EXPRESSION_BYTES_MAX, report);

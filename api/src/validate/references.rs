@@ -2,7 +2,7 @@
 
 use prost_reflect::{DynamicMessage, Value};
 
-use crate::{Kind, Object, budget::Subject, core::identity_provider::spec::user_rule, login, name};
+use crate::{Kind, Object, budget::Subject, core::identity_provider::spec::user_rule, login, name, team::Team};
 
 /// A name that must exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Reference {
 
 /// The names in `object` that must exist: Policies, Groups, Users, Secrets, Configs, and what its own name says it is part of.
 ///
-/// Empty names are left to [`super::check`].
+/// Empty names are left to [`super::check`]. A Policy's parent may turn out to be a team's Namespace.
 pub fn references(object: &Object) -> Vec<Reference> {
     let mut list = Vec::new();
     match object {
@@ -28,6 +28,9 @@ pub fn references(object: &Object) -> Vec<Reference> {
             if let Some(parent) = name::parent_policy(object.name()) {
                 add(&mut list, "metadata.name", Kind::Policy, parent);
             }
+        }
+        Object::Secret(_) | Object::Config(_) | Object::User(_) | Object::Credential(_) | Object::Budget(_) => {
+            add(&mut list, "metadata.name", Kind::Namespace, name::suffix(object.name()).unwrap_or_default());
         }
         _ => {}
     }
@@ -64,9 +67,19 @@ pub fn references(object: &Object) -> Vec<Reference> {
             }
         }
         // Its Users, key and Services needn't exist: a Budget must hold up neither a revocation nor someone's leaving.
-        Object::Budget(budget) => {
-            if let Some(Subject::Group(group)) = budget.spec.as_ref().map(Subject::of) {
-                add(&mut list, "spec.for.group", Kind::Group, group);
+        Object::Budget(budget) => match budget.spec.as_ref().map(Subject::of) {
+            Some(Subject::Group(group)) => add(&mut list, "spec.for.group", Kind::Group, group),
+            Some(Subject::Team(team)) => add(&mut list, "spec.for.team", Kind::Namespace, team),
+            _ => {}
+        },
+        Object::Namespace(_) if let Some(team) = Team::of(object) => {
+            for (role, members) in team.members() {
+                for (index, group) in members.groups.iter().enumerate() {
+                    add(&mut list, &format!("spec.team.{}.groups[{index}]", role.field()), Kind::Group, group);
+                }
+            }
+            for (index, lent) in team.spec.lent_secrets.iter().enumerate() {
+                add(&mut list, &format!("spec.team.lentSecrets[{index}].name"), Kind::Secret, &lent.name);
             }
         }
         Object::Credential(credential) => {

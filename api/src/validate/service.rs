@@ -18,7 +18,6 @@ use crate::{
             dynamic_config::rule,
         },
     },
-    name,
 };
 
 /// Reserved for health checks.
@@ -235,8 +234,8 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
         if let Some((member, text)) = config::sticky_to(config) {
             access::expression(&format!("{path}.{member}"), text, access::EXPRESSION_BYTES_MAX, report);
         }
-        if !upstream.user.is_empty() && !name::is_plain(&upstream.user) {
-            report.plain_name(&format!("{path}.upstream.user"), &upstream.user);
+        if !upstream.user.is_empty() {
+            report.owned_name(&format!("{path}.upstream.user"), &upstream.user);
         } else if !upstream.user.is_empty() && !matches!(upstream.r#type, None | Some(upstream::Type::Url(_))) {
             report.add(
                 &format!("{path}.upstream.user"),
@@ -259,7 +258,7 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
     if let Some(shown) = &config.client_certificate {
         trusted_cas(&format!("{path}.clientCertificate.trustedCAs"), &shown.trusted_c_as, report);
         let secret = shown.r#type.as_ref().map(|client_certificate::Type::FromSecret(name)| name.as_str());
-        report.plain_name(&format!("{path}.clientCertificate.fromSecret"), secret.unwrap_or_default());
+        report.owned_name(&format!("{path}.clientCertificate.fromSecret"), secret.unwrap_or_default());
     }
     if let Some(Protocol::Http(http)) = &config.r#type {
         if !matches!(mode, Mode::Http | Mode::Web | Mode::Grpc | Mode::Llm | Mode::Mcp | Mode::Unset) {
@@ -274,7 +273,7 @@ pub(super) fn check_tls(path: &str, tls: &Tls, report: &mut Report) {
     trusted_cas(&format!("{path}.trustedCAs"), &tls.trusted_c_as, report);
     if let Some(shown) = &tls.client_certificate {
         let secret = shown.r#type.as_ref().map(|tls::client_certificate::Type::FromSecret(name)| name.as_str());
-        report.plain_name(&format!("{path}.clientCertificate.fromSecret"), secret.unwrap_or_default());
+        report.owned_name(&format!("{path}.clientCertificate.fromSecret"), secret.unwrap_or_default());
     }
 }
 

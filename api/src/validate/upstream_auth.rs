@@ -23,7 +23,7 @@ const NAME_BYTES_MAX: usize = 150;
 
 pub(super) fn check(path: &str, auth: &Auth, report: &mut Report) {
     let mut secret = |member: &str, name: Option<&String>| {
-        report.plain_name(&format!("{path}.{member}.fromSecret"), name.map_or("", String::as_str));
+        report.owned_name(&format!("{path}.{member}.fromSecret"), name.map_or("", String::as_str));
     };
     match &auth.r#type {
         None => report.add(path, "needs one of bearer, basic, custom, oauth2ClientCredentials, sigv4, userToken, googleServiceAccount, workloadIdentity"),

@@ -8,4 +8,5 @@ mod manifest;
 mod mutants;
 mod promises;
 mod robust;
+mod teams;
 mod validate;

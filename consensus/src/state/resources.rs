@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use aws_lc_rs::digest;
 use imbl::{OrdMap, OrdSet, ordmap::Entry};
-use octelium_api::Object;
+use octelium_api::{Object, team};
 use uuid::Uuid;
 
 use super::{Stored, terms};
@@ -34,10 +34,12 @@ pub struct Table {
     by_name: OrdMap<Arc<str>, Order>,
     /// See [`Object::hostnames`]. Only within a command may a name be there twice.
     by_hostname: OrdSet<(Arc<str>, Order)>,
-    /// What belongs to an owner, see [`Object::owners`]. Users have no owners, and are here by their [`terms`].
+    /// What belongs to an owner, see [`Object::owners`], and what has one of the [`terms`].
     by_owner: OrdSet<(Owner, Order)>,
     /// How many those are.
     owned: OrdMap<Owner, usize>,
+    /// The size of what is in each Namespace.
+    pub(super) namespace_bytes: OrdMap<String, usize>,
     /// The log index of the last change.
     pub(super) changed_index: u64,
     /// Of all that was put here since this process knows the state.
@@ -130,11 +132,15 @@ impl Table {
     }
 
     fn hold(&mut self, order: Order, stored: Stored) {
-        let sealed = stored.sealed.as_ref().map_or(0, |sealed| sealed.len());
-        self.written_bytes += (stored.object.encoded_len() + sealed) as u64;
+        let bytes = stored.bytes();
+        self.written_bytes += bytes as u64;
+        if let Some(namespace) = team::namespace_of(&stored.object) {
+            *self.namespace_bytes.entry(namespace.to_owned()).or_default() += bytes;
+        }
         let stored = Arc::new(stored);
         if let Some(Held(before)) = self.by_order.insert(order, Held(stored.clone())) {
             self.forget_hostnames(&before.object, order);
+            self.forget_bytes(&before);
         }
         for hostname in stored.object.hostnames() {
             self.by_hostname.insert((hostname.as_str().into(), order));
@@ -148,6 +154,17 @@ impl Table {
             self.by_name.remove(stored.object.name());
             self.forget_owners(&stored.object, order);
             self.forget_hostnames(&stored.object, order);
+            self.forget_bytes(&stored);
+        }
+    }
+
+    fn forget_bytes(&mut self, stored: &Stored) {
+        let Some(namespace) = team::namespace_of(&stored.object) else { return };
+        if let Entry::Occupied(mut bytes) = self.namespace_bytes.entry(namespace.to_owned()) {
+            match bytes.get().saturating_sub(stored.bytes()) {
+                0 => drop(bytes.remove()),
+                left => *bytes.get_mut() = left,
+            }
         }
     }
 

@@ -1,12 +1,13 @@
-//! What Users are looked up by, so that neither a log-in nor a directory's call reads them all.
+//! What resources are looked up by, so that no log-in, directory or team reads them all.
 
 use octelium_api::{
     Object,
     core::{User, user::spec::Type},
     login,
+    team::{self, Team},
 };
 
-/// Something that Users have. Where there are two texts, the first is the name of an IdentityProvider.
+/// Something that resources have; Users, unless it says otherwise. Where there are two texts, the first is the name of an IdentityProvider.
 #[derive(Debug, Clone, Copy)]
 pub enum Term<'a> {
     /// `spec.email`.
@@ -23,6 +24,16 @@ pub enum Term<'a> {
     Attribute(&'a str, &'a str),
     /// The ID of a provision's group.
     Member(&'a str),
+    /// The [Namespace](team::namespace_of) of a resource of any kind.
+    Namespace(&'a str),
+    /// A Group among the members of a Namespace's team.
+    TeamGroup(&'a str),
+    /// A User among them.
+    TeamUser(&'a str),
+    /// One of its `kubernetesNamespaces`.
+    TeamKubernetes(&'a str),
+    /// The team that a Budget of the cluster is for, or whose User or key it is for.
+    BudgetFor(&'a str),
 }
 
 impl Term<'_> {
@@ -36,12 +47,32 @@ impl Term<'_> {
             Self::Provisioned(provider) => format!("provisioned {provider}"),
             Self::Attribute(provider, value) => format!("attribute {provider} {}", value.to_ascii_lowercase()),
             Self::Member(group) => format!("member {group}"),
+            Self::Namespace(name) => format!("namespace {name}"),
+            Self::TeamGroup(name) => format!("team-group {name}"),
+            Self::TeamUser(name) => format!("team-user {name}"),
+            Self::TeamKubernetes(name) => format!("team-kubernetes {name}"),
+            Self::BudgetFor(name) => format!("budget-for {name}"),
         }
     }
 }
 
-/// The texts of a User's terms; none for another kind.
+/// The texts of a resource's terms.
 pub(super) fn of(object: &Object) -> Vec<String> {
+    let mut terms = Vec::from_iter(team::namespace_of(object).map(Term::Namespace));
+    if terms.is_empty() {
+        terms.extend(team::limited_by(object).map(Term::BudgetFor));
+    }
+    if let Some(team) = Team::of(object) {
+        for (_, members) in team.members() {
+            terms.extend(members.groups.iter().map(|name| Term::TeamGroup(name)));
+            terms.extend(members.users.iter().map(|name| Term::TeamUser(name)));
+        }
+        terms.extend(team.spec.kubernetes_namespaces.iter().map(|name| Term::TeamKubernetes(name)));
+    }
+    terms.into_iter().map(Term::text).chain(of_user(object)).collect()
+}
+
+fn of_user(object: &Object) -> Vec<String> {
     let Object::User(user @ User { spec: Some(spec), .. }) = object else { return Vec::new() };
     let mut terms = Vec::from_iter((!spec.email.is_empty()).then_some(Term::Address(&spec.email)));
     terms.extend(login::identities(user).iter().map(|one| Term::Identity(&one.identity_provider, &one.identifier)));

@@ -1,6 +1,7 @@
 //! Decides which addresses an outbound request may dial.
 
 use std::{
+    hash::{Hash, Hasher},
     net::{IpAddr, SocketAddr},
     sync::LazyLock,
 };
@@ -32,14 +33,19 @@ fn networks(list: &str) -> Vec<IpNet> {
     list.split(' ').map(|network| network.parse().expect("the list has networks")).collect()
 }
 
-/// Public addresses, and the others that a list such as `allowedDestinations` names.
+/// The addresses that a list such as `allowedDestinations` names, and usually all public ones. Those with equal keys are equal.
+#[derive(Debug)]
 pub struct Destinations {
     entries: Vec<(Pattern, Option<u16>)>,
     key: String,
     /// Whether the names of Kubernetes services count as named.
     has_services: bool,
+    has_public: bool,
+    /// For a team's list, the cluster's domain.
+    own_domain: Option<String>,
 }
 
+#[derive(Debug)]
 enum Pattern {
     Name(String),
     /// With its first dot.
@@ -55,13 +61,51 @@ impl Destinations {
     /// The index of an entry that can't be read.
     pub fn parse(list: &[String]) -> Result<Self, usize> {
         let entries = list.iter().enumerate().map(|(index, text)| parse_entry(text).ok_or(index));
-        Ok(Self { entries: entries.collect::<Result<_, _>>()?, key: list.join(","), has_services: true })
+        Ok(Self {
+            entries: entries.collect::<Result<_, _>>()?,
+            key: list.join(","),
+            has_services: true,
+            ..Self::public()
+        })
+    }
+
+    /// Only what a team's list names, where `*` stands for all public addresses. A name within `own_domain` needs an entry of its
+    /// own, and an address of this machine one with its port.
+    ///
+    /// # Errors
+    /// The index of an entry that can't be read, or that lacks that port.
+    pub fn of_team(list: &[String], own_domain: &str) -> Result<Self, usize> {
+        let is_usable = |entry: &(Pattern, Option<u16>)| match entry {
+            (Pattern::Address(ip), None) => !is_in(&RESTRICTED, *ip),
+            (Pattern::Name(name), None) => name != "localhost",
+            _ => true,
+        };
+        let named = list.iter().enumerate().filter(|(_, text)| *text != "*");
+        let entries = named.map(|(index, text)| parse_entry(text).filter(is_usable).ok_or(index));
+        Ok(Self {
+            entries: entries.collect::<Result<_, _>>()?,
+            key: format!("only from {}", list.join(",")),
+            has_services: false,
+            has_public: list.iter().any(|text| text == "*"),
+            own_domain: Some(own_domain.to_owned()),
+        })
     }
 
     /// Public addresses alone, for a URL that a caller has chosen.
     pub fn public() -> Self {
         // No list has this key: an entry can't contain a space.
-        Self { entries: Vec::new(), key: "only public".to_owned(), has_services: false }
+        Self {
+            entries: Vec::new(),
+            key: "only public".to_owned(),
+            has_services: false,
+            has_public: true,
+            own_domain: None,
+        }
+    }
+
+    /// Whether it was made by [`Self::of_team`].
+    pub fn is_of_team(&self) -> bool {
+        self.own_domain.is_some()
     }
 
     /// Equal for lists whose requests may share connections.
@@ -69,24 +113,75 @@ impl Destinations {
         &self.key
     }
 
+    /// Whether `host` may be looked up at all. `false` is final, and `true` is left to [`Self::allows`].
+    pub fn may_allow(&self, host: &str, port: u16) -> bool {
+        let Some(own_domain) = &self.own_domain else { return true };
+        if let Ok(ip) = host.parse() {
+            return self.allows(host, SocketAddr::new(ip, port), || false);
+        }
+        let host = &host.trim_end_matches('.').to_ascii_lowercase();
+        let is_within =
+            |domain: &str| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+        if is_within(own_domain) || is_within("localhost") {
+            return self.at(port).any(|(pattern, _)| matches!(pattern, Pattern::Name(name) if name == host));
+        }
+        self.has_public && !is_service(host) || self.at(port).any(|(pattern, _)| pattern.names(host))
+    }
+
     /// Whether `address`, which `host` resolved to, may be dialled. `is_local` tells whether it belongs to this machine.
     pub fn allows(&self, host: &str, address: SocketAddr, is_local: impl FnOnce() -> bool) -> bool {
         let (host, ip) = (host.trim_end_matches('.'), address.ip().to_canonical());
-        let is_in = |networks: &[IpNet]| networks.iter().any(|network| network.contains(&ip));
-        let mut is_named = self.has_services && SERVICE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix));
-        for (pattern, _) in self.entries.iter().filter(|(_, port)| port.is_none_or(|port| port == address.port())) {
+        let mut is_named = self.has_services && is_service(host);
+        for (pattern, port) in self.at(address.port()) {
             is_named |= match pattern {
                 // Only these two open a restricted address: whoever controls a name could point it there.
-                Pattern::Address(named) if *named == ip => return true,
+                Pattern::Address(named) if *named == ip && (port.is_some() || !self.is_of_team()) => return true,
                 Pattern::Name(name) if name == "localhost" && name == host && ip.is_loopback() => return true,
-                Pattern::Address(_) => false,
-                Pattern::Name(name) => name == host,
-                Pattern::Suffix(suffix) => host.ends_with(suffix),
+                Pattern::Address(named) => *named == ip,
                 Pattern::Network(network) => network.contains(&ip),
+                Pattern::Name(_) | Pattern::Suffix(_) => pattern.names(host),
             };
         }
-        !is_in(&RESTRICTED) && (is_named || !is_in(&PRIVATE)) && !is_local()
+        !is_in(&RESTRICTED, ip) && (is_named || self.has_public && !is_in(&PRIVATE, ip)) && !is_local()
     }
+
+    fn at(&self, port: u16) -> impl Iterator<Item = &(Pattern, Option<u16>)> {
+        self.entries.iter().filter(move |(_, named)| named.is_none_or(|named| named == port))
+    }
+}
+
+impl Pattern {
+    /// A service of Kubernetes has a short name and a long one.
+    fn names(&self, host: &str) -> bool {
+        let short = host.strip_suffix(".cluster.local").filter(|short| is_service(short));
+        [Some(host), short].into_iter().flatten().any(|host| match self {
+            Self::Name(name) => name == host,
+            Self::Suffix(suffix) => host.ends_with(suffix),
+            Self::Address(_) | Self::Network(_) => false,
+        })
+    }
+}
+
+impl PartialEq for Destinations {
+    fn eq(&self, other: &Self) -> bool {
+        self.key == other.key
+    }
+}
+
+impl Eq for Destinations {}
+
+impl Hash for Destinations {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.key.hash(state);
+    }
+}
+
+fn is_in(networks: &[IpNet], ip: IpAddr) -> bool {
+    networks.iter().any(|network| network.contains(&ip))
+}
+
+fn is_service(host: &str) -> bool {
+    SERVICE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix))
 }
 
 fn parse_entry(text: &str) -> Option<(Pattern, Option<u16>)> {
@@ -153,6 +248,34 @@ mod tests {
     fn a_callers_url_reaches_no_kubernetes_service() {
         let allows = |host, address: &str| Destinations::public().allows(host, address.parse().unwrap(), || false);
         assert!(allows("a.example", "93.184.216.34:443") && !allows("a.b.svc", "10.1.2.3:443"));
+    }
+
+    #[test]
+    fn a_team_reaches_only_what_is_listed() {
+        let of_team =
+            |list: &str| Destinations::of_team(&list.split(' ').map(str::to_owned).collect::<Vec<_>>(), "gw.example");
+        for (list, host, ip, is_local, expected) in [
+            ("a.example", "a.example", "93.184.216.34", false, true),
+            ("a.example", "b.example", "93.184.216.34", false, false),
+            ("a.example:81", "a.example", "93.184.216.34", false, false),
+            ("a.example", "a.example", "127.0.0.1", true, false),
+            ("a.example", "a.example", "10.0.0.7", true, false),
+            ("a.example", "a.b.svc", "10.0.0.7", false, false),
+            ("*.b.svc", "a.b.svc.cluster.local.", "10.0.0.7", false, true),
+            ("*", "a.example", "93.184.216.34", false, true),
+            ("*", "a.example", "10.0.0.7", false, false),
+            ("*.example", "octelium-api.gw.example", "93.184.216.34", false, false),
+            ("db.gw.example", "db.gw.example", "10.0.0.7", false, true),
+            ("10.0.0.7", "10.0.0.7", "10.0.0.7", false, true),
+            ("10.0.0.7", "10.0.0.7", "10.0.0.7", true, false),
+            ("10.0.0.7:80", "10.0.0.7", "10.0.0.7", true, true),
+            ("0.0.0.0/0", "127.0.0.1", "127.0.0.1", true, false),
+            ("127.0.0.1:81", "127.0.0.1", "127.0.0.1", true, false),
+        ] {
+            let (all, address) = (of_team(list).unwrap(), SocketAddr::new(ip.parse().unwrap(), 80));
+            assert_eq!(all.may_allow(host, 80) && all.allows(host, address, || is_local), expected, "{host} by {list}");
+        }
+        assert!(of_team("127.0.0.1").is_err() && of_team("localhost").is_err());
     }
 
     #[test]

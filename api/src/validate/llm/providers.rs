@@ -36,7 +36,7 @@ pub(in crate::validate) fn check(spec: &Spec, report: &mut Report) {
                 report.add(&at("fromSecret"), "missing: the name of the Secret with its API key");
             }
             ("", _) => {}
-            (name, None) => report.plain_name(&at("fromSecret"), name),
+            (name, None) => report.owned_name(&at("fromSecret"), name),
             (_, Some(_)) => report.add(&at("auth"), "can't stand beside `fromSecret`"),
         }
     }

@@ -1,0 +1,88 @@
+//! A *team* is a Namespace with `spec.team`. The resources named `NAME.NAMESPACE` are its own.
+
+pub mod fields;
+
+use crate::{
+    Kind, Object,
+    budget::Subject,
+    core::namespace::spec::{self, team::Members},
+    name,
+};
+
+/// The kinds that a team's owners write.
+pub const KINDS: [Kind; 7] =
+    [Kind::Secret, Kind::Config, Kind::Policy, Kind::User, Kind::Budget, Kind::Service, Kind::Credential];
+/// What its Users get by logging in. It belongs to the team too.
+pub const KINDS_OF_USERS: [Kind; 3] = [Kind::Session, Kind::Device, Kind::Authenticator];
+
+/// The settings of one team.
+#[derive(Debug, Clone, Copy)]
+pub struct Team<'a> {
+    /// The name of its Namespace.
+    pub name: &'a str,
+    /// `spec.team`.
+    pub spec: &'a spec::Team,
+}
+
+/// What a User is to a team. An owner may do all that a viewer may.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Reads.
+    Viewer,
+    /// Also writes.
+    Owner,
+}
+
+impl Role {
+    /// The member of `spec.team` that lists who has it.
+    pub fn field(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewers",
+            Self::Owner => "owners",
+        }
+    }
+}
+
+impl<'a> Team<'a> {
+    /// `None` unless this is a Namespace with `spec.team`.
+    pub fn of(namespace: &'a Object) -> Option<Self> {
+        let Object::Namespace(resource) = namespace else { return None };
+        Some(Self { name: namespace.name(), spec: resource.spec.as_ref()?.team.as_ref()? })
+    }
+
+    /// Whether a resource of this name is its own.
+    pub fn owns(self, resource: &str) -> bool {
+        name::suffix(resource) == Some(self.name)
+    }
+
+    /// Its lists of members.
+    pub fn members(self) -> impl Iterator<Item = (Role, &'a Members)> {
+        let lists = [(Role::Owner, &self.spec.owners), (Role::Viewer, &self.spec.viewers)];
+        lists.into_iter().filter_map(|(role, members)| Some((role, members.as_ref()?)))
+    }
+}
+
+/// The Namespace that a resource of this name would be in. A Policy's is one only if it is a team's.
+pub fn namespace_by_name(kind: Kind, name: &str) -> Option<&str> {
+    match kind {
+        Kind::Service => Some(name::split_service(name).1),
+        _ => name::suffix(name).filter(|_| KINDS.contains(&kind)),
+    }
+}
+
+/// The same for a resource, which also works for what belongs to a User.
+pub fn namespace_of(object: &Object) -> Option<&str> {
+    let user = match object {
+        Object::Session(session) => &session.status.as_ref()?.user_ref,
+        Object::Device(device) => &device.status.as_ref()?.user_ref,
+        Object::Authenticator(authenticator) => &authenticator.status.as_ref()?.user_ref,
+        _ => return namespace_by_name(object.kind(), object.name()),
+    };
+    name::suffix(&user.as_ref()?.name)
+}
+
+/// The team whose spending this resource limits, if it is a Budget.
+pub fn limited_by(object: &Object) -> Option<&str> {
+    let Object::Budget(budget) = object else { return None };
+    Subject::of(budget.spec.as_ref()?).team()
+}

@@ -1,0 +1,44 @@
+//! Looks up teams and their resources, at a cost that doesn't grow with other teams.
+
+use std::sync::Arc;
+
+use octelium_api::{
+    Kind, Object,
+    team::{self, Team},
+};
+
+use super::{State, Stored, Term};
+
+impl State {
+    /// The team of the Namespace with this name, if it has one.
+    pub fn team(&self, namespace: &str) -> Option<Team<'_>> {
+        Team::of(&self.by_name(Kind::Namespace, namespace)?.object)
+    }
+
+    /// The team that a resource belongs to.
+    pub fn team_of(&self, object: &Object) -> Option<Team<'_>> {
+        self.team(team::namespace_of(object)?)
+    }
+
+    /// The teams that have this term.
+    pub fn teams_with<'a>(&'a self, term: Term<'_>) -> impl Iterator<Item = Team<'a>> + use<'a> {
+        self.table(Kind::Namespace).indexed_by(&term.text(), 0).filter_map(|stored| Team::of(&stored.object))
+    }
+
+    /// The resources of a kind in a Namespace, in the order of their creation.
+    pub fn in_namespace<'a>(&'a self, kind: Kind, namespace: &str) -> impl Iterator<Item = &'a Arc<Stored>> + use<'a> {
+        self.table(kind).indexed_by(&Term::Namespace(namespace).text(), 0)
+    }
+
+    /// The cluster's Budgets that limit a team, or one of its Users or keys.
+    pub fn budgets_for<'a>(&'a self, team: &str) -> impl Iterator<Item = &'a Arc<Stored>> + use<'a> {
+        self.table(Kind::Budget).indexed_by(&Term::BudgetFor(team).text(), 0)
+    }
+
+    /// How many resources of a kind are in a Namespace, and their size in bytes.
+    pub fn size_of_namespace(&self, kind: Kind, namespace: &str) -> (usize, usize) {
+        let table = self.table(kind);
+        let bytes = table.namespace_bytes.get(namespace).copied().unwrap_or_default();
+        (table.count_owned_by(&Term::Namespace(namespace).text()), bytes)
+    }
+}
