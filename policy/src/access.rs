@@ -56,6 +56,7 @@ pub(crate) enum SubjectKind {
     Service,
     Namespace,
     Upstream,
+    Api,
 }
 
 macro_rules! fields {
@@ -185,9 +186,11 @@ impl Access {
                     SubjectKind::Service => Reads { service: true, ..none },
                     SubjectKind::Namespace => Reads { namespace: true, ..none },
                     SubjectKind::Upstream => Reads { upstream: true, ..none },
+                    SubjectKind::Api => Reads { api: true, ..none },
                 }
             }
-            Self::Whole(CtxNode::Ctx) => Reads { now: false, shadows: false, ..Reads::ALL },
+            // Without `api`, so that such a rule decides a call of the control API once, as it always has.
+            Self::Whole(CtxNode::Ctx) => Reads { now: false, shadows: false, api: false, ..Reads::ALL },
             Self::Whole(_) => http,
             Self::Attrs(_) | Self::Absent => Reads::default(),
         }
@@ -215,6 +218,7 @@ impl<'a> Input<'a> {
             SubjectKind::Service => self.ctx.service,
             SubjectKind::Namespace => self.ctx.namespace,
             SubjectKind::Upstream => self.ctx.upstream,
+            SubjectKind::Api => self.ctx.api,
         }
     }
 

@@ -146,6 +146,8 @@ pub struct Context<'a> {
     pub namespace: Option<&'a dyn Subject>,
     /// `ctx.upstream`: `session`, `user` and `groups` of the connected Session that would serve the request.
     pub upstream: Option<&'a dyn Subject>,
+    /// `ctx.api`: what a call of the control API does to one resource.
+    pub api: Option<&'a dyn Subject>,
     /// What `now()` answers: nanoseconds since 1970.
     pub now_unix_nanos: i64,
     /// Whether shadow rules count as real ones. Such a decision is only recorded. A [`Plan`](crate::Plan) ignores this.

@@ -2,6 +2,7 @@
 
 use crate::{
     Budget, Context, Effect, EvalError, Policy,
+    evaluate::AllowingTeams,
     policy::{EnforcedRules, Rule, SLOTS},
 };
 
@@ -43,6 +44,7 @@ fn first_effect<'p>(
     let policies: Vec<&Policy> = policies.map(|policy| policy.for_context(ctx)).collect();
     // Evaluated when the first rule of a policy is reached, as in `decide`, so that it costs no more.
     let mut enforced: Vec<Option<Option<EnforcedRules>>> = vec![None; policies.len()];
+    let mut teams = AllowingTeams::default();
     for slot in 0..SLOTS {
         for (policy, counts) in policies.iter().zip(&mut enforced) {
             if policy.used_slots() & (1 << slot) == 0 {
@@ -65,6 +67,8 @@ fn first_effect<'p>(
                 }
                 match (matches, counts, rule.effect) {
                     (Known::No, ..) => {}
+                    _ if teams.have(policy) => {}
+                    (_, _, Effect::Allow) if let Some(team) = policy.team() => teams.add(team),
                     (_, _, Effect::Allow) => return Some(Effect::Allow),
                     (Known::Yes, Known::Yes, Effect::Deny) => return Some(Effect::Deny),
                     (_, _, Effect::Deny) if has_input && rule.condition.reads().texts => return Some(Effect::Deny),
@@ -73,7 +77,7 @@ fn first_effect<'p>(
             }
         }
     }
-    None
+    teams.any().then_some(Effect::Allow)
 }
 
 /// Which rules of the policy are enforced; `None` if that depends on the request.

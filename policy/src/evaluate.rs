@@ -62,6 +62,9 @@ pub struct RuleError {
 /// The rules of all enforced policies are ordered by priority, −4 first, and DENY before ALLOW within a priority. The first rule
 /// that matches decides. If none matches, the request is denied. The order of `policies` has no influence on the effect.
 ///
+/// The policies of a [team](Policy::of_team) are asked first, and among themselves in the same order. Their DENY is final. Their
+/// ALLOW only ends that team's turn, and decides if nothing else does.
+///
 /// A DENY rule that fails denies, an ALLOW rule that fails doesn't match. A missing key is no failure: the expression is false.
 /// For several requests of one caller, [`Plan`](crate::Plan) decides the same with less work.
 pub fn decide<'p>(policies: impl Iterator<Item = &'p Policy> + Clone, ctx: &Context<'_>) -> Decision {
@@ -118,11 +121,39 @@ pub(crate) struct Evaluation<'b> {
     pub budget: &'b mut Budget,
     enforced: EnforcementCache,
     failure: Option<RuleError>,
+    teams: AllowingTeams,
+    /// The first rule of a team that has allowed.
+    allowed: Option<Arc<RuleId>>,
+}
+
+/// The teams whose turn has ended with an ALLOW. Two can have a say: that of the Service, and that of the caller.
+#[derive(Default)]
+pub(crate) struct AllowingTeams([Option<Arc<str>>; 2]);
+
+impl AllowingTeams {
+    pub(crate) fn add(&mut self, team: &Arc<str>) {
+        self.0[usize::from(self.any())] = Some(Arc::clone(team));
+    }
+
+    pub(crate) fn any(&self) -> bool {
+        self.0[0].is_some()
+    }
+
+    /// Whether the rules of this policy no longer count.
+    pub(crate) fn have(&self, policy: &Policy) -> bool {
+        self.0.iter().flatten().any(|team| Some(team) == policy.team())
+    }
 }
 
 impl<'b> Evaluation<'b> {
     pub(crate) fn new(budget: &'b mut Budget) -> Self {
-        Self { budget, enforced: EnforcementCache::default(), failure: None }
+        Self {
+            budget,
+            enforced: EnforcementCache::default(),
+            failure: None,
+            teams: AllowingTeams::default(),
+            allowed: None,
+        }
     }
 
     /// Which rules of the policy are enforced. Evaluated once; `index` is the policy's place among all.
@@ -139,8 +170,15 @@ impl<'b> Evaluation<'b> {
     pub(crate) fn apply(&mut self, policy: &Policy, rule: &Rule, matches: Result<bool, EvalError>) -> Option<Decision> {
         match matches {
             Ok(false) => None,
-            Ok(true) => Some(self.decided(rule, None)),
+            Ok(true) if policy.team().is_none() => Some(self.decided(rule, None)),
             Err(EvalError::Budget) => Some(self.budget_exceeded(policy, Some(rule))),
+            _ if self.teams.have(policy) => None,
+            Ok(true) if let (Effect::Allow, Some(team)) = (rule.effect, policy.team()) => {
+                self.teams.add(team);
+                self.allowed.get_or_insert_with(|| Arc::clone(&rule.id));
+                None
+            }
+            Ok(true) => Some(self.decided(rule, None)),
             Err(error) if rule.effect == Effect::Deny => Some(self.decided(rule, Some(error))),
             Err(error) => {
                 self.failure.get_or_insert_with(|| RuleError { rule: Arc::clone(&rule.id), error });
@@ -162,7 +200,11 @@ impl<'b> Evaluation<'b> {
     }
 
     pub(crate) fn no_match(self) -> Decision {
-        Decision { effect: Effect::Deny, reason: Reason::NoPolicyMatch, failure: self.failure }
+        let (effect, reason) = match self.allowed {
+            Some(rule) => (Effect::Allow, Reason::PolicyMatch { rule, error: None }),
+            None => (Effect::Deny, Reason::NoPolicyMatch),
+        };
+        Decision { effect, reason, failure: self.failure }
     }
 }
 

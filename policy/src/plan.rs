@@ -188,6 +188,8 @@ impl Planner {
         let prepaid = self.take_prepaid();
         self.steps.push(Step { policy: Arc::clone(policy), rule: index, known, enforcement_index, prepaid });
         match known {
+            // An ALLOW of a team isn't final, and a DENY may come after one.
+            _ if policy.team().is_some() => false,
             Some(Ok(true)) => true,
             Some(Err(_)) => rule.effect == Effect::Deny,
             _ => false,

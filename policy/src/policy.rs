@@ -18,8 +18,10 @@ use crate::{
 const RULES_MAX: usize = 100;
 /// Priorities are −4 (strongest) to 4.
 const PRIORITY_MAX: i32 = 4;
-/// The number of slots: one for DENY and one for ALLOW in each priority.
-pub(crate) const SLOTS: usize = 18;
+/// A policy has one slot for DENY and one for ALLOW in each priority.
+const OWN_SLOTS: usize = 18;
+/// A decision goes through the slots of teams' policies, and then through those of the cluster's.
+pub(crate) const SLOTS: usize = 2 * OWN_SLOTS;
 
 /// Where a policy comes from, for access logs.
 #[derive(Debug, Clone, PartialEq)]
@@ -60,9 +62,11 @@ pub struct Policy {
     /// Ordered by slot.
     rules: Box<[Rule]>,
     /// Where each slot begins in `rules`. The last entry is the end of `rules`.
-    starts: [u8; SLOTS + 1],
+    starts: [u8; OWN_SLOTS + 1],
     /// A bit for each slot that has rules.
-    used_slots: u32,
+    used_slots: u64,
+    /// The team that has written it.
+    team: Option<Arc<str>>,
     enforcement: Box<[EnforcementRule]>,
     reads: Reads,
     warnings: Box<[Error]>,
@@ -148,12 +152,12 @@ impl Policy {
             return Err(compiler.errors);
         }
         rules.sort_by_key(slot);
-        let mut starts = [0; SLOTS + 1];
+        let mut starts = [0; OWN_SLOTS + 1];
         for (at, start) in starts.iter_mut().enumerate() {
             // At most 100 rules.
             *start = rules.partition_point(|rule| slot(rule) < at) as u8;
         }
-        let used = rules.iter().fold(0, |used, rule| used | 1 << slot(rule));
+        let used = rules.iter().fold(0, |used, rule| used | 1 << (OWN_SLOTS + slot(rule)));
         Ok(Self {
             origin,
             digest: digest([&*policy.encode_to_vec()]),
@@ -162,12 +166,29 @@ impl Policy {
             rules: rules.into(),
             starts,
             used_slots: if policy.is_disabled { 0 } else { used },
+            team: None,
             enforcement,
             warnings: compiler.warnings.into(),
             anonymous_warnings: compiler.anonymous_warnings.into(),
             reads: if policy.is_disabled { Reads::default() } else { compiler.reads },
             shadowed: None,
         })
+    }
+
+    /// Makes it a team's, see [`decide`](crate::decide).
+    #[must_use]
+    pub fn of_team(self, team: &str) -> Self {
+        Self {
+            team: Some(team.into()),
+            used_slots: self.used_slots >> OWN_SLOTS,
+            shadowed: self.shadowed.map(|all| Box::new(all.of_team(team))),
+            ..self
+        }
+    }
+
+    /// The team that has written it.
+    pub fn team(&self) -> Option<&Arc<str>> {
+        self.team.as_ref()
     }
 
     /// This policy with its shadow rules as real ones, if it has any.
@@ -221,7 +242,7 @@ impl Policy {
     }
 
     /// A bit for each slot that has rules; none if the policy is disabled.
-    pub(crate) fn used_slots(&self) -> u32 {
+    pub(crate) fn used_slots(&self) -> u64 {
         self.used_slots
     }
 
@@ -232,6 +253,7 @@ impl Policy {
 
     /// The indexes of the rules of one slot.
     pub(crate) fn slot_range(&self, slot: usize) -> Range<usize> {
+        let slot = slot % OWN_SLOTS;
         usize::from(self.starts[slot])..usize::from(self.starts[slot + 1])
     }
 
@@ -258,9 +280,9 @@ impl Policy {
         (enforced.and_then(Result::ok), cost)
     }
 
-    /// Whether the enforcement rules read the request.
+    /// Whether the enforcement rules read the request, or the resource of a call.
     pub(crate) fn enforcement_reads_request(&self) -> bool {
-        self.enforcement.iter().any(|rule| rule.condition.reads().request)
+        self.enforcement.iter().map(|rule| rule.condition.reads()).any(|reads| reads.request || reads.api)
     }
 
     /// Evaluates the enforcement rules. An IGNORE rule that fails has no effect.

@@ -56,6 +56,8 @@ reads! {
     namespace,
     /// `ctx.upstream`.
     upstream,
+    /// `ctx.api`.
+    api,
     /// The time.
     now,
     /// [`Context::with_shadows`](crate::Context::with_shadows): there are shadow rules. What they read isn't listed.

@@ -160,6 +160,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
             "service" => Child::Subject(SubjectKind::Service, message::<core::Service>()),
             "namespace" => Child::Subject(SubjectKind::Namespace, message::<core::Namespace>()),
             "upstream" => Child::Subject(SubjectKind::Upstream, message::<core::request_context::Upstream>()),
+            "api" => Child::Subject(SubjectKind::Api, message::<core::request_context::Api>()),
             _ => return None,
         }),
         CtxNode::Request => match name {
@@ -190,7 +191,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
 pub(crate) fn children(node: CtxNode) -> Vec<String> {
     let names: &[&str] = match node {
         CtxNode::Ctx => {
-            &["request", "session", "user", "groups", "device", "claims", "service", "namespace", "upstream"]
+            &["request", "session", "user", "groups", "device", "claims", "service", "namespace", "upstream", "api"]
         }
         CtxNode::Request => return request_message().fields().map(|field| field.name().to_owned()).collect(),
         CtxNode::Http(_) => return HttpField::ALL.iter().map(|(name, _)| (*name).to_owned()).collect(),

@@ -6,6 +6,7 @@ use octelium_api::core;
 
 use crate::{
     Budget, Condition, Context, Effect, EvalError, Policy, RuleId, Unknown,
+    evaluate::AllowingTeams,
     policy::{EnforcedRules, SLOTS},
 };
 
@@ -63,11 +64,16 @@ struct Tracer<'p, 'c> {
     unknown: Vec<&'static str>,
     /// The effects of the rules so far that may match.
     possible: Vec<Effect>,
+    /// The teams that allow, with the step of the first, and those that may.
+    teams: AllowingTeams,
+    allowing_step: Option<usize>,
+    unsure_teams: AllowingTeams,
 }
 
 impl<'p, 'c> Tracer<'p, 'c> {
     fn run(policies: &[&'p Policy], ctx: &'c Context<'c>, budget: &'c mut Budget) -> Trace<'p> {
-        let mut tracer = Self { ctx, budget, steps: Vec::new(), unknown: Vec::new(), possible: Vec::new() };
+        let (steps, unknown, possible, teams, allowing_step, unsure_teams) = Default::default();
+        let mut tracer = Self { ctx, budget, steps, unknown, possible, teams, allowing_step, unsure_teams };
         let last = tracer.last_effect(policies);
         let effect = tracer.possible.iter().all(|effect| *effect == last).then_some(last);
         Trace { effect, steps: tracer.steps, unknown: tracer.unknown, reading: None }
@@ -85,6 +91,11 @@ impl<'p, 'c> Tracer<'p, 'c> {
                 }
             }
         }
+        if let Some(step) = self.allowing_step {
+            self.steps[step].is_deciding = true;
+            return Effect::Allow;
+        }
+        self.possible.extend(self.unsure_teams.any().then_some(Effect::Allow));
         Effect::Deny
     }
 
@@ -92,12 +103,25 @@ impl<'p, 'c> Tracer<'p, 'c> {
     fn slot(&mut self, policy: &'p Policy, slot: usize, enforced: Option<EnforcedRules>) -> Option<Effect> {
         for rule in policy.slot(slot).iter().filter(|rule| enforced.is_none_or(|sure| sure.includes(rule.effect))) {
             let result = policy.matches(rule, self.ctx, self.budget);
-            self.note_unknown(result == Err(EvalError::Unknown));
+            let is_final = result == Err(EvalError::Budget);
+            let counts = is_final || !self.teams.have(policy);
+            self.note_unknown(counts && result == Err(EvalError::Unknown));
+            if !counts {
+                continue;
+            }
             let (is_sure, effect) = match result {
                 Err(EvalError::Budget) => (true, Some(Effect::Deny)),
                 Err(EvalError::Unknown) => (false, Some(rule.effect)),
                 Err(_) => (enforced.is_some(), Some(rule.effect).filter(|effect| *effect == Effect::Deny)),
                 Ok(holds) => (enforced.is_some(), holds.then_some(rule.effect)),
+            };
+            let is_sure = is_sure && (is_final || effect == Some(Effect::Allow) || !self.unsure_teams.have(policy));
+            let effect = match (effect, policy.team()) {
+                (Some(Effect::Allow), Some(team)) => {
+                    self.note_allowing(policy, team, is_sure);
+                    None
+                }
+                _ => effect,
             };
             let is_deciding = is_sure && effect.is_some();
             let name = if rule.effect == Effect::Allow { "ALLOW" } else { "DENY" };
@@ -117,6 +141,16 @@ impl<'p, 'c> Tracer<'p, 'c> {
             self.possible.extend(effect);
         }
         None
+    }
+
+    /// Notes that the next step allows, or may allow, for a team.
+    fn note_allowing(&mut self, policy: &Policy, team: &Arc<str>, is_sure: bool) {
+        if is_sure {
+            self.teams.add(team);
+            self.allowing_step.get_or_insert(self.steps.len());
+        } else if !self.unsure_teams.have(policy) {
+            self.unsure_teams.add(team);
+        }
     }
 
     /// Which rules of the policy are enforced; `None` if that depends on what is unknown.

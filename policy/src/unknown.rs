@@ -16,7 +16,8 @@ pub struct Unknown {
 
 impl Unknown {
     /// `parts`: `request`, `address`, `host`, `query`, `size`, `body`, `session`, `device`, `claims`, members of `ctx.request.llm` and
-    /// `ctx.request.mcp`, and `headers`, which stands for those that the request doesn't have.
+    /// `ctx.request.mcp`, and `headers`, which stands for those that the request doesn't have. `ctx.api` has three parts:
+    /// `api.verb` with the kind, `api.name` with the Namespace, and `api.resource` with the old one.
     pub fn new(parts: Vec<&'static str>) -> Self {
         Self { parts, met: RefCell::default() }
     }
@@ -42,7 +43,12 @@ impl Unknown {
             Access::Subject(SubjectKind::Session, _) => Some("session"),
             Access::Subject(SubjectKind::Device, _) => Some("device"),
             Access::Subject(SubjectKind::Claims, _) => Some("claims"),
-            Access::Whole(_) => self.parts.first().copied(),
+            Access::Subject(SubjectKind::Api, path) => Some(match path.first().map(|member| &**member) {
+                Some("verb" | "kind") => "api.verb",
+                Some("name" | "namespace") => "api.name",
+                _ => "api.resource",
+            }),
+            Access::Whole(_) => self.parts.iter().copied().find(|part| !part.starts_with("api.")),
             _ => None,
         };
         let mut names = access.reads().request.then_some("request").into_iter().chain(name);
