@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use octelium_api::name;
 use octelium_mcp::Method;
 use octelium_policy::{
     Context, Decision, Effect, EvalError, LlmField, McpField, Origin, Prospect, Request, RuleId, Value,
@@ -58,9 +59,26 @@ pub fn gates_then(
             denial @ AccessDecision { is_allowed: false, .. } if route.llm.is_some() => {
                 or_without_model(denial, route, session, context)
             }
+            AccessDecision { is_allowed: true, .. }
+                if method.is_some_and(|method| is_administrative(method.package))
+                    && is_api_of_team_user(route, session) =>
+            {
+                AccessDecision { is_allowed: false, reason: Reason::NoPolicyMatch { failure: None } }
+            }
             decision => decision,
         },
     }
+}
+
+/// Whether this package of the control API has the methods of administrators.
+pub fn is_administrative(package: &str) -> bool {
+    matches!(package, "octelium.api.main.core.v1" | "octelium.control.v1")
+}
+
+/// A team's User administers only what its role in that team allows. No rule gives it more, or its makers would have that too.
+#[cold]
+fn is_api_of_team_user(route: &Route, session: Option<&SessionEntry>) -> bool {
+    route.reference.name == name::API_SERVICE && session.is_some_and(|session| session.user.team().is_some())
 }
 
 /// The list of models needs no rule of its own, as it shows only what rules could allow. A DENY rule that doesn't
@@ -146,6 +164,8 @@ pub enum Reason {
     ModelData,
     /// The MCP request leads to calls or follows from them, and the caller may make some.
     McpHandshake,
+    /// The call of the control API may go on, and each resource that it reads or changes is decided.
+    PerResource,
     /// A rule decided.
     PolicyMatch {
         /// Which rule, and whose.
@@ -191,6 +211,7 @@ impl Reason {
             Self::ModelList => "MODEL_LIST",
             Self::ModelData => "MODEL_DATA",
             Self::McpHandshake => "MCP_HANDSHAKE",
+            Self::PerResource => "PER_RESOURCE",
             Self::PolicyMatch { .. } => "POLICY_MATCH",
             Self::NoPolicyMatch { .. } => "NO_POLICY_MATCH",
             Self::PolicyBudget { .. } => "POLICY_BUDGET",

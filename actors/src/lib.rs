@@ -18,6 +18,7 @@ pub mod sessions;
 pub mod stored;
 pub mod subject;
 pub mod supervisor;
+pub mod teams;
 pub mod traffic;
 pub mod usage;
 pub mod versions;

@@ -10,6 +10,7 @@ use octelium_api::{
     Kind, Object,
     core::{self, InlinePolicy},
     meta::ObjectReference,
+    name,
 };
 use octelium_consensus::{State, Stored};
 use octelium_policy::{Origin, Policy};
@@ -62,35 +63,47 @@ impl Collected {
 }
 
 /// A shadow rule that this node can't compile, as for want of a cargo feature, must deny nobody.
-fn compile(mut spec: core::policy::Spec, origin: Origin) -> Result<Policy, Vec<octelium_policy::Error>> {
-    Policy::compile(&spec, origin.clone(), "spec").or_else(|errors| {
+fn compile(
+    mut spec: core::policy::Spec,
+    origin: Origin,
+    team: Option<&str>,
+) -> Result<Policy, Vec<octelium_policy::Error>> {
+    let policy = Policy::compile(&spec, origin.clone(), "spec").or_else(|errors| {
         spec.rules.retain(|rule| !rule.is_shadow);
         let real = Policy::compile(&spec, origin, "spec")?;
         tracing::error!(?errors, "a shadow rule does not compile here: those of its policy are left out");
-        Ok(real)
-    })
+        Ok::<_, Vec<_>>(real)
+    })?;
+    Ok(team.into_iter().fold(policy, Policy::of_team))
 }
 
 impl PolicyCache {
     /// Collects what `names` and `inline` contribute, parents included. A Policy that is missing or does not compile
-    /// contributes a denial: it could have denied, so leaving it out would widen access.
+    /// contributes a denial: it could have denied, so leaving it out would widen access. `team` is the owner's.
     pub fn collect(
         &self,
         state: &State,
         names: &[String],
         inline: &[InlinePolicy],
         owner: &ObjectReference,
+        team: Option<&str>,
     ) -> Collected {
         let mut policies = Vec::new();
         for name in names {
             let mut next = Some(name.as_str());
+            let author = name::suffix(name).filter(|namespace| state.team(namespace).is_some());
             while let Some(name) = next {
-                policies.push(self.named(state, name));
-                next = name.split_once('.').map(|(_, parent)| parent);
+                policies.push(self.named(state, name, author));
+                next = name::parent_policy(name).filter(|parent| Some(*parent) != author);
             }
         }
-        policies.extend(inline.iter().enumerate().map(|(place, policy)| self.inline(owner, place, policy)));
+        policies.extend(inline.iter().enumerate().map(|(place, policy)| self.inline(owner, place, policy, team)));
         Collected { policies, names_policies: !names.is_empty() }
+    }
+
+    /// The policy that the cluster derives from a resource.
+    pub(crate) fn derived(&self, owner: &Object, policy: &InlinePolicy) -> Arc<Policy> {
+        self.inline(&owner.reference(), usize::MAX, policy, None)
     }
 
     /// A policy that denies everything, whatever others allow. It stands in for one that can't be known.
@@ -112,22 +125,27 @@ impl PolicyCache {
         )
     }
 
+    /// Forgets one Policy.
+    pub fn forget(&self, uid: &str) {
+        self.compiled.lock().remove(uid);
+    }
+
     /// Forgets Policies that are gone.
     pub fn retain(&self, state: &State) {
         self.compiled.lock().retain(|uid, _| state.get(Kind::Policy, uid).is_some());
     }
 
-    fn inline(&self, owner: &ObjectReference, place: usize, policy: &InlinePolicy) -> Arc<Policy> {
+    fn inline(&self, owner: &ObjectReference, place: usize, policy: &InlinePolicy, team: Option<&str>) -> Arc<Policy> {
         let key = (owner.uid.clone(), place);
         if let Some((version, policy)) = self.inline.lock().compiled.get(&key)
             && *version == owner.resource_version
-            && let Some(policy) = policy.upgrade()
+            && let Some(policy) = policy.upgrade().filter(|policy| policy.team().map(AsRef::as_ref) == team)
         {
             return policy;
         }
         // Compiled without the lock: each actor has its own kinds of owners, and neither should wait for the other.
         let origin = Origin::Inline { owner: owner.clone().into(), name: policy.name.clone() };
-        let compiled = match compile(policy.spec.clone().unwrap_or_default(), origin) {
+        let compiled = match compile(policy.spec.clone().unwrap_or_default(), origin, team) {
             Ok(policy) => Arc::new(policy),
             Err(errors) => {
                 tracing::error!(policy = policy.name, errors = ?errors, "an inline policy does not compile: its owner is denied");
@@ -138,7 +156,7 @@ impl PolicyCache {
         compiled
     }
 
-    fn named(&self, state: &State, name: &str) -> Arc<Policy> {
+    fn named(&self, state: &State, name: &str, team: Option<&str>) -> Arc<Policy> {
         let Some(stored) = state.by_name(Kind::Policy, name) else {
             tracing::error!(policy = name, "a Policy that is attached does not exist: access is denied");
             return Self::deny("an attached Policy is missing");
@@ -149,15 +167,15 @@ impl PolicyCache {
         {
             return policy.clone();
         }
-        let policy = Self::compile(stored);
+        let policy = Self::compile(stored, team);
         compiled.insert(stored.object.uid().to_owned(), (stored.object.resource_version().to_owned(), policy.clone()));
         policy
     }
 
-    fn compile(stored: &Stored) -> Arc<Policy> {
+    fn compile(stored: &Stored, team: Option<&str>) -> Arc<Policy> {
         let Object::Policy(resource) = &stored.object else { return Self::deny("not a Policy") };
         let spec = resource.spec.clone().unwrap_or_default();
-        match compile(spec, Origin::Named(stored.object.reference().into())) {
+        match compile(spec, Origin::Named(stored.object.reference().into()), team) {
             Ok(policy) => Arc::new(policy),
             Err(errors) => {
                 tracing::error!(

@@ -31,6 +31,7 @@ pub fn context_of<'a>(
         service: Some(&route.service),
         namespace: route.namespace_subject.as_ref().map(|namespace| subject(namespace)),
         upstream: None,
+        api: None,
         now_unix_nanos,
     }
 }

@@ -135,6 +135,7 @@ pub(crate) fn route() -> Route {
     Route {
         port: 80,
         served_upstreams: Box::default(),
+        confinement: None,
         reference: octelium_api::Reference::default(),
         uid: "uid".into(),
         cache: None,

@@ -15,6 +15,7 @@ use octelium_api::{
         },
     },
     llm, long_form,
+    team::Team,
     validate::Violation,
 };
 use octelium_consensus::{State, Stored};
@@ -35,10 +36,14 @@ use super::{
     header_rules::HeaderRules,
     mcp, models,
     route::{Access, Body, Choice, ConfigRule, EffectiveConfig, Route, Scheme, Tls, Upstream},
-    upstream_auth::UpstreamAuth,
+    upstream_auth::{TokenClient, UpstreamAuth},
     visibility::Visibility,
 };
-use crate::{policies::PolicyCache, subject::Resource};
+use crate::{
+    policies::PolicyCache,
+    subject::Resource,
+    teams::{Confinement, users},
+};
 
 /// The limit for a buffered body if the Service sets none.
 const BODY_BYTES_DEFAULT: usize = 32 << 20;
@@ -88,6 +93,12 @@ pub fn route(
     let (_, namespace_name) = name.split_once('.')?;
     let namespace = state.by_name(Kind::Namespace, namespace_name);
     let mut violations = Vec::new();
+    let team = namespace.and_then(|namespace| Team::of(&namespace.object));
+    let containers: Vec<_> = container::statuses(service).iter().flat_map(|status| status.addresses.clone()).collect();
+    let confinement = team.map(|team| Confinement::new(team, domain, &containers)).transpose();
+    let confinement = confinement.map_err(|violation| violations.push(violation)).ok().flatten().map(Arc::new);
+    violations.extend(confinement.iter().flat_map(|confinement| confinement.violations(&stored.object)));
+    let upstreams = &upstreams.within(confinement.as_deref());
     let (config, rules, _) = configs(service, &spec, upstreams, &mut violations);
     let cors = cors(&spec, &mut violations);
     let (pre_auth, pre_auth_shadows) = shadow::split(pre_auth(service, &spec, &mut violations));
@@ -98,6 +109,7 @@ pub fn route(
         &authorization.policies,
         &authorization.inline_policies,
         &stored.object.reference(),
+        team.map(|team| team.name),
     );
     match namespace.map(|namespace| (&namespace.object, namespace)) {
         Some((Object::Namespace(resource), namespace)) => {
@@ -107,6 +119,7 @@ pub fn route(
                 &authorization.policies,
                 &authorization.inline_policies,
                 &namespace.object.reference(),
+                None,
             ));
         }
         _ => violations.push(Violation {
@@ -123,11 +136,16 @@ pub fn route(
             &authorization.policies,
             &authorization.inline_policies,
             &cluster.object.reference(),
+            None,
         ));
     }
 
     let access = match (spec.is_anonymous, authorization.enable_anonymous) {
         (false, _) => Access::Session,
+        (true, false) if team.is_some() => {
+            collected.policies.push(policy_cache.derived(&stored.object, &users::anonymous_policy()));
+            Access::AnonymousWithPolicy
+        }
         (true, false) => Access::Anonymous,
         (true, true) => Access::AnonymousWithPolicy,
     };
@@ -155,6 +173,7 @@ pub fn route(
         mode: spec.mode(),
         port: service.status.as_ref().and_then(|status| status.port.try_into().ok()).unwrap_or_default(),
         served_upstreams: served_upstreams(&spec, upstreams).into(),
+        confinement,
         fqdn: octelium_api::name::hosts(name, domain).public_fqdn.into(),
         hostnames: spec.hostnames.iter().map(|hostname| hostname.as_str().into()).collect(),
         is_public: spec.is_public,
@@ -196,7 +215,7 @@ fn served_upstreams(spec: &Spec, upstreams: &Upstreams) -> Vec<Arc<Upstream>> {
     all.map(|(upstream, _)| upstream).filter(|upstream| upstream.user.is_some()).collect()
 }
 
-pub(super) fn http_of(config: &spec::Config) -> Option<&spec::config::Http> {
+pub(crate) fn http_of(config: &spec::Config) -> Option<&spec::config::Http> {
     match &config.r#type {
         Some(spec::config::Type::Http(http)) => Some(http),
         _ => None,
@@ -334,7 +353,11 @@ fn configs(service: &Service, spec: &Spec, upstreams: &Upstreams, violations: &m
 ///
 /// # Errors
 /// A sentence, if it isn't one.
-pub fn generated(service: &Service, value: &serde_json::Value) -> Result<EffectiveConfig, String> {
+pub fn generated(
+    service: &Service,
+    confinement: Option<&Confinement>,
+    value: &serde_json::Value,
+) -> Result<EffectiveConfig, String> {
     let written = service.spec.clone().unwrap_or_default();
     let document = serde_json::json!({
         "kind": "Service",
@@ -390,6 +413,7 @@ pub fn generated(service: &Service, value: &serde_json::Value) -> Result<Effecti
     let object = Object::Service(parsed);
     let mut violations = octelium_api::validate::check(&object, std::time::UNIX_EPOCH);
     violations.extend(octelium_api::validate::unsupported(&object));
+    violations.extend(confinement.iter().flat_map(|confinement| confinement.violations(&object)));
     if let Some(violation) = violations.first() {
         return Err(violation.to_string());
     }
@@ -398,7 +422,7 @@ pub fn generated(service: &Service, value: &serde_json::Value) -> Result<Effecti
     container::resolve(service, &[&parent], &mut config);
     config.name = if name.is_empty() { "generated".into() } else { name };
     let mut violations = Vec::new();
-    let upstreams = Upstreams::default();
+    let upstreams = Upstreams::default().within(confinement);
     let models = models::Compiler::new(service, &written, &upstreams).models(&config, "config", &mut violations);
     let servers = mcp::Compiler::new(service, &written, &upstreams).servers(&config, "config", &mut violations);
     let mut config = EffectiveConfig {
@@ -434,7 +458,12 @@ pub(super) fn effective(
     let http = http_of(config);
     let mut endpoints = endpoints(config, mode, path, upstreams, violations);
     endpoints.retain(|(_, weight)| *weight > 0);
-    let auth = http.and_then(|http| UpstreamAuth::compile(http.auth.as_ref()?, config));
+    let mut auth = http.and_then(|http| UpstreamAuth::compile(http.auth.as_ref()?, config));
+    if let Some(UpstreamAuth::Token(client)) = &mut auth
+        && let Some(TokenClient::OAuth2(client)) = Arc::get_mut(client)
+    {
+        client.server.confine(upstreams.destinations.as_ref());
+    }
     if let Some(UpstreamAuth::Invalid(message)) = &auth {
         violations.push(Violation { path: format!("{path}.http.auth"), message: message.clone() });
     }
@@ -488,7 +517,7 @@ fn direct(http: Option<&spec::config::Http>) -> Result<Option<FixedResponse>, St
 }
 
 /// The settings of `tls`. Those of the older `clientCertificate` replace what `tls` says about the same.
-pub(super) fn tls(config: &spec::Config) -> spec::config::Tls {
+pub(crate) fn tls(config: &spec::Config) -> spec::config::Tls {
     use spec::config::{client_certificate, tls};
     let mut settings = config.tls.clone().unwrap_or_default();
     let Some(older) = &config.client_certificate else { return settings };
@@ -566,6 +595,7 @@ pub fn upstream(text: &str, tls: &spec::config::Tls, wants_http2: bool) -> Resul
         timeouts: Timeouts::default(),
         keeps_address: false,
         pool_key: pool_key.into(),
+        destinations: None,
     })
 }
 

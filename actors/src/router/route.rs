@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use octelium_api::{Reference, core::service::spec::config::upstream::KubernetesService};
-use octelium_http::{Code, FixedResponse, Rejection, TimeLimit, Timeouts};
+use octelium_http::{Code, FixedResponse, Rejection, TimeLimit, Timeouts, client::Destinations};
 use octelium_plugins::{Plugin, compression::Compression, path::PathRewrite, shadow::Shadow};
 use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
@@ -24,6 +24,7 @@ use super::{
 use crate::{
     sessions::{SessionEntry, gate},
     subject::Resource,
+    teams::Confinement,
 };
 
 /// A compiled Service.
@@ -89,9 +90,16 @@ pub struct Route {
     pub port: u16,
     /// The upstreams with a `user` of all its written configurations.
     pub served_upstreams: Box<[Arc<Upstream>]>,
+    /// Set if it belongs to a team.
+    pub confinement: Option<Arc<Confinement>>,
 }
 
 impl Route {
+    /// The team that it belongs to.
+    pub fn team(&self) -> Option<&str> {
+        self.confinement.as_ref().map(|confinement| confinement.team().name)
+    }
+
     /// Refuses all requests to a Service that is disabled or broken.
     ///
     /// # Errors
@@ -295,9 +303,19 @@ pub struct Upstream {
     pub keeps_address: bool,
     /// Equal for upstreams that may share connections, as long as they are shown the same certificate.
     pub pool_key: Arc<str>,
+    /// For a team, the only addresses that may be dialled.
+    pub destinations: Option<Arc<Destinations>>,
 }
 
 impl Upstream {
+    /// Limits where its name may lead. A connection is checked when it is dialled, so others aren't shared with it.
+    pub fn confine(&mut self, destinations: Option<&Arc<Destinations>>) {
+        if let Some(destinations) = destinations.filter(|_| self.user.is_none()) {
+            self.pool_key = format!("{} {}", self.pool_key, destinations.key()).into();
+            self.destinations = Some(destinations.clone());
+        }
+    }
+
     /// The same server over HTTP/1.1, with connections of its own.
     pub fn over_http1(&self) -> Self {
         Self {

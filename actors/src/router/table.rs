@@ -92,6 +92,13 @@ impl Table {
                 Object::Service(_) => drop(services.insert(any.object.uid().to_owned())),
                 Object::Namespace(_) => drop(namespaces.insert(any.object.name().to_owned())),
                 Object::ClusterConfig(_) => all = true,
+                // Only the team's own Services can name these.
+                Object::Policy(_) | Object::Config(_) if let Some(team) = new.team_of(&any.object) => {
+                    namespaces.insert(team.name.to_owned());
+                    if after.is_none() {
+                        self.policy_cache.forget(any.object.uid());
+                    }
+                }
                 Object::Policy(_) => policies_changed = true,
                 Object::Config(_) => configs_changed = true,
                 Object::Budget(_) => {
@@ -110,17 +117,17 @@ impl Table {
             self.policy_cache.retain(new);
         }
         // Most changes concern no Service. Only for these all routes are searched.
-        if all || policies_changed || configs_changed || prices_changed || !namespaces.is_empty() {
+        if all || policies_changed || configs_changed || prices_changed {
             let touched = self.routes.iter().filter(|(_, (route, _))| {
-                let namespace = route.reference.name.split_once('.').map_or("", |(_, namespace)| namespace);
                 let has_prices = route.llm.as_ref().is_some_and(|llm| llm.prices.config.is_some());
                 all || policies_changed && route.names_policies
                     || configs_changed && has_prices
                     || prices_changed && route.llm.is_some()
-                    || namespaces.contains(namespace)
             });
             services.extend(touched.map(|(uid, _)| uid.clone()).collect::<Vec<_>>());
         }
+        let of_namespaces = namespaces.iter().flat_map(|namespace| new.in_namespace(Kind::Service, namespace));
+        services.extend(of_namespaces.map(|service| service.object.uid().to_owned()));
         let is_touched = !services.is_empty();
         // All old routes are removed before a new one is added: it may have the hosts of one that was deleted.
         for uid in &services {

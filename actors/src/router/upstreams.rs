@@ -7,17 +7,21 @@ use std::{
 };
 
 use octelium_consensus::SealingKey;
+use octelium_http::client::Destinations;
 use parking_lot::Mutex;
 
 use super::Upstream;
+use crate::teams::Confinement;
 
 /// The upstreams of all Services. Equal ones are shared: a thousand Services in front of one server need its address
 /// once.
 #[derive(Default)]
 pub struct Upstreams {
-    known: Mutex<Known>,
+    known: Arc<Mutex<Known>>,
     /// Opens the tables of prices.
     pub(super) sealing: Option<Arc<SealingKey>>,
+    /// Set while a team's Service is compiled.
+    pub(super) destinations: Option<Arc<Destinations>>,
 }
 
 #[derive(Default)]
@@ -30,7 +34,13 @@ struct Known {
 
 impl Upstreams {
     pub(super) fn new(sealing: Option<Arc<SealingKey>>) -> Self {
-        Self { known: Mutex::default(), sealing }
+        Self { sealing, ..Self::default() }
+    }
+
+    /// The same upstreams for one Service, which may be a team's.
+    pub(super) fn within(&self, confinement: Option<&Confinement>) -> Self {
+        let destinations = confinement.map(|confinement| confinement.destinations.clone());
+        Self { known: self.known.clone(), sealing: self.sealing.clone(), destinations }
     }
 
     /// The value that a route in use has under this key, or else a new one.
@@ -58,7 +68,8 @@ impl Upstreams {
         Ok(value)
     }
 
-    pub(super) fn share(&self, upstream: Upstream) -> Arc<Upstream> {
+    pub(super) fn share(&self, mut upstream: Upstream) -> Arc<Upstream> {
+        upstream.confine(self.destinations.as_ref());
         let mut known = self.known.lock();
         if let Some(known) = known.upstreams.get(&upstream) {
             return known.clone();

@@ -41,6 +41,11 @@ pub struct UserEntry {
 }
 
 impl UserEntry {
+    /// The team that it belongs to.
+    pub fn team(&self) -> Option<&str> {
+        octelium_api::name::suffix(&self.reference.name)
+    }
+
     /// The names of its Groups.
     pub fn group_names(&self) -> impl Iterator<Item = &str> {
         self.groups.names()

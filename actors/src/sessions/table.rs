@@ -9,6 +9,8 @@ use octelium_api::{
     Kind, Object,
     core::{self, Scope, Session, credential, session, user},
     meta::Metadata,
+    name,
+    team::Team,
 };
 use octelium_consensus::{Change, State, Stored};
 use octelium_policy::Reads;
@@ -25,6 +27,7 @@ use crate::{
     login,
     policies::PolicyCache,
     subject::{Resource, ResourceList},
+    teams::users,
 };
 
 /// How often a person's use of a Session is recorded where no `idleTimeout` depends on it.
@@ -123,6 +126,7 @@ impl Table {
         let mut sessions = HashSet::new();
         let mut groups = HashSet::new();
         let mut owners = HashSet::new();
+        let mut teams = HashSet::new();
         let (mut policies_changed, mut providers_changed) = (false, false);
         for change in old.changes(new) {
             // This also stops a Session that was made while another node was ending its log-in.
@@ -142,10 +146,16 @@ impl Table {
                 Object::Device(_) => drop(owners.insert(any.object.uid().to_owned())),
                 Object::IdentityProvider(_) => providers_changed = true,
                 Object::ClusterConfig(_) => self.issuers.set_providers(new),
-                Object::Policy(_) => policies_changed = true,
+                Object::Policy(_) => match new.team_of(&any.object) {
+                    Some(team) => drop(teams.insert(team.name)),
+                    None => policies_changed = true,
+                },
+                Object::Namespace(_) => drop(teams.insert(any.object.name())),
                 _ => {}
             }
         }
+        let of_teams = teams.iter().flat_map(|team| new.in_namespace(Kind::User, team));
+        users.extend(of_teams.map(|user| user.object.uid().to_owned()));
         if policies_changed || !groups.is_empty() {
             let touched = self
                 .users
@@ -201,7 +211,8 @@ impl Table {
     }
 
     fn user(&mut self, state: &State, stored: &Arc<Stored>) {
-        let stored = &login::with_groups(state, stored);
+        let team = name::suffix(stored.object.name());
+        let stored = &if team.is_some() { users::without_labels(stored) } else { login::with_groups(state, stored) };
         let Object::User(user) = &stored.object else { return };
         let spec = user.spec.clone().unwrap_or_default();
         let groups: Vec<_> = spec.groups.iter().filter_map(|name| state.by_name(Kind::Group, name)).cloned().collect();
@@ -211,7 +222,15 @@ impl Table {
             &authorization.policies,
             &authorization.inline_policies,
             &stored.object.reference(),
+            team,
         );
+        collected.policies.extend(team.map(|team| {
+            let namespace = state.by_name(Kind::Namespace, team).map(|stored| &stored.object);
+            match namespace.zip(namespace.and_then(Team::of)) {
+                Some((namespace, team)) => self.policy_cache.derived(namespace, &users::policy(team)),
+                None => PolicyCache::deny("the User's team is missing"),
+            }
+        }));
         // A Group that is named but missing could have denied: nothing is allowed until it is back.
         if groups.len() < spec.groups.len() {
             collected.policies.push(PolicyCache::deny("a Group of the User is missing"));
@@ -224,6 +243,7 @@ impl Table {
                 &authorization.policies,
                 &authorization.inline_policies,
                 &group.object.reference(),
+                None,
             );
             collected.extend(of_group);
         }
@@ -263,6 +283,7 @@ impl Table {
             &authorization.policies,
             &authorization.inline_policies,
             &stored.object.reference(),
+            user.team(),
         );
         let device = match &status.device_ref {
             // Without its Device, a Session would escape that one's state and policies.
@@ -271,7 +292,7 @@ impl Table {
         };
         if let Some(Stored { object, .. }) = device.map(AsRef::as_ref) {
             let (named, inline) = (object.attached_policies(), object.inline_policies());
-            collected.extend(self.policy_cache.collect(state, named, inline, &object.reference()));
+            collected.extend(self.policy_cache.collect(state, named, inline, &object.reference(), user.team()));
         }
         let is_person = user.kind == user::spec::Type::Human && key_of(status).is_none();
         let idle_seconds = login::idle_seconds(state).filter(|_| is_person);

@@ -17,7 +17,7 @@ const KEPT_BYTES_MAX: usize = 8 << 10;
 #[derive(Default)]
 pub struct GeneratedConfigs(RefCell<BoundedMap<CacheKey, Arc<EffectiveConfig>, GENERATED_MAX>>);
 
-/// A version of a Service, and what its expression made, as JSON.
+/// The versions of a Service and of its Namespace, and what its expression made, as JSON.
 type CacheKey = (String, String);
 
 /// The configuration that applies; `None`: there is no default one.
@@ -73,12 +73,12 @@ pub fn choose(
 
 impl GeneratedConfigs {
     fn get(&self, route: &Route, value: &serde_json::Value) -> Result<Arc<EffectiveConfig>, String> {
-        let key = (route.reference.resource_version.clone(), value.to_string());
+        let key = ([&*route.reference.resource_version, &route.namespace.resource_version].concat(), value.to_string());
         if let Some(config) = self.0.borrow().get(&key) {
             return Ok(config.clone());
         }
         let Object::Service(service) = &route.service.stored().object else { return Err("not a Service".into()) };
-        let config = Arc::new(compile::generated(service, value)?);
+        let config = Arc::new(compile::generated(service, route.confinement.as_deref(), value)?);
         if key.1.len() <= KEPT_BYTES_MAX {
             self.0.borrow_mut().insert(key, config.clone());
         }

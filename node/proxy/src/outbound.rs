@@ -121,6 +121,7 @@ fn server(url: &Url, destinations: Option<&Destinations>) -> Option<Upstream> {
     };
     Some(Upstream {
         user: None,
+        destinations: None,
         timeouts: Default::default(),
         keeps_address: true,
         scheme,
@@ -164,6 +165,7 @@ impl GuardedConnector<'_> {
         if allowed.is_empty() {
             let cause = match destinations.key() == Destinations::public().key() {
                 true => "the destination isn't allowed, as its address isn't public",
+                false if destinations.is_of_team() => return Err(outside_team()),
                 false => "the destination isn't allowed; name it in the plugin's allowedDestinations",
             };
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, cause));
@@ -176,6 +178,9 @@ impl Connect for GuardedConnector<'_> {
     type Io = UpstreamIo;
 
     async fn connect(&self) -> io::Result<UpstreamIo> {
+        if !self.destinations.may_allow(&self.server.host, self.server.port) {
+            return Err(outside_team());
+        }
         let connector = self.dialer.without_certificate(self.server);
         let allowed = self.addresses().await;
         let Some(proxy) = self.dialer.proxy_to(self.server) else {
@@ -191,9 +196,21 @@ impl Connect for GuardedConnector<'_> {
     }
 }
 
+/// Those of an upstream's addresses that its team may dial, if it has one. There is at least one.
+pub(crate) fn permitted(upstream: &Upstream, mut addresses: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
+    let Some(destinations) = &upstream.destinations else { return Ok(addresses) };
+    addresses.retain(|address| destinations.allows(&upstream.host, *address, || is_local(*address)));
+    if addresses.is_empty() { Err(outside_team()) } else { Ok(addresses) }
+}
+
+fn outside_team() -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, "the destination isn't among the team's `upstreams`")
+}
+
 /// Whether an address may belong to this machine, where the gateway's own ports are. The system chooses such an address
 /// as the source for itself. Connecting a UDP socket asks for that choice and sends nothing.
 fn is_local(address: SocketAddr) -> bool {
+    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let source =
         UdpSocket::bind((any, 0)).and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));

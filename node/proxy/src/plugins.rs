@@ -300,7 +300,10 @@ impl Host for PluginHost<'_> {
 
     #[cfg(feature = "lua")]
     fn http_client(&self) -> Rc<dyn octelium_plugins::lua::ScriptClient> {
-        self.proxy.clone()
+        match &self.route.confinement {
+            Some(confinement) => Rc::new(lua::OfTeam(self.proxy.clone(), confinement.destinations.clone())),
+            None => self.proxy.clone(),
+        }
     }
 
     fn reserve(&self) -> Box<dyn Reservation> {

@@ -25,7 +25,7 @@ use super::{
     index::InSecrets,
 };
 
-pub(super) const PREFIX: &str = "crt-ns-";
+pub(super) const PREFIX: &str = octelium_api::name::CERTIFICATE_PREFIX;
 /// Of more certificates than this at once, only the number is logged.
 const LOGGED_MAX: usize = 20;
 

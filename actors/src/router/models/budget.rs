@@ -42,6 +42,8 @@ pub struct CompiledBudget {
     /// Whether it only records what it would do.
     pub is_shadow: bool,
     has_total: bool,
+    /// The team that it limits.
+    team: Option<Box<str>>,
     /// Full names; empty for all.
     services: Box<[String]>,
     models: Box<[String]>,
@@ -56,10 +58,16 @@ impl CompiledBudget {
             name: name.into(),
             is_shadow: spec.is_shadow,
             has_total: !spec.total.is_empty(),
+            team: Subject::of(spec).team().map(Into::into),
             services: spec.services.iter().map(|service| name::canonical_service(service)).collect(),
             models: spec.models.as_slice().into(),
             amounts: Amounts::compile(name, spec, revision),
         }
+    }
+
+    /// Whether a Service of this team may charge it. A team sets its own prices, and could spend anybody's Budget with one call.
+    fn trusts(&self, team: &str) -> bool {
+        self.team.as_deref() == Some(team) || !self.services.is_empty()
     }
 
     /// Whether it counts requests for this model at the Service with this full name.

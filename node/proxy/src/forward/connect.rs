@@ -36,7 +36,7 @@ use super::{
     tcp, tls,
     tunnel::{self, TunnelIo, Tunnels},
 };
-use crate::{respond::Rejection, secrets::Secrets};
+use crate::{outbound::permitted, respond::Rejection, secrets::Secrets};
 
 /// TLS settings of upstreams that one worker keeps.
 const TLS_CONFIGS_MAX: usize = 256;
@@ -118,15 +118,16 @@ impl Dialer {
         Connector { dialer: self, upstream, client_certificate, via: None, pod: None, is_to_proxy: false }
     }
 
-    async fn tcp(&self, host: &str, port: u16) -> io::Result<TcpStream> {
+    /// Dials `host` for `upstream`: its own host, or one of its pods.
+    async fn tcp(&self, upstream: &Upstream, host: &str, port: u16) -> io::Result<TcpStream> {
         if let Some(addresses) = self.egress.addresses(host, port) {
             return tcp::connect(addresses.iter().copied()).await;
         }
         if let Ok(address) = host.parse() {
-            return TcpStream::connect(SocketAddr::new(address, port)).await;
+            return TcpStream::connect(permitted(upstream, vec![SocketAddr::new(address, port)])?[0]).await;
         }
-        let addresses = RESOLVER.resolve(host).await?;
-        tcp::connect(addresses.iter().map(|address| SocketAddr::new(*address, port))).await
+        let addresses = RESOLVER.resolve(host).await?.iter().map(|address| SocketAddr::new(*address, port)).collect();
+        tcp::connect(permitted(upstream, addresses)?.into_iter()).await
     }
 
     /// The addresses that the node's setting `resolve` has for an upstream.
@@ -227,7 +228,7 @@ impl Connect for Connector<'_> {
             (None, _) => {
                 let pod = self.pod.map(|pod| (pod.ip().to_string(), pod.port()));
                 let (host, port) = pod.unwrap_or_else(|| (self.upstream.host.to_string(), self.upstream.port));
-                self.connect_by(|| self.dialer.tcp(&host, port)).await
+                self.connect_by(|| self.dialer.tcp(self.upstream, &host, port)).await
             }
             (Some(_), Some((tunnels, listener))) => self.connect_through(tunnels, listener).await,
             // Its name means another host in the gateway's network, if any.
@@ -249,7 +250,8 @@ impl Connect for Connector<'_> {
         if self.dialer.overridden(self.upstream).is_some() {
             return Ok((self.connect().await?, Lane::among(lanes_min, turn)));
         }
-        let all: Vec<_> = RESOLVER.resolve(host).await?.iter().map(|ip| SocketAddr::new(*ip, *port)).collect();
+        let all = RESOLVER.resolve(host).await?.iter().map(|ip| SocketAddr::new(*ip, *port)).collect();
+        let all = permitted(self.upstream, all)?;
         let (addresses, reached) = (&self.dialer.addresses, Cell::new(None));
         let dial = async || {
             let stream = addresses.connect(&all, turn).await?;

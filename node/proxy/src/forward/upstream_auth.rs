@@ -55,12 +55,11 @@ impl Forwarder {
         };
         let named = |secret: &'a SecretName| match secret {
             SecretName::Fixed(name) => Ok(name.clone()),
-            SecretName::Eval(_) => exchange
-                .outcome
-                .headers
-                .secret
-                .clone()
-                .ok_or_else(|| Rejection::new(Code::SecretUnavailable, "fromSecretEval has no value")),
+            SecretName::Eval(_) => match exchange.outcome.headers.secret.clone() {
+                Some(name) if octelium_api::name::suffix(&name) == route.team() => Ok(name),
+                Some(_) => Err(Rejection::new(Code::SecretUnavailable, "fromSecretEval names a Secret of others")),
+                None => Err(Rejection::new(Code::SecretUnavailable, "fromSecretEval has no value")),
+            },
         };
         match auth {
             UpstreamAuth::Bearer { secret } => header(&header::AUTHORIZATION, &named(secret)?, HeaderFormat::Bearer),

@@ -129,7 +129,7 @@ impl Plan {
             RequestView { context: &context, caller: session.map(plugins::caller), budget: Budget::default() };
 
         let unix_nanos = proxy.views.clock.unix_nanos(started);
-        let (payer, budgets) = routes.budgets.select(session, &route.reference.name, &prompt.model);
+        let (payer, budgets) = routes.budgets.select(session, route, &prompt.model);
         let budgets = if recognized.endpoint.is_metered() { budgets.as_slice() } else { &[] };
         let user_name = session.map(|session| session.user.reference.name.as_str());
         let (mut limits, shadow_limits) = limits_of(budgets, user_name, end_user, unix_nanos)?;

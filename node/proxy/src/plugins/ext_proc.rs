@@ -18,9 +18,10 @@ const METHOD_PATH: &str = "/envoy.service.ext_proc.v3.ExternalProcessor/Process"
 /// What is the same for each call of a processor, or why it can't be called.
 type Target = Result<(Upstream, Uri), String>;
 
-fn target(Endpoint { address, tls, .. }: &Endpoint) -> Target {
+fn target(Endpoint { address, tls, .. }: &Endpoint, route: &Route) -> Target {
     let (dialled, scheme) = if tls.is_some() { ("https", "https") } else { ("h2c", "http") };
-    let upstream = compile::upstream(&format!("{dialled}://{address}"), &tls.clone().unwrap_or_default(), true)?;
+    let mut upstream = compile::upstream(&format!("{dialled}://{address}"), &tls.clone().unwrap_or_default(), true)?;
+    upstream.confine(route.confinement.as_ref().map(|confinement| &confinement.destinations));
     let uri = Uri::try_from(format!("{scheme}://{address}{METHOD_PATH}")).map_err(|error| error.to_string())?;
     Ok((upstream, uri))
 }
@@ -33,7 +34,7 @@ pub async fn call(
     endpoint: Arc<Endpoint>,
     messages: Body,
 ) -> Result<Response<Body>, String> {
-    let compiled = endpoint.compiled.get_or_init(|| Box::new(target(&endpoint)));
+    let compiled = endpoint.compiled.get_or_init(|| Box::new(target(&endpoint, &route)));
     let (upstream, uri) = compiled.downcast_ref::<Target>().expect("it is set here alone").as_ref()?;
     let Forwarder { dialer, secrets, http2, .. } = &proxy.forwarder;
     let connector = dialer.connector(upstream, &routes, secrets).map_err(|rejection| rejection.cause)?;

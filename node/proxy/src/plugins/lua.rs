@@ -43,3 +43,18 @@ impl ScriptClient for Proxy {
         })
     }
 }
+
+/// The client of a team's scripts, which reach what its upstreams may.
+pub struct OfTeam(pub Rc<Proxy>, pub Arc<Destinations>);
+
+impl ScriptClient for OfTeam {
+    fn fetch<'a>(
+        &'a self,
+        fetch: Fetch,
+        _: &'a Arc<Destinations>,
+        account: &'a Rc<Account>,
+        reservation: Box<dyn Reservation>,
+    ) -> Fetching<'a> {
+        self.0.fetch(fetch, &self.1, account, reservation)
+    }
+}

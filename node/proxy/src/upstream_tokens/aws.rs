@@ -37,7 +37,7 @@ impl TokenFetcher {
         let mut request = form(endpoint("AWS_ENDPOINT_URL_STS", &server(workload))?, &fields);
         // The service's model describes only its XML.
         request.headers.remove(header::ACCEPT);
-        self.exchange(owner, request, key).await
+        self.exchange(owner, request, None, key).await
     }
 }
 

@@ -1,13 +1,13 @@
 //! Asks token servers: what all clients share, and the grant of RFC 6749 §4.4.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderValue, Method, StatusCode, header};
 use octelium_actors::router::{OAuth2Client, TokenClient};
 use octelium_http::{
     Headers,
-    client::{self, Fetch, Fetched, Limits},
+    client::{self, Destinations, Fetch, Fetched, Limits},
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -125,7 +125,9 @@ impl TokenFetcher {
 
     async fn as_client(&self, client: &OAuth2Client, secret: &[u8], in_body: bool) -> Result<IssuedToken, FetchError> {
         let ask = async |in_body| {
-            let issued = self.ask(&client.id, request(client, secret, in_body)).await?;
+            let issued = self
+                .exchange(&client.id, request(client, secret, in_body), client.server.destinations.clone(), read)
+                .await?;
             Ok::<_, FetchError>(IssuedToken { in_body, ..issued })
         };
         match ask(in_body).await {
@@ -140,7 +142,7 @@ impl TokenFetcher {
 
     /// Sends a request to an OAuth2 token endpoint.
     pub(super) async fn ask(&self, owner: &str, request: Fetch) -> Result<IssuedToken, FetchError> {
-        self.exchange(owner, request, read).await
+        self.exchange(owner, request, None, read).await
     }
 
     /// Sends a request, and has `read` make a credential of the response. Its errors complete "the server".
@@ -148,11 +150,11 @@ impl TokenFetcher {
         &self,
         owner: &str,
         request: Fetch,
+        destinations: Option<Arc<Destinations>>,
         read: fn(&Fetched) -> Result<IssuedToken, FetchError>,
     ) -> Result<IssuedToken, FetchError> {
         let server = request.url.authority().to_owned();
-        let limits =
-            Limits { timeout: TIMEOUT, body_bytes_max: ANSWER_BYTES_MAX, redirects_max: 0, destinations: None };
+        let limits = Limits { timeout: TIMEOUT, body_bytes_max: ANSWER_BYTES_MAX, redirects_max: 0, destinations };
         let fetched = Box::pin(self.0.fetch(request, &limits, owner, None)).await.map_err(|error| {
             FetchError::failed(match error {
                 client::FetchError::Timeout(_) => format!("gave no answer within {} seconds", TIMEOUT.as_secs()),

@@ -73,6 +73,9 @@ impl TokenFetcher {
         // The parser's own message could quote the key.
         let file: KeyFile = serde_json::from_slice(file.strip_prefix(text::BOM).unwrap_or(file))
             .map_err(|_| format!("Secret `{name}` isn't the JSON key file of a service account"))?;
+        if octelium_api::name::suffix(name).is_some() && file.token_uri != AUDIENCE {
+            return Err(format!("`token_uri` in a team's Secret `{name}` must be {AUDIENCE}").into());
+        }
         let url = endpoint(&format!("`token_uri` in Secret `{name}`"), &file.token_uri)?;
         let assertion = file.assertion(scope, Now::read().unix);
         let assertion =
@@ -109,7 +112,7 @@ impl TokenFetcher {
         let body = json!({ "scope": scopes, "lifetime": format!("{}s", LIFETIME_ASKED.as_secs()) });
         let mut request = post(endpoint(path, url)?, "application/json", body.to_string());
         request.headers.append(header::AUTHORIZATION, bearer);
-        self.exchange(owner, request, impersonated).await
+        self.exchange(owner, request, None, impersonated).await
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use octelium_api::{Object, budget::Subject, core};
 
 use super::CompiledBudget;
-use crate::sessions::SessionEntry;
+use crate::{router::Route, sessions::SessionEntry};
 
 /// Each list is ordered by name, so that all nodes name the same Budget in a refusal.
 type Lists = imbl::HashMap<String, Vec<Arc<CompiledBudget>>>;
@@ -17,6 +17,7 @@ pub struct Index {
     by_key: Lists,
     by_user: Lists,
     by_group: Lists,
+    by_team: Lists,
     /// Those for everyone. The empty name has the ones for all Services.
     by_service: Lists,
 }
@@ -31,14 +32,16 @@ impl Index {
     pub fn select<'a>(
         &'a self,
         session: Option<&'a SessionEntry>,
-        service: &str,
+        route: &Route,
         model: &str,
     ) -> (&'a str, Vec<&'a CompiledBudget>) {
         if self.by_name.is_empty() {
             return (session.map_or("", |session| session.payer(|_| false).group), Vec::new());
         }
+        let (service, team) = (route.reference.name.as_str(), route.team());
         let covering = |lists: &'a Lists, name: &str| {
-            lists.get(name).into_iter().flatten().map(Arc::as_ref).filter(move |budget| budget.covers(service, model))
+            let all = lists.get(name).into_iter().flatten().map(Arc::as_ref);
+            all.filter(move |budget| budget.covers(service, model) && team.is_none_or(|team| budget.trusts(team)))
         };
         let (mut paying_group, mut found) = ("", Vec::new());
         if let Some(session) = session {
@@ -52,6 +55,8 @@ impl Index {
             }
             paying_group = payer.group;
         }
+        let of_caller = session.and_then(|session| session.user.team()).filter(|own| Some(*own) != team);
+        found.extend(of_caller.into_iter().chain(team).flat_map(|team| covering(&self.by_team, team)));
         found.extend(covering(&self.by_service, service).chain(covering(&self.by_service, "")));
         (paying_group, found)
     }
@@ -87,6 +92,7 @@ impl Index {
             Subject::Key(name) => (&mut self.by_key, vec![name]),
             Subject::User(name) => (&mut self.by_user, vec![name]),
             Subject::Group(name) => (&mut self.by_group, vec![name]),
+            Subject::Team(name) => (&mut self.by_team, vec![name]),
             Subject::Everyone if budget.services.is_empty() => (&mut self.by_service, vec![""]),
             Subject::Everyone => (&mut self.by_service, budget.services.iter().map(String::as_str).collect()),
         };

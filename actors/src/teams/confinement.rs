@@ -1,0 +1,213 @@
+//! Compares a team's resource with what the team is permitted. Who has written the resource doesn't matter.
+
+use std::sync::Arc;
+
+use octelium_api::{
+    Kind, Object,
+    budget::Subject,
+    config,
+    core::{
+        budget, namespace,
+        service::{
+            Spec,
+            spec::{Config, config::http::plugin},
+        },
+        user,
+    },
+    long_form, name,
+    team::{Team, fields},
+    validate::{self, Violation},
+};
+use octelium_http::client::Destinations;
+use prost_reflect::Value;
+
+use super::lent_secrets;
+use crate::router::compile;
+
+/// A team's permissions, compiled.
+pub struct Confinement {
+    name: Box<str>,
+    spec: namespace::spec::Team,
+    /// What may be dialled for it.
+    pub destinations: Arc<Destinations>,
+}
+
+impl Confinement {
+    /// `containers`: the addresses of a Service's own replicas.
+    ///
+    /// # Errors
+    /// If an entry of `upstreams` can't be read.
+    pub fn new(team: Team<'_>, domain: &str, containers: &[String]) -> Result<Self, Violation> {
+        let of_kubernetes = team.spec.kubernetes_namespaces.iter().map(|namespace| format!("*.{namespace}.svc"));
+        let list: Vec<_> = team.spec.upstreams.iter().chain(containers).cloned().chain(of_kubernetes).collect();
+        let destinations = Destinations::of_team(&list, domain).map_err(|index| Violation {
+            path: format!("spec.team.upstreams[{index}]"),
+            message: "expected a name, `*.domain`, an address, a network or `*`; a loopback or link-local address needs its port"
+                .to_owned(),
+        })?;
+        Ok(Self { name: team.name.into(), spec: team.spec.clone(), destinations: Arc::new(destinations) })
+    }
+
+    /// The team.
+    pub fn team(&self) -> Team<'_> {
+        Team { name: &self.name, spec: &self.spec }
+    }
+
+    /// All that the team may not have in this resource.
+    pub fn violations(&self, object: &Object) -> Vec<Violation> {
+        let mut check = Check { confinement: self, team: self.team(), found: Vec::new() };
+        let mut found = fields::walk(object, |path, field, value| match value {
+            Value::List(items) => {
+                items
+                    .iter()
+                    .enumerate()
+                    .for_each(|(at, item)| check.value(&format!("{path}[{at}]"), field.name(), item));
+            }
+            _ => check.value(path, field.name(), value),
+        });
+        check.references(object);
+        match object {
+            Object::Service(service) => service.spec.iter().for_each(|spec| check.service(spec)),
+            Object::Budget(budget) => budget.spec.iter().for_each(|spec| check.budget(spec)),
+            Object::User(user)
+                if user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Workload) =>
+            {
+                check.add("spec.type", "must be WORKLOAD; people belong to the cluster".to_owned());
+            }
+            Object::Secret(_) if object.name().starts_with(name::CERTIFICATE_PREFIX) => {
+                check.add(
+                    "metadata.name",
+                    "is that of a certificate for callers, which belongs to the cluster".to_owned(),
+                );
+            }
+            _ => {}
+        }
+        // What is inside a refused field needs no sentence of its own.
+        check.found.retain(|inner| !found.iter().any(|outer| inner.path.starts_with(&outer.path)));
+        found.append(&mut check.found);
+        found
+    }
+}
+
+struct Check<'a> {
+    confinement: &'a Confinement,
+    team: Team<'a>,
+    found: Vec<Violation>,
+}
+
+impl Check<'_> {
+    fn add(&mut self, path: &str, message: String) {
+        self.found.push(Violation { path: path.to_owned(), message });
+    }
+
+    fn not_permitted(&mut self, path: &str, what: &str, setting: &str) {
+        let team = self.team.name;
+        self.add(
+            path,
+            format!("team `{team}` isn't permitted {what}; an administrator can change its `spec.team.{setting}`"),
+        );
+    }
+
+    fn require_own(&mut self, path: &str, what: &str, name: &str) {
+        if !self.team.owns(name) {
+            let team = self.team.name;
+            self.add(path, format!("{what} `{name}` isn't one of team `{team}`, whose names end with `.{team}`"));
+        }
+    }
+
+    /// The fields whose value alone tells.
+    fn value(&mut self, path: &str, field: &str, value: &Value) {
+        let (spec, text) = (self.team.spec, value.as_str().unwrap_or_default());
+        let has_hostname = || {
+            let covers =
+                |pattern: &String| pattern.strip_prefix('*').map_or(pattern == text, |end| text.ends_with(end));
+            spec.hostnames.iter().any(covers)
+        };
+        let is_image =
+            |pattern: &String| pattern.strip_suffix('*').map_or(pattern == text, |start| text.starts_with(start));
+        match field {
+            "isAnonymous" if !spec.allow_anonymous => self.not_permitted(path, "anonymous Services", "allowAnonymous"),
+            "hostnames" if !has_hostname() => self.not_permitted(path, &format!("the host name `{text}`"), "hostnames"),
+            "image" if !spec.images.iter().any(is_image) => {
+                self.not_permitted(path, &format!("the image `{text}`"), "images")
+            }
+            "alsoLogInTo" if !has_hostname() => self.require_own(path, "Service", text),
+            "sharedAs" => self.require_own(path, "the counter", text),
+            "address" => self.url(path, &format!("h2c://{text}")),
+            "tokenURL" => self.url(path, text),
+            _ => {}
+        }
+    }
+
+    /// A URL that can't be read is refused by its compiler.
+    fn url(&mut self, path: &str, url: &str) {
+        if let Ok(upstream) = compile::upstream(url, &Default::default(), false) {
+            self.server(path, &upstream.host, upstream.port);
+        }
+    }
+
+    fn server(&mut self, path: &str, host: &str, port: u16) {
+        if !self.confinement.destinations.may_allow(host, port) {
+            let port = if port == 0 { String::new() } else { format!(":{port}") };
+            self.not_permitted(path, &format!("the upstream `{host}{port}`"), "upstreams");
+        }
+    }
+
+    fn references(&mut self, object: &Object) {
+        for reference in validate::references(object).iter().filter(|reference| reference.path != "metadata.name") {
+            let is_lent = reference.kind == Kind::Secret && lent_secrets::find(self.team, &reference.name).is_some();
+            if !is_lent && reference.kind != Kind::Namespace {
+                self.require_own(&reference.path, reference.kind.name(), &reference.name);
+            }
+        }
+    }
+
+    fn service(&mut self, written: &Spec) {
+        let (spec, earlier) = (long_form::expanded(written), self.found.len());
+        for (path, own) in config::all(&spec) {
+            let parent = config::find(&spec, &own.parent).filter(|_| !own.parent.is_empty());
+            let merged = parent.map(|parent| config::merge(parent, own));
+            let effective = merged.as_ref().unwrap_or(own);
+            self.upstreams(&path, effective);
+            self.found.extend(lent_secrets::violations(self.team, &path, effective));
+            for (index, plugin) in compile::http_of(own).iter().flat_map(|http| &http.plugins).enumerate() {
+                if plugin.phase() == plugin::Phase::PreAuth
+                    && !matches!(plugin.r#type, Some(plugin::Type::RateLimit(_)))
+                {
+                    let message = "in a team, only `rateLimit` runs before the cluster's Policies have decided";
+                    self.add(&format!("{path}.http.plugins[{index}].phase"), message.to_owned());
+                }
+            }
+        }
+        long_form::as_written(written, &mut self.found[earlier..]);
+    }
+
+    fn upstreams(&mut self, path: &str, config: &Config) {
+        // With a `user`, the team's own client dials it, in its own network.
+        for upstream in config::upstream_urls(config, path).iter().filter(|upstream| upstream.user.is_empty()) {
+            self.url(&upstream.path, upstream.url);
+        }
+        if let Some(service) = config::kubernetes_service(config) {
+            let host = format!("{}.{}.svc", service.name, service.namespace);
+            self.server(&format!("{path}.upstream.kubernetesService"), &host, service.port.parse().unwrap_or_default());
+        }
+    }
+
+    fn budget(&mut self, spec: &budget::Spec) {
+        let (subject, team) = (Subject::of(spec), self.team);
+        if subject.team() != Some(team.name) && !matches!(subject, Subject::Group(_)) {
+            let member = subject.member().map(|(member, _)| format!(".{member}")).unwrap_or_default();
+            let message = format!("a team's Budget is for one of its keys or Users, or has `team: {}`", team.name);
+            self.add(&format!("spec.for{member}"), message);
+        }
+        for (index, exception) in spec.exceptions.iter().enumerate() {
+            self.require_own(&format!("spec.exceptions[{index}].user"), "User", &exception.user);
+        }
+        for (index, service) in spec.services.iter().enumerate() {
+            let is_it = |name: &str| name::split_service(name) == name::split_service(service);
+            if !team.spec.shared_services.iter().any(|shared| is_it(&shared.name)) {
+                self.require_own(&format!("spec.services[{index}]"), "Service", service);
+            }
+        }
+    }
+}
