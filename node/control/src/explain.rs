@@ -2,6 +2,7 @@
 
 pub(crate) mod impact;
 pub(crate) mod models;
+pub(crate) mod permissions;
 pub mod policy_test;
 pub(crate) mod tools;
 pub(crate) mod trial;

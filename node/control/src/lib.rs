@@ -38,6 +38,7 @@ pub use crate::{
         clock::{Clock, counted::recorded_unix},
         lint, lockout,
         rejection::{Rejection, Violation},
+        rights::FORBIDDEN,
     },
     cluster::{callers_ca, expiry, gossip_keys, key_rotation, nodes, rescue::Rescued, sweep},
     explain::{models::ModelsQuestion, policy_test, tools::ToolsQuestion, why},

@@ -9,15 +9,17 @@ mod needs;
 mod owed;
 mod questions;
 
-use std::{net::IpAddr, rc::Rc};
+use std::{net::IpAddr, rc::Rc, sync::Arc};
 
 use http::{HeaderName, HeaderValue, header};
-use octelium_actors::access::ANONYMOUS;
+use octelium_actors::access::{ANONYMOUS, AccessDecision, Reason};
 use octelium_control::{Caller, login::CallingToken};
 use octelium_http::{Body, Response};
 use octelium_http1::Drain;
+use octelium_policy::OwnedRequest;
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy, authorize, console_call,
+    context::RequestContext,
     exchange::Exchange,
     grpc,
     respond::{self, Code, Rejection},
@@ -136,7 +138,8 @@ impl<'a> Call<'a> {
         Ok(Admitted { caller, turns })
     }
 
-    /// Decides who may call what: anybody may log in, all else is up to the policies of the API's Service.
+    /// Decides who may call what: anybody may log in, all else is up to the policies of the API's Service. What they
+    /// don't allow as a whole may still begin, if the control plane will decide each of its resources.
     fn decide(&mut self) -> Result<Option<Caller>, Refusal> {
         let (proxy, exchange, now) = (self.entrance.proxy(), self.guard.exchange(), Now::read());
         let routes = proxy.routes();
@@ -169,7 +172,14 @@ impl<'a> Call<'a> {
             }
         };
         if let Err(rejection) = decided {
-            return Err(Refusal { status: status_of(exchange, &rejection), rejection });
+            let is_admitted = |session| {
+                let call = OwnedRequest::of(&RequestContext::new(&exchange.request, Some(name)));
+                self.entrance.control().control().admits_per_resource(session, Arc::new(call))
+            };
+            if rejection.code != Code::Denied || !exchange.session().is_some_and(is_admitted) {
+                return Err(Refusal { status: status_of(exchange, &rejection), rejection });
+            }
+            exchange.outcome.decision = Some(AccessDecision { is_allowed: true, reason: Reason::PerResource });
         }
         Ok(exchange.session().map(|session| Caller {
             session_uid: session.reference.uid.clone(),

@@ -5,15 +5,20 @@ mod login_rules;
 
 use std::{collections::HashSet, time::SystemTime};
 
-use octelium_actors::router::{
-    self,
-    models::{Unpriced, budget::CompiledBudget},
+use octelium_actors::{
+    router::{
+        self,
+        models::{Unpriced, budget::CompiledBudget},
+    },
+    teams::Confinement,
 };
 use octelium_api::{
     Kind, Object,
     core::{Budget, Secret, policy, secret},
     meta::Metadata,
-    name, validate,
+    name,
+    team::Team,
+    validate,
 };
 use octelium_policy::{Origin, Policy};
 use prost::Message;
@@ -149,6 +154,7 @@ fn compile(object: &Object, warnings: &mut Vec<String>, unpriced: &mut Vec<Unpri
     }
     found.extend(login_rules::check(object));
     found.extend(issuer::check(object));
+    found.extend(Team::of(object).and_then(|team| Confinement::new(team, "", &[]).err()));
     if let Object::Budget(Budget { spec: Some(spec), .. }) = object {
         found.extend(CompiledBudget::new(object.name(), spec, 0).amounts.err().unwrap_or_default());
     }

@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use octelium_api::{
     Kind, Object,
     meta::{
-        CommonListOptions, ListResponseMeta, ObjectReference,
+        CommonListOptions, ListResponseMeta,
         common_list_options::{
             OrderBy,
             order_by::{Mode, Type},
@@ -55,20 +55,6 @@ pub fn find<'s>(
         let which = if given.is_empty() { uid } else { given };
         Violation::coded(Code::NotFound, path, format!("there is no {kind} `{which}`")).into()
     })
-}
-
-/// The uid of what a list is filtered by; `None` if it isn't.
-///
-/// # Errors
-/// As [`find`].
-pub fn filter(
-    state: &State,
-    kind: Kind,
-    by: Option<&ObjectReference>,
-    path: &str,
-) -> Result<Option<String>, Rejection> {
-    let Some(by) = by else { return Ok(None) };
-    find(state, kind, &by.uid, &by.name, path).map(|stored| Some(stored.object.uid().to_owned()))
 }
 
 /// The resources of a kind that belong to all `owners` (uids), in the order of creation; hidden ones don't exist here.

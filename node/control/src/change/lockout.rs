@@ -10,20 +10,24 @@ use octelium_actors::{
     context_of, login,
     policies::PolicyCache,
     router::{Route, table},
-    sessions::{self, SessionEntry, gate},
+    sessions::{
+        self, SessionEntry,
+        gate::{self, Gate},
+    },
 };
 use octelium_api::{
     Kind, Object,
     name::{self, API_NAMESPACE, API_SERVICE},
 };
 use octelium_consensus::{Command, State, Write, state};
-use octelium_policy::{Grpc, Origin, OwnedRequest, RuleId};
+use octelium_policy::{Context, Grpc, Origin, OwnedRequest, RuleId, Subject, Unknown};
 use tonic::Code;
 
 use crate::change::{
     clock::Now,
     plan::{Actor, Proposal},
     rejection::{Rejection, Violation},
+    rights::{Action, Api, Verb},
 };
 
 /// The gRPC metadata that allows such a change.
@@ -63,9 +67,12 @@ pub fn check(before: &State, change: &Proposal, actor: &Actor, now: Now, domain:
     let access_before = LazyCell::new(|| ApiAccess::at(before, session, domain));
     for method in [Some(APPLY), Some(READ), own].into_iter().flatten() {
         let next = call.calling(method);
+        // Whoever may change the ClusterConfig can mend the rest.
+        let verb = if method == READ { Verb::Get } else { Verb::Update };
+        let api = Api::new(Action::named(verb, Kind::ClusterConfig, name::CLUSTER_CONFIG), before);
         // A call that is denied already isn't lost by this change.
-        let Err(denial) = access_after.decide(&next, now) else { continue };
-        let Ok(allowed_by) = access_before.decide(&next, now) else { continue };
+        let Err(denial) = access_after.decide(&next, &api, now) else { continue };
+        let Ok(allowed_by) = access_before.decide(&next, &api, now) else { continue };
         let so_far = match allowed_by {
             Some(rule) if denial.is_by_default => format!("; so far it is allowed by {rule}"),
             _ => String::new(),
@@ -153,8 +160,8 @@ pub(crate) fn attached(state: &State, service: &str, user: &str, session: &str) 
 
 /// What decides about the API calls of one Session, in one state.
 pub(crate) struct ApiAccess {
-    route: Option<Route>,
-    session: Option<Arc<SessionEntry>>,
+    pub route: Option<Arc<Route>>,
+    pub session: Option<Arc<SessionEntry>>,
 }
 
 /// Why a call is denied.
@@ -169,24 +176,44 @@ impl ApiAccess {
     pub(crate) fn at(state: &State, session: &str, domain: &str) -> Self {
         let policy_cache = Arc::new(PolicyCache::default());
         Self {
-            route: table::api(state, &policy_cache, domain),
+            route: table::api(state, &policy_cache, domain).map(Arc::new),
             session: sessions::table::entry(state, policy_cache, session),
         }
     }
 
-    /// The rule that allows the call; `None` if it is allowed without one.
-    pub(crate) fn decide(&self, request: &OwnedRequest, now: Now) -> Result<Option<String>, Denial> {
-        let denied = |text: String| Err(Denial { text, is_by_default: false });
-        let Some(route) = &self.route else { return denied("as the Service of the API is gone".to_owned()) };
-        let Some(session) = &self.session else { return denied("as your Session is gone".to_owned()) };
+    /// Decides about a call, or with `api` about one of its resources.
+    pub(crate) fn decision(
+        &self,
+        request: &OwnedRequest,
+        api: Option<&dyn Subject>,
+        unknown: Option<&Unknown>,
+        now: Now,
+    ) -> AccessDecision {
+        let Some((route, session)) = self.route.as_ref().zip(self.session.as_ref()) else {
+            return AccessDecision {
+                is_allowed: false,
+                reason: Reason::Gate(Gate::SessionNotActive(Default::default())),
+            };
+        };
         let context = context_of(route, Some(session), Some(request), now.unix_nanos());
-        let AccessDecision { is_allowed, reason } = access::decide(route, Some(session), &context);
+        access::decide(route, Some(session), &Context { api, unknown, ..context })
+    }
+
+    /// The rule that allows the call; `None` if it is allowed without one.
+    fn decide(&self, request: &OwnedRequest, api: &dyn Subject, now: Now) -> Result<Option<String>, Denial> {
+        let denied = |text: String| Err(Denial { text, is_by_default: false });
+        if self.route.is_none() {
+            return denied("as the Service of the API is gone".to_owned());
+        }
+        let Some(session) = &self.session else { return denied("as your Session is gone".to_owned()) };
+        let AccessDecision { is_allowed, reason } = self.decision(request, Some(api), None, now);
         match (reason, gate::ended(session, now.unix())) {
             (
                 Reason::Anonymous
                 | Reason::CorsPreflight
                 | Reason::ModelList
                 | Reason::ModelData
+                | Reason::PerResource
                 | Reason::McpHandshake,
                 _,
             ) => Ok(None),

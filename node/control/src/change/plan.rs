@@ -3,6 +3,7 @@
 //! Documents of one change may refer to each other in any order, so they all enter the plan before any is validated.
 
 mod actor;
+mod authorize;
 mod budgets;
 mod counts;
 mod credentials;
@@ -13,7 +14,9 @@ mod ownership;
 mod people;
 mod prices;
 mod proposal;
+mod quota;
 mod session;
+mod teams;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -31,7 +34,7 @@ use tonic::Code;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
-pub(crate) use self::people::place;
+pub(crate) use self::people::{place, place_after_groups, teams_among};
 pub use self::{
     actor::{Actor, Author},
     derive::{MANAGED_PORT, derive_user, lasting_reference},
@@ -45,6 +48,7 @@ use crate::change::{
     clock::Now,
     draft::Draft,
     rejection::{Rejection, Violation},
+    rights::FORBIDDEN,
 };
 
 /// What may be stored before a put.
@@ -165,6 +169,10 @@ impl Plan {
         self.now
     }
 
+    pub fn actor(&self) -> &Actor {
+        &self.actor
+    }
+
     /// The state before the change.
     pub fn state(&self) -> &State {
         &self.state
@@ -221,6 +229,12 @@ impl Plan {
         let kind = draft.object.kind();
         let name = draft.object.name().to_owned();
         let before = self.state.by_name(kind, &name).cloned();
+        let object =
+            before.as_ref().map_or_else(|| draft.object.clone(), |stored| overlaid(&stored.object, &draft.object));
+        if let Err(refusal) = self.authorize_put(draft, mode, before.as_deref(), &object) {
+            self.violations.push(refusal);
+            return None;
+        }
         if let Some(message) = mismatch(expected, kind, &name, before.as_ref().map(|stored| &stored.object)) {
             let path = draft.path_of("metadata.resourceVersion");
             self.violations.push(Violation::coded(Code::OutOfRange, path, message));
@@ -237,13 +251,9 @@ impl Plan {
             }
             _ => None,
         };
-        let object = match &before {
-            Some(stored) => {
-                self.check_owner(&stored.object, &draft.path_of("metadata.name"));
-                overlaid(&stored.object, &draft.object)
-            }
-            None => draft.object.clone(),
-        };
+        if let Some(stored) = &before {
+            self.check_owner(&stored.object, &draft.path_of("metadata.name"));
+        }
         // A system resource needn't pass the checks of a document, since it is accepted only if nothing in it changes.
         let is_system = before.as_ref().is_some_and(|stored| is_system(&stored.object)) && kind != Kind::ClusterConfig;
         if is_system && mode != Mode::Create {
@@ -482,6 +492,10 @@ impl Plan {
     pub fn checked(&mut self) -> Result<(), Rejection> {
         match std::mem::take(&mut self.violations) {
             violations if violations.is_empty() => Ok(()),
+            // The others could tell of what the caller may not read.
+            violations if violations.iter().any(|violation| violation.reason == FORBIDDEN) => {
+                Err(Vec::from_iter(violations.into_iter().filter(|violation| violation.reason == FORBIDDEN)).into())
+            }
             violations => Err(violations.into()),
         }
     }

@@ -1,38 +1,374 @@
-//! Which other methods the caller of a method may call, so that this one is no way around the Policies.
+//! What the caller of the control API may do. This is the one place that decides about a resource.
+//!
+//! Policies decide first, with the resource as `ctx.api`. If no rule matches, the caller's role in the resource's team does.
 
-use std::sync::Arc;
+mod action;
+mod keys;
+mod methods;
 
-use octelium_api::Kind;
-use octelium_policy::{Grpc, OwnedRequest};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
-use crate::change::{clock::Now, lockout::ApiAccess, plan::Actor, store::Store};
+use octelium_actors::{
+    access::{self, AccessDecision, Reason},
+    plans::policies_of,
+    sessions::SessionEntry,
+};
+use octelium_api::{
+    Kind, Object, name,
+    team::{self, Role},
+};
+use octelium_consensus::{State, Stored, state::Term};
+use octelium_policy::{Grpc, OwnedRequest, Request, Subject, Unknown};
+use tonic::Code;
+
+pub(super) use self::action::Api;
+pub use self::action::{Action, Verb};
+use self::methods::Need;
+use crate::{
+    Control,
+    change::{
+        clock::Now,
+        list,
+        lockout::ApiAccess,
+        rejection::{Rejection, Violation},
+        store::Store,
+    },
+};
 
 pub const CORE: &str = "octelium.api.main.core.v1.MainService";
 pub const CONTROL: &str = "octelium.control.v1.ControlService";
+/// The reason in `google.rpc.ErrorInfo`.
+pub const FORBIDDEN: &str = "FORBIDDEN";
 
+/// The parts of `ctx.api` that are unknown if only the method is known, if the kind is too, and if the name is too.
+const UNKNOWN_CALL: &[&str] = &["api.verb", "api.name", "api.resource"];
+const UNKNOWN_NAME: &[&str] = &["api.name", "api.resource"];
+const UNKNOWN_CONTENT: &[&str] = &["api.resource"];
+
+/// As they were when the call began. The default has none.
+#[derive(Default)]
 pub struct Rights {
-    /// `None` where nobody calls: then nothing is allowed.
-    caller: Option<(ApiAccess, Arc<OwnedRequest>)>,
+    caller: Option<Caller>,
+    /// By the name of the team.
+    roles: BTreeMap<String, Role>,
+    state: Arc<State>,
+}
+
+struct Caller {
+    access: ApiAccess,
+    call: Arc<OwnedRequest>,
     now: Now,
+    /// Whether any of its policies tells resources apart.
+    reads_api: bool,
+    /// What they say of the call alone.
+    verdict: Verdict,
+}
+
+/// What policies say.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Allowed,
+    Denied,
+    NoRule,
+    /// It depends on what isn't known yet.
+    Open,
+}
+
+/// Whose records, figures and explanations a caller may see.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Scope {
+    All,
+    /// Those of these teams' Services and Users.
+    Teams(BTreeSet<String>),
+}
+
+impl Scope {
+    /// Whether it has the Service, User, key or Budget with this full name.
+    pub fn has(&self, name: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Teams(teams) => name::suffix(name).is_some_and(|team| teams.contains(team)),
+        }
+    }
+}
+
+impl fmt::Debug for Rights {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Rights").field("roles", &self.roles).finish_non_exhaustive()
+    }
+}
+
+impl Control {
+    /// Whether a call that no Policy allows as a whole may begin, since it decides each resource and some may be allowed.
+    pub fn admits_per_resource(&self, session: &Arc<SessionEntry>, call: Arc<OwnedRequest>) -> bool {
+        Rights::of(&self.inner.store, Some(session.clone()), call).admits()
+    }
 }
 
 impl Rights {
-    /// As they are now. This compiles the caller's policies.
-    pub fn of(store: &Store, actor: &Actor) -> Self {
-        let access = actor.session_uid().map(|session| ApiAccess::at(&store.state(), session, &store.domain));
-        Self { caller: access.zip(actor.call.clone()), now: store.now() }
+    pub(crate) fn of(store: &Store, session: Option<Arc<SessionEntry>>, call: Arc<OwnedRequest>) -> Self {
+        let (state, now) = (store.state(), store.now());
+        let mut roles = BTreeMap::new();
+        let mut reads_api = false;
+        let route = store.views.routes.load().api.clone();
+        if let Some((route, session)) = route.as_ref().zip(session.as_ref()) {
+            reads_api = policies_of(route, Some(session)).iter().any(|policy| policy.reads().api);
+            let (user, groups) = (&session.user.reference.name, BTreeSet::from_iter(session.user.group_names()));
+            let terms = groups.iter().map(|group| Term::TeamGroup(group)).chain([Term::TeamUser(user)]);
+            for team in terms.flat_map(|term| state.teams_with(term)) {
+                let own = team.members().filter(|(_, members)| {
+                    members.users.contains(user) || members.groups.iter().any(|group| groups.contains(group.as_str()))
+                });
+                roles.extend(own.map(|(role, _)| role).max().map(|role| (team.name.to_owned(), role)));
+            }
+        }
+        let mut caller = Caller { access: ApiAccess { route, session }, call, now, reads_api, verdict: Verdict::Open };
+        caller.verdict = caller.ask(&caller.call, None, &[]).0;
+        Self { caller: Some(caller), roles, state }
     }
 
-    /// Whether a call like the present one would be allowed, if it were of this method. `service` is the full name.
+    /// Those of a team's owner who has no Policies.
+    pub(crate) fn of_team(store: &Store, team: &str) -> Self {
+        Self { caller: None, roles: [(team.to_owned(), Role::Owner)].into(), state: store.state() }
+    }
+
+    /// Those that another Session would have in the same call.
+    pub(crate) fn of_other(&self, store: &Store, session: Option<Arc<SessionEntry>>) -> Self {
+        self.caller.as_ref().map(|caller| Self::of(store, session, caller.call.clone())).unwrap_or_default()
+    }
+
+    /// Whether policies allow the present call, whatever resources it is about.
+    pub fn is_whole(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.verdict == Verdict::Allowed && !caller.reads_api)
+    }
+
+    /// Whether only roles can let the present call do anything.
+    pub fn is_by_role(&self) -> bool {
+        self.caller.as_ref().is_none_or(|caller| caller.verdict != Verdict::Allowed && !caller.reads_api)
+    }
+
+    /// The teams in which the caller has a role.
+    pub fn teams(&self) -> impl Iterator<Item = &str> {
+        self.roles.keys().map(String::as_str)
+    }
+
+    fn admits(&self) -> bool {
+        let Some((caller, method)) = self.caller.as_ref().and_then(|caller| Some((caller, caller.call.grpc()?))) else {
+            return false;
+        };
+        let Some(need) = methods::need(method) else { return false };
+        let has = |role| self.roles.values().any(|own| *own >= role);
+        match (need, self.verdict_of(caller, method)) {
+            (_, Verdict::Denied) => false,
+            (Need::Session, _) | (Need::Resources(_), Verdict::Allowed | Verdict::Open) => true,
+            (Need::Resources(role), Verdict::NoRule) => has(role),
+            (Need::Report(role), _) => has(role),
+        }
+    }
+
+    /// What policies say of a call of this method, before its resources are known.
+    fn verdict_of(&self, caller: &Caller, method: Grpc<'_>) -> Verdict {
+        let call = caller.call.calling(method);
+        if !caller.reads_api || !matches!(methods::need(method), Some(Need::Resources(_))) {
+            return caller.ask(&call, None, &[]).0;
+        }
+        let known = methods::action(method);
+        let action = known.unwrap_or(Action::named(Verb::Get, Kind::Service, ""));
+        caller
+            .ask(&call, Some(&Api::new(action, &self.state)), if known.is_some() { UNKNOWN_NAME } else { UNKNOWN_CALL })
+            .0
+    }
+
+    fn verdict(&self, service: &str, method: &str) -> Verdict {
+        self.caller.as_ref().map_or(Verdict::NoRule, |caller| self.verdict_of(caller, methods::named(service, method)))
+    }
+
+    /// Whether policies would allow a call like the present one for all resources, if it were of this method. `service` is the full name.
     pub fn may(&self, service: &str, method: &str) -> bool {
-        let (package, short) = service.rsplit_once('.').unwrap_or_default();
-        let method = Grpc { package, service: short, service_full_name: service, method };
-        self.caller.as_ref().is_some_and(|(access, call)| access.decide(&call.calling(method), self.now).is_ok())
+        self.verdict(service, method) == Verdict::Allowed
     }
 
     /// Whether the caller may read all resources of a kind.
     pub fn may_read(&self, kind: Kind) -> bool {
-        let verb = if kind == Kind::ClusterConfig { "Get" } else { "List" };
-        self.may(CORE, &format!("{verb}{kind}"))
+        self.may(CORE, &Verb::List.method(kind))
     }
+
+    /// Whether only a role can let the caller list resources of this kind.
+    pub fn lists_by_role(&self, kind: Kind) -> bool {
+        matches!(self.verdict(CORE, &Verb::List.method(kind)), Verdict::NoRule | Verdict::Denied)
+    }
+
+    /// What a call of this method of the `ControlService` may report on, or with `Role::Owner` act on.
+    pub fn scope(&self, method: &str, role: Role) -> Scope {
+        let teams = self.roles.iter().filter(|(_, own)| **own >= role).map(|(team, _)| team.clone());
+        match self.verdict(CONTROL, method) {
+            Verdict::Allowed => Scope::All,
+            Verdict::NoRule => Scope::Teams(teams.collect()),
+            Verdict::Denied | Verdict::Open => Scope::Teams(BTreeSet::new()),
+        }
+    }
+
+    /// Whether the present call may do this.
+    pub fn allows(&self, action: Action<'_>) -> bool {
+        self.is_whole() || self.judge(self.caller.as_ref().map(|caller| &*caller.call), action)
+    }
+
+    /// Whether a call of this method could.
+    pub fn allows_by(&self, service: &str, method: &str, action: Action<'_>) -> bool {
+        let call = self.caller.as_ref().map(|caller| caller.call.calling(methods::named(service, method)));
+        self.judge(call.as_ref(), action)
+    }
+
+    /// Whether its kind's method that gets it would show this resource.
+    pub fn may_get(&self, object: &Object) -> bool {
+        self.allows_by(CORE, &Verb::Get.method(object.kind()), Action::reading(Verb::Get, object))
+    }
+
+    fn judge(&self, call: Option<&OwnedRequest>, action: Action<'_>) -> bool {
+        let ask = |(caller, call): (&Caller, _)| caller.ask(call, Some(&Api::new(action, &self.state)), &[]).0;
+        match self.caller.as_ref().zip(call).map_or(Verdict::NoRule, ask) {
+            Verdict::Allowed => true,
+            Verdict::NoRule => self.role_for(action).is_some(),
+            Verdict::Denied | Verdict::Open => false,
+        }
+    }
+
+    /// The team in which the caller has a role that allows this, and that role.
+    fn role_for<'s>(&'s self, action: Action<'_>) -> Option<(&'s str, Role)> {
+        let is_read = matches!(action.verb, Verb::Get | Verb::List);
+        let team = match action.kind {
+            Kind::Namespace if is_read => Some(action.name),
+            Kind::Budget if is_read => action.namespace().or_else(|| team::limited_by(action.resource?)),
+            _ => action.namespace(),
+        };
+        let (team, role) = self.roles.get_key_value(team?)?;
+        (is_read || *role == Role::Owner).then_some((team, *role))
+    }
+
+    /// Whether a call of this method could do this, of which the name or the content may be open, and why.
+    pub fn foresee(&self, service: &str, method: &str, action: Action<'_>) -> Foresight {
+        let Some(caller) = &self.caller else { return Foresight::No(None) };
+        let unknown = match action.verb {
+            _ if action.name.is_empty() => UNKNOWN_NAME,
+            Verb::Create | Verb::Update => UNKNOWN_CONTENT,
+            Verb::Get | Verb::List | Verb::Delete => &[],
+        };
+        let call = caller.call.calling(methods::named(service, method));
+        let (verdict, decision) = caller.ask(&call, Some(&Api::new(action, &self.state)), unknown);
+        let in_team = |team: &str| {
+            let name = if action.kind == Kind::Namespace { team.to_owned() } else { format!("any.{team}") };
+            self.role_for(Action { name: &name, ..action }).is_some()
+        };
+        match verdict {
+            Verdict::Allowed => Foresight::ByRule(decision.reason),
+            Verdict::Denied => Foresight::No(Some(decision.reason)),
+            Verdict::Open => Foresight::DependsOnRules,
+            Verdict::NoRule if let Some((team, role)) = self.role_for(action) => {
+                Foresight::ByRole(team.to_owned(), role)
+            }
+            Verdict::NoRule if action.name.is_empty() && self.teams().any(in_team) => Foresight::OnlyInTeams,
+            Verdict::NoRule => Foresight::No(None),
+        }
+    }
+
+    /// # Errors
+    /// PERMISSION_DENIED at `path`, unless the present call may do this.
+    pub fn require(&self, action: Action<'_>, path: &str) -> Result<(), Violation> {
+        if self.allows(action) { Ok(()) } else { Err(self.refusal(action, path)) }
+    }
+
+    /// The refusal of a document, the same whether it would be created or updated.
+    pub fn refusal_to_write(&self, object: &Object, path: &str) -> Violation {
+        let mut refusal = self.refusal(Action::reading(Verb::Create, object), path);
+        refusal.message = refusal.message.replacen("not create", "not create or update", 1);
+        refusal
+    }
+
+    fn refusal(&self, action: Action<'_>, path: &str) -> Violation {
+        let Action { verb, kind, name, .. } = action;
+        let mut owned = self.roles.iter().filter(|(_, role)| **role == Role::Owner).map(|(team, _)| team);
+        let is_in_a_team = action.namespace().is_some_and(|namespace| self.roles.contains_key(namespace));
+        let advice = match owned.next() {
+            Some(team) if verb == Verb::Create && team::KINDS.contains(&kind) && !is_in_a_team => {
+                format!("; the names of team `{team}` end with `.{team}`")
+            }
+            _ if self.caller.is_some() => format!("; `octeliumctl auth can-i {verb} {kind} {name}` says why"),
+            _ => String::new(),
+        };
+        let message = format!("you may not {verb} {kind} `{name}`{advice}");
+        Violation { reason: FORBIDDEN, ..Violation::coded(Code::PermissionDenied, path, message) }
+    }
+
+    /// As [`list::find`], for a caller who wants to do `verb` to it. A refusal doesn't tell whether it exists.
+    ///
+    /// # Errors
+    /// Also PERMISSION_DENIED.
+    pub fn find<'s>(
+        &self,
+        state: &'s State,
+        (verb, kind): (Verb, Kind),
+        (uid, given): (&str, &str),
+        path: &str,
+    ) -> Result<&'s Arc<Stored>, Rejection> {
+        let found = list::find(state, kind, uid, given, path);
+        let name = if kind == Kind::Service && !given.is_empty() { &name::canonical_service(given) } else { given };
+        let named = Action::named(verb, kind, if name.is_empty() { uid } else { name });
+        let is_allowed = match &found {
+            Ok(stored) => self.allows(Action::on(verb, &stored.object)),
+            Err(rejection) => rejection.code() != Code::NotFound || self.allows(named),
+        };
+        if is_allowed { found } else { Err(self.refusal(named, path).into()) }
+    }
+
+    /// The resources of a kind that the present call may list, of those that belong to all `owners` (uids).
+    pub fn list(&self, state: &State, kind: Kind, owners: &[String]) -> Vec<Arc<Stored>> {
+        let mut all = if owners.is_empty() && self.lists_by_role(kind) && !self.is_whole() {
+            let of_team = |team| {
+                let namespace = state.by_name(kind, team).filter(|_| kind == Kind::Namespace);
+                let budgets = state.budgets_for(team).filter(|_| kind == Kind::Budget);
+                state.in_namespace(kind, team).chain(namespace).chain(budgets)
+            };
+            let mut all: Vec<_> =
+                self.teams().flat_map(of_team).filter(|it| !list::is_hidden(&it.object)).cloned().collect();
+            all.sort_by_key(|stored| stored.created_index);
+            all
+        } else {
+            list::all(state, kind, owners)
+        };
+        all.retain(|stored| self.allows(Action::reading(Verb::List, &stored.object)));
+        all
+    }
+}
+
+/// The answer of [`Rights::foresee`].
+pub enum Foresight {
+    ByRule(Reason),
+    ByRole(String, Role),
+    DependsOnRules,
+    OnlyInTeams,
+    /// With the rule or the gate that denies it, if one does.
+    No(Option<Reason>),
+}
+
+impl Caller {
+    fn ask(&self, call: &OwnedRequest, api: Option<&Api<'_>>, unknown: &[&'static str]) -> (Verdict, AccessDecision) {
+        let unknown = (!unknown.is_empty() && self.reads_api).then(|| Unknown::new(unknown.to_vec()));
+        let decision = self.access.decision(call, api.map(|api| api as &dyn Subject), unknown.as_ref(), self.now);
+        let verdict = match &decision.reason {
+            _ if unknown.is_some_and(|unknown| !unknown.take_met().is_empty()) => Verdict::Open,
+            _ if decision.is_allowed => Verdict::Allowed,
+            Reason::NoPolicyMatch { .. } => Verdict::NoRule,
+            _ => Verdict::Denied,
+        };
+        (verdict, decision)
+    }
+}
+
+/// Whether such a call has [`Rights`].
+pub fn applies_to(call: &OwnedRequest) -> bool {
+    call.grpc().is_some_and(|method| access::is_administrative(method.package))
 }

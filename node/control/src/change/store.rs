@@ -261,7 +261,9 @@ impl Store {
         proposal.writes.iter().try_for_each(check_listed)?;
         upgrade::require_for(&self.replica, &proposal.writes).await?;
         let (kept, id) = describe(proposal)
-            .map(|mut revision| (rings::keep(&self.state(), &self.sealing, &mut revision), revision.id))
+            .map(|mut revision| {
+                (rings::keep(&self.state(), &self.sealing, &mut revision, proposal.ring.as_deref()), revision.id)
+            })
             .unwrap_or_default();
         let mut writes = [proposal.writes.as_slice(), &kept].concat();
         if !proposal.carries.is_empty() && upgrade::allow_carrying(&self.replica).await? {

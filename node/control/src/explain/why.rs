@@ -54,7 +54,7 @@ pub(crate) async fn decision(
     actor: &Actor,
     request: &Request<ExplainDecisionRequest>,
 ) -> Result<Explanation, Rejection> {
-    let rights = Rights::of(inner, actor);
+    let rights = Rights::of(actor);
     rights.require("ReadAccessLog", "a request that was sent")?;
     let line = access_log::find(inner, &request.get_ref().id).await?;
     let record =
@@ -86,7 +86,7 @@ pub(crate) async fn request(
     actor: &Actor,
     request: &Request<ExplainRequestRequest>,
 ) -> Result<Explanation, Rejection> {
-    let (rights, asked) = (Rights::of(inner, actor), request.get_ref().clone());
+    let (rights, asked) = (Rights::of(actor), request.get_ref().clone());
     let (caller, sample) = (asked.caller.unwrap_or_default(), asked.request.unwrap_or_default());
     // Otherwise the answer would tell who exists, and what they are allowed.
     let own = request.extensions().get::<crate::Caller>().map_or("", |own| &own.user_name);

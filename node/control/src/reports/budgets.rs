@@ -74,6 +74,7 @@ pub(crate) fn of_user(inner: &Inner, user: &UserEntry) -> Vec<RateLimit> {
             Subject::Everyone => false,
             Subject::Group(group) => user.group_names().any(|own| own == group),
             Subject::User(subject) => subject == name,
+            Subject::Team(team) => user.team() == Some(team),
             Subject::Key(key) => {
                 matches!(find(Kind::Credential, key), Some(Object::Credential(Credential { spec: Some(it), .. })) if it.user == name)
             }

@@ -22,9 +22,9 @@ use crate::{
         clock::Now,
         draft::Draft,
         lint::{Applied, Linter},
-        list,
         plan::{Actor, Id, Mode, Plan, Proposal, parse_expected},
         rejection::{Rejection, Violation},
+        rights::Verb,
         upgrade,
     },
 };
@@ -251,7 +251,10 @@ fn enter<'p>(plan: &mut Plan, prepared: impl IntoIterator<Item = &'p PreparedCha
         let id = match change {
             Ok(Prepared::Put(draft, expected)) => plan.put(draft, Mode::Apply, expected.as_ref()),
             Ok(Prepared::Delete { path, kind, reference, expected }) => {
-                let found = list::find(plan.state(), *kind, &reference.uid, &reference.name, path).cloned();
+                let found = plan
+                    .actor()
+                    .find(plan.state(), (Verb::Delete, *kind), (&reference.uid, &reference.name), path)
+                    .cloned();
                 match found {
                     Ok(stored) => plan.delete(stored, path, expected.as_ref()),
                     Err(rejection) => {

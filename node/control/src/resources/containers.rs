@@ -8,6 +8,7 @@ use std::{
 };
 
 use aws_lc_rs::hmac;
+use octelium_actors::teams::Confinement;
 use octelium_api::{
     Kind, Object,
     container::{self, Status},
@@ -90,7 +91,10 @@ impl Workloads {
     fn follow(&mut self) -> bool {
         let before = std::mem::replace(&mut self.seen, self.feed.borrow_and_update().clone());
         let now = self.seen.clone();
-        if [Kind::Service, Kind::Secret].iter().all(|kind| before.changed_index(*kind) == now.changed_index(*kind)) {
+        if [Kind::Service, Kind::Secret, Kind::Namespace]
+            .iter()
+            .all(|kind| before.changed_index(*kind) == now.changed_index(*kind))
+        {
             return false;
         }
         let (mut services, mut secrets) = (BTreeSet::new(), BTreeSet::new());
@@ -99,6 +103,10 @@ impl Workloads {
                 match stored.object.kind() {
                     Kind::Service => _ = services.insert(stored.object.name().to_owned()),
                     Kind::Secret => _ = secrets.insert(stored.object.name()),
+                    Kind::Namespace => {
+                        let its = now.in_namespace(Kind::Service, stored.object.name());
+                        services.extend(its.map(|service| service.object.name().to_owned()));
+                    }
                     _ => {}
                 }
             }
@@ -115,7 +123,14 @@ impl Workloads {
     /// Reads one Service anew. Returns whether it has or had containers.
     fn read(&mut self, name: &str) -> bool {
         let before = self.by_service.remove(name).unwrap_or_default();
-        let spec = service(&self.seen, name).and_then(|(_, service)| service.spec.as_ref());
+        let is_permitted = |service: &Object| {
+            let confinement =
+                self.seen.team_of(service).map(|team| Confinement::new(team, &self.control.inner.store.domain, &[]));
+            confinement.is_none_or(|it| it.is_ok_and(|it| it.violations(service).is_empty()))
+        };
+        let found = service(&self.seen, name).filter(|(_, service)| !container::statuses(service).is_empty());
+        let spec =
+            found.filter(|(stored, _)| is_permitted(&stored.object)).and_then(|(_, service)| service.spec.as_ref());
         let sealing = &self.control.inner.store.sealing;
         let open = |secret: &str| seal::open_data(sealing, self.seen.by_name(Kind::Secret, secret)?);
         let mut now = Vec::new();

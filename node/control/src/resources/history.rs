@@ -16,11 +16,10 @@ use crate::{
         plan::Actor,
         rejection::Rejection,
         revision::{describe, rings},
-        rights::Rights,
     },
 };
 
-/// The newest revision after this time that changed the resource, if the actor may read its kind.
+/// The newest revision after this time that changed the resource, if the actor may list it.
 pub(crate) fn changed_since(
     inner: &Inner,
     actor: &Actor,
@@ -33,7 +32,12 @@ pub(crate) fn changed_since(
             at.seconds.saturating_mul(1_000_000_000).saturating_add(at.nanos.into()) > since_unix_nanos
         })
     };
-    read::last_of(&inner.store, kind, name, is_later).filter(|_| Rights::of(&inner.store, actor).may_read(kind))
+    read::Selection::of(kind.name(), name).ok()?.within(&actor.rights()).apply(read::last_of(
+        &inner.store,
+        kind,
+        name,
+        is_later,
+    )?)
 }
 
 /// Revisions that no collector has taken yet, the oldest first.

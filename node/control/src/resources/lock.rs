@@ -11,9 +11,9 @@ use tonic::Code;
 use crate::{
     Inner,
     change::{
-        list,
         plan::{Actor, Plan, is_system, set_locked},
         rejection::Rejection,
+        rights::Verb,
     },
 };
 
@@ -23,7 +23,7 @@ pub async fn set(inner: &Inner, actor: &Actor, request: &SetLockRequest) -> Resu
         .map_err(|()| Rejection::at("kind", format!("this server has no kind `{}`", request.kind.escape_default())))?;
     let reference = request.r#ref.clone().unwrap_or_default();
     let done = inner.store.change(actor, |plan| {
-        let stored = list::find(plan.state(), kind, &reference.uid, &reference.name, "ref")?.clone();
+        let stored = actor.find(plan.state(), (Verb::Update, kind), (&reference.uid, &reference.name), "ref")?.clone();
         let mut object = stored.object.clone();
         if !set_locked(&mut object, request.is_locked) {
             let message = format!("a {kind} has no lock; User, Session, Credential, Device and IdentityProvider have");

@@ -1,7 +1,10 @@
 //! Changes on behalf of Kubernetes objects. Unlike those of `apply` they aren't all or nothing: what is refused is left
 //! out, and the rest is made in few commands.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use octelium_api::{
     Kind, Object,
@@ -107,12 +110,12 @@ impl Change {
     }
 
     /// Its place in an order in which nothing is put before, or deleted after, what it refers to.
-    fn rank(&self) -> (usize, usize) {
+    fn rank(&self, teams: &HashSet<String>) -> (usize, usize) {
         let (kind, name) = self.key();
         let place = Kind::WRITTEN.iter().position(|written| *written == kind).unwrap_or_default();
         let depth = name.matches('.').count();
         match self {
-            Self::Put(document) => crate::change::plan::place(&document.draft.object),
+            Self::Put(document) => crate::change::plan::place(&document.draft.object, teams),
             Self::Delete(_) => (usize::MAX - place, usize::MAX - depth),
         }
     }
@@ -165,7 +168,11 @@ impl Control {
 
     /// Makes those of the changes that can be made. No two may be about the same resource.
     pub async fn change_owned(&self, mut changes: Vec<Change>) -> HashMap<Key, Outcome> {
-        changes.sort_by_cached_key(Change::rank);
+        let teams = crate::change::plan::teams_among(changes.iter().filter_map(|change| match change {
+            Change::Put(document) => Some(&document.draft.object),
+            Change::Delete(_) => None,
+        }));
+        changes.sort_by_cached_key(|change| change.rank(&teams));
         let mut outcomes = HashMap::new();
         let mut rest = changes.as_slice();
         while !rest.is_empty() {

@@ -12,6 +12,7 @@ use crate::{
         lockout,
         plan::{Actor, Author},
         rejection::Rejection,
+        rights::Rights,
     },
 };
 
@@ -38,6 +39,7 @@ pub fn actor<T>(request: &Request<T>, service: &str, method: &str) -> Result<Act
         user_uid: caller.user_uid.clone(),
         operation: format!("{service}/{method}"),
         call: request.extensions().get::<Arc<OwnedRequest>>().cloned(),
+        rights: request.extensions().get::<Arc<Rights>>().cloned(),
         allows_lockout: flag(request.metadata(), lockout::ALLOWED)?,
         overrides_owner: false,
         author: Author::new(Source::Api, &caller.user_name),

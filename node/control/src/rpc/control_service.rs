@@ -23,7 +23,7 @@ use crate::{
     change::rejection::Rejection,
     cluster::{backup, key_rotation, nodes},
     explain::{
-        impact, policy_test, tools,
+        impact, permissions, policy_test, tools,
         why::{self, Rights},
     },
     identity::{login::Logins, user_tokens},
@@ -53,7 +53,7 @@ serve!(impl ControlService for ControlApi {
         request: Request<api::TestPoliciesRequest>,
     ) -> Result<Response<api::TestPoliciesResponse>, Status> {
         let actor = actor(&request, SERVICE, "TestPolicies")?;
-        let rights = Rights::of(&self.0, &actor);
+        let rights = Rights::of(&actor);
         Ok(Response::new(policy_test::test(&self.0, actor, rights, request.into_inner()).await?))
     }
 
@@ -62,7 +62,7 @@ serve!(impl ControlService for ControlApi {
         request: Request<api::ReplayAccessLogRequest>,
     ) -> Result<Response<api::ReplayAccessLogResponse>, Status> {
         let actor = actor(&request, SERVICE, "ReplayAccessLog")?;
-        let rights = Rights::of(&self.0, &actor);
+        let rights = Rights::of(&actor);
         Ok(Response::new(impact::replay(&self.0, actor, rights, request.into_inner()).await?))
     }
 
@@ -93,6 +93,14 @@ serve!(impl ControlService for ControlApi {
     ) -> Result<Response<api::ConsoleLink>, Status> {
         actor(&request, SERVICE, "GetConsoleLink")?;
         Ok(Response::new(Logins(self.0.clone()).get_console_link(request.extensions().get()).await?))
+    }
+
+    async fn list_permissions(
+        &self,
+        request: Request<api::ListPermissionsRequest>,
+    ) -> Result<Response<api::ListPermissionsResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ListPermissions")?;
+        Ok(Response::new(permissions::list(&self.0, &actor, request.get_ref()).await?))
     }
 
     async fn list_revisions(

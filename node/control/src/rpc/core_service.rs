@@ -7,10 +7,10 @@ use octelium_api::{
     Kind, Object,
     core::{main_service_server::MainService, *},
     duration,
-    meta::{DeleteOptions, GetOptions, OperationResult},
+    meta::{DeleteOptions, GetOptions, ObjectReference, OperationResult},
     name,
 };
-use octelium_consensus::{Expected, State};
+use octelium_consensus::{Expected, State, Stored};
 use prost::Message;
 use tonic::{Code, Request, Response, Status, metadata::MetadataMap};
 use uuid::Uuid;
@@ -22,6 +22,7 @@ use crate::{
         list,
         plan::{Actor, Mode},
         rejection::Rejection,
+        rights::Verb,
     },
     identity::auth::{generate, token_end},
     reports::budgets::{self, Read},
@@ -46,7 +47,7 @@ trait Narrow {
     ///
     /// # Errors
     /// If a resource that it is narrowed by doesn't exist.
-    fn narrow(&self, _: &State) -> Result<Owners, Rejection> {
+    fn narrow(&self, _: &State, _: &Actor) -> Result<Owners, Rejection> {
         Ok(Owners::default())
     }
 
@@ -76,9 +77,9 @@ impl Narrow for ListRegionOptions {}
 macro_rules! narrow {
     ($($options:ident by $($reference:ident ($kind:ident, $path:literal)),* $(where $wants:path)?;)*) => {
         $(impl Narrow for $options {
-            fn narrow(&self, state: &State) -> Result<Owners, Rejection> {
+            fn narrow(&self, state: &State, actor: &Actor) -> Result<Owners, Rejection> {
                 let mut owners = Owners::default();
-                $(owners.extend(list::filter(state, Kind::$kind, self.$reference.as_ref(), $path)?);)*
+                $(owners.extend(filter(state, actor, Kind::$kind, self.$reference.as_ref(), $path)?);)*
                 Ok(owners)
             }
 
@@ -96,6 +97,27 @@ narrow! {
     ListDeviceOptions by user_ref (User, "userRef");
     ListAuthenticatorOptions by user_ref (User, "userRef");
     ListGatewayOptions by region_ref (Region, "regionRef");
+}
+
+/// The uid of what a list is filtered by; `None` if it isn't.
+fn filter(
+    state: &State,
+    actor: &Actor,
+    kind: Kind,
+    by: Option<&ObjectReference>,
+    path: &str,
+) -> Result<Option<String>, Rejection> {
+    let Some(by) = by else { return Ok(None) };
+    let found = match &actor.rights {
+        // A team must not learn which names exist outside it.
+        Some(rights) if rights.is_by_role() => rights.find(state, (Verb::Get, kind), (&by.uid, &by.name), path),
+        _ => list::find(state, kind, &by.uid, &by.name, path),
+    };
+    found.map(|stored| Some(stored.object.uid().to_owned()))
+}
+
+fn listed(state: &State, actor: &Actor, kind: Kind, owners: &[String]) -> Vec<Arc<Stored>> {
+    actor.rights.as_ref().map_or_else(|| list::all(state, kind, owners), |rights| rights.list(state, kind, owners))
 }
 
 fn wants_service(options: &ListServiceOptions, object: &Object) -> bool {
@@ -126,7 +148,7 @@ impl CoreApi {
         let store = &self.0.store;
         let expected = if_match(request.metadata(), mode)?;
         let mut object: Object = request.into_inner().into();
-        self.name_by_uid(&mut object, mode);
+        self.name_by_uid(&actor, &mut object, mode);
         let (now, linter) = (store.now().system_time(), self.0.hooks.linter.clone());
         // Compiling expressions takes its time; other calls go on meanwhile.
         let draft = tokio::task::spawn_blocking(move || Draft::new("", object, now).checked_by(linter.as_deref()))
@@ -145,16 +167,18 @@ impl CoreApi {
     }
 
     /// An update may name a resource by its uid alone.
-    fn name_by_uid(&self, object: &mut Object, mode: Mode) {
+    fn name_by_uid(&self, actor: &Actor, object: &mut Object, mode: Mode) {
         let nameless = mode == Mode::Update && object.metadata().is_some_and(|given| given.name.is_empty());
-        if nameless && let Some(stored) = self.0.store.state().get(object.kind(), object.uid()) {
+        if nameless
+            && let Ok(stored) = actor.find(&self.0.store.state(), (Verb::Update, object.kind()), (object.uid(), ""), "")
+        {
             stored.object.name().clone_into(&mut object.metadata_mut().name);
         }
     }
 
-    async fn get(&self, kind: Kind, uid: &str, name: &str) -> Result<Object, Status> {
+    async fn get(&self, actor: &Actor, kind: Kind, uid: &str, name: &str) -> Result<Object, Status> {
         let state = self.0.store.state();
-        let stored = list::find(&state, kind, uid, name, "")?;
+        let stored = actor.find(&state, (Verb::Get, kind), (uid, name), "")?;
         if list::is_hidden(&stored.object) {
             return Err(Status::permission_denied("this resource is hidden"));
         }
@@ -172,7 +196,7 @@ impl CoreApi {
         let expected = if_match(request.metadata(), Mode::Update)?;
         let options = request.into_inner();
         let done = self.0.store.change(&actor, |plan| {
-            let stored = list::find(plan.state(), kind, &options.uid, &options.name, "")?.clone();
+            let stored = actor.find(plan.state(), (Verb::Delete, kind), (&options.uid, &options.name), "")?.clone();
             plan.delete(stored, "", expected.as_ref());
             Ok::<_, Rejection>(())
         });
@@ -239,13 +263,14 @@ macro_rules! service {
             })*
 
             $(async fn $get(&self, request: Request<GetOptions>) -> Result<Response<$got>, Status> {
-                actor(&request, SERVICE, "")?;
+                let actor = actor(&request, SERVICE, "")?;
                 let GetOptions { uid, name } = request.into_inner();
-                answer(self.get(Kind::$got, &uid, &name).await?)
+                answer(self.get(&actor, Kind::$got, &uid, &name).await?)
             })*
 
             $(async fn $list(&self, request: Request<$options>) -> Result<Response<$page>, Status> {
-                let caller = actor(&request, SERVICE, "")?.session.unwrap_or_default().uid;
+                let actor = actor(&request, SERVICE, "")?;
+                let caller = actor.session_uid().unwrap_or_default().to_owned();
                 let mut options = request.into_inner();
                 let common = options.common.take().unwrap_or_default();
                 // A digest, as it is kept and callers can write texts of any length into references.
@@ -253,7 +278,7 @@ macro_rules! service {
                 let query = Query { caller, what: (stringify!($list), asked.as_ref().to_vec()) };
                 let newest = self.0.store.state();
                 let page = self.0.pages.read(query, common, &newest, &[Kind::$listed], |state| {
-                    let mut all = list::all(state, Kind::$listed, &options.narrow(state)?);
+                    let mut all = listed(state, &actor, Kind::$listed, &options.narrow(state, &actor)?);
                     all.retain(|stored| options.wants(&stored.object));
                     Ok(all)
                 })?;
@@ -277,8 +302,8 @@ macro_rules! service {
                 &self,
                 request: Request<GetClusterConfigRequest>,
             ) -> Result<Response<ClusterConfig>, Status> {
-                actor(&request, SERVICE, "")?;
-                answer(self.get(Kind::ClusterConfig, "", name::CLUSTER_CONFIG).await?)
+                let actor = actor(&request, SERVICE, "")?;
+                answer(self.get(&actor, Kind::ClusterConfig, "", name::CLUSTER_CONFIG).await?)
             }
 
             async fn generate_credential_token(

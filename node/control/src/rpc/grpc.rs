@@ -16,17 +16,21 @@ use octelium_api::{
     descriptor,
     user::main_service_server::MainServiceServer as UserServer,
 };
-use octelium_consensus::Replica;
+use octelium_policy::OwnedRequest;
 use tonic::{Status, body::Body};
 use tonic_health::{
     pb::health_server::HealthServer,
     server::{HealthReporter, HealthService},
 };
 use tower::{Service, util::BoxCloneSyncService};
+use uuid::Uuid;
 
 use crate::{
     Caller, Inner,
-    change::store,
+    change::{
+        rights::{self, Rights},
+        store,
+    },
     cluster::key_rotation,
     identity::login::Logins,
     rpc::{auth_service::AuthApi, control_service::ControlApi, core_service::CoreApi, user_service::UserApi},
@@ -48,9 +52,9 @@ pub struct Grpc {
     login: LoginServiceServer<Logins>,
     user: UserServer<UserApi>,
     control: ControlServiceServer<ControlApi>,
-    /// For the methods that take changes, whose requests may be larger.
+    /// For the methods that take changes, whose requests may be larger, except those of teams.
     changes: ControlServiceServer<ControlApi>,
-    replica: Replica,
+    inner: Arc<Inner>,
 }
 
 type Boxed = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
@@ -95,7 +99,7 @@ impl Tools {
 impl Grpc {
     pub(crate) fn new(inner: Arc<Inner>) -> Self {
         Self {
-            replica: inner.store.replica.clone(),
+            inner: inner.clone(),
             core: CoreServer::new(CoreApi(inner.clone())).max_decoding_message_size(CORE_BYTES_MAX),
             auth: AuthServer::new(AuthApi(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
             login: LoginServiceServer::new(Logins(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
@@ -115,9 +119,16 @@ impl Service<Request<Body>> for Grpc {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let Some(caller) = request.extensions().get::<Caller>() else { return self.dispatch(request) };
-        let is_shut_out = key_rotation::is_shut_out(&self.replica, &caller.session_uid);
+        let store = &self.inner.store;
+        let is_shut_out = key_rotation::is_shut_out(&store.replica, &caller.session_uid);
+        if let Some(call) = request.extensions().get::<Arc<OwnedRequest>>().filter(|call| rights::applies_to(call)) {
+            let session =
+                Uuid::try_parse(&caller.session_uid).ok().and_then(|uid| store.views.sessions.get(uid.as_u128()));
+            let rights = Arc::new(Rights::of(store, session, call.clone()));
+            request.extensions_mut().insert(rights);
+        }
         let answering = self.dispatch(request);
         Box::pin(async move {
             tokio::select! {
@@ -133,8 +144,9 @@ impl Grpc {
     fn dispatch(&mut self, request: Request<Body>) -> Answer {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.split_once('/'));
         let is_read = descriptor::is_read(request.uri().path());
-        let has_changes =
-            path.is_some_and(|(_, method)| matches!(method, "Apply" | "TestPolicies" | "ReplayAccessLog"));
+        let has_changes = path
+            .is_some_and(|(_, method)| matches!(method, "Apply" | "TestPolicies" | "ReplayAccessLog"))
+            && !request.extensions().get::<Arc<Rights>>().is_some_and(|rights| rights.is_by_role());
         match path.map(|(service, _)| service) {
             Some("octelium.api.main.user.v1.MainService") if is_read => {
                 self.after_catch_up(self.user.clone().call(request))
@@ -169,7 +181,7 @@ type Answer = <Grpc as Service<Request<Body>>>::Future;
 impl Grpc {
     /// Makes a call once this node has every change that was acknowledged anywhere before.
     fn after_catch_up(&self, reading: Answer) -> Answer {
-        let replica = self.replica.clone();
+        let replica = self.inner.store.replica.clone();
         Box::pin(async move {
             if let Err(error) = store::catch_up(&replica).await {
                 return Ok(Status::unavailable(error.to_string()).into_http());

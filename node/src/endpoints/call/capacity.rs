@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use octelium_actors::access::{self, Reason};
 use octelium_api::descriptor;
 use octelium_http::Body;
 use octelium_proxy::{
@@ -15,8 +16,6 @@ use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
 use super::Api;
 
-/// The packages that no User may call unless a Policy says so.
-const ADMIN_PACKAGES: [&str; 2] = ["octelium.api.main.core.v1", "octelium.control.v1"];
 /// On a full node, the largest message of a log-in, and the time in which it must arrive and get its turn.
 const LOGIN_BYTES_MAX: usize = 8 << 10;
 const LOGIN_WAIT: Duration = Duration::from_secs(10);
@@ -46,9 +45,12 @@ pub(super) async fn take(
         };
         return timeout(LOGIN_WAIT, queueing).await.ok().flatten().map(|turn| vec![turn]).ok_or(full);
     };
-    if !grpc::parse_path(path).is_some_and(|name| ADMIN_PACKAGES.contains(&name.package)) {
+    let is_administrative = grpc::parse_path(path).is_some_and(|name| access::is_administrative(name.package));
+    // Teams must not take the room that is kept for those who can lock them out.
+    let is_limited = exchange.outcome.decision.as_ref().is_some_and(|it| matches!(it.reason, Reason::PerResource));
+    if !is_administrative || is_limited {
         permit.make_regular().map_err(|limit| Rejection::new(Code::Overloaded, limit.setting()))?;
-        let is_read = descriptor::is_read(path);
+        let is_read = descriptor::is_read(path) && !is_administrative;
         count(exchange)?;
         // Lists for Users are made on few threads, for which each User has only a few calls in the queue.
         return Ok(if is_read { share::turn(Owner { caller: user, service: !user }).await } else { Vec::new() });

@@ -11,7 +11,10 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::OptionFuture};
 use http::{Extensions, HeaderMap, HeaderValue, Method, header};
+use octelium_actors::access::{AccessDecision, Reason};
 use octelium_api::descriptor;
+use octelium_api::status::{ErrorInfo, details};
+use octelium_control::FORBIDDEN;
 use octelium_control::{
     PrivateCause,
     connect::Arrival,
@@ -150,6 +153,11 @@ impl Call<'_> {
                 let is_unknown = status.code() == Code::Unauthenticated;
                 let code = if is_unknown { respond::Code::Unauthenticated } else { respond::Code::Denied };
                 record_refused_login(self.guard.exchange(), code, cause);
+            }
+            if details::<ErrorInfo>(status).iter().any(|info| info.reason == FORBIDDEN) {
+                let outcome = &mut self.guard.exchange().outcome;
+                outcome.decision = Some(AccessDecision { is_allowed: false, reason: Reason::PerResource });
+                outcome.rejection = Some(respond::Rejection::new(respond::Code::Denied, status.message()));
             }
         }
         if let Some(asserted) = answer.get::<Asserted>().or_else(|| source?.downcast_ref()) {

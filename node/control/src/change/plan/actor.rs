@@ -3,12 +3,19 @@
 use std::sync::Arc;
 
 use octelium_api::{
+    Kind,
     control::{Revision, revision::Source},
     meta::ObjectReference,
 };
+use octelium_consensus::{State, Stored};
 use octelium_policy::OwnedRequest;
 
-use crate::change::clock::Now;
+use crate::change::{
+    clock::Now,
+    list,
+    rejection::Rejection,
+    rights::{Rights, Verb},
+};
 
 /// Who changes something.
 #[derive(Debug, Clone, Default)]
@@ -21,6 +28,8 @@ pub struct Actor {
     pub operation: String,
     /// The present call, as policies see it; `None` where nobody calls.
     pub call: Option<Arc<OwnedRequest>>,
+    /// What it may do to resources; `None` where the cluster itself acts.
+    pub rights: Option<Arc<Rights>>,
     /// Whether it may shut its own User out.
     pub allows_lockout: bool,
     /// Whether it may change and delete what Kubernetes owns. What it puts loses its owner.
@@ -29,6 +38,28 @@ pub struct Actor {
 }
 
 impl Actor {
+    /// What a caller may read and do. Without one, nothing.
+    pub fn rights(&self) -> Arc<Rights> {
+        self.rights.clone().unwrap_or_default()
+    }
+
+    /// The resource with this uid or name, to which it wants to do `verb`.
+    ///
+    /// # Errors
+    /// See [`Rights::find`].
+    pub fn find<'s>(
+        &self,
+        state: &'s State,
+        (verb, kind): (Verb, Kind),
+        (uid, name): (&str, &str),
+        path: &str,
+    ) -> Result<&'s Arc<Stored>, Rejection> {
+        match &self.rights {
+            Some(rights) => rights.find(state, (verb, kind), (uid, name), path),
+            None => list::find(state, kind, uid, name, path),
+        }
+    }
+
     pub fn session_uid(&self) -> Option<&str> {
         self.session.as_ref().map(|session| session.uid.as_str())
     }

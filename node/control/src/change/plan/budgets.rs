@@ -15,6 +15,7 @@ use octelium_api::{
 };
 
 use super::{Id, Plan, Step};
+use crate::change::rights::{Action, Verb};
 
 /// For one Budget.
 const WARNINGS_MAX: usize = 20;
@@ -30,10 +31,18 @@ impl Plan {
         if keys.is_empty() {
             return;
         }
-        for stored in self.state.clone().list(Kind::Budget) {
+        let state = self.state.clone();
+        let teams: Option<HashSet<_>> = keys.iter().map(|key| name::suffix(key)).collect();
+        let of_teams = teams
+            .iter()
+            .flatten()
+            .flat_map(|team| state.in_namespace(Kind::Budget, team).chain(state.budgets_for(team)));
+        for stored in state.list(Kind::Budget).take_while(|_| teams.is_none()).chain(of_teams) {
             if let Some(Subject::Key(key)) = spec_of(&stored.object).filter(|spec| spec.auto_delete).map(Subject::of)
                 && keys.contains(key)
                 && kubernetes::owner(&stored.object).is_none()
+                // One that the actor may not delete stays, so that it never holds up a revocation.
+                && self.limited_rights().is_none_or(|rights| rights.allows(Action::on(Verb::Delete, &stored.object)))
                 && !self.steps.contains_key(&(Kind::Budget, stored.object.uid().to_owned()))
             {
                 self.drop(stored);
@@ -102,7 +111,7 @@ impl Plan {
         match Subject::of(spec) {
             Subject::User(user) => check("for.user", Kind::User, user),
             Subject::Key(key) => check("for.key", Kind::Credential, key),
-            Subject::Group(_) | Subject::Everyone => {}
+            Subject::Group(_) | Subject::Team(_) | Subject::Everyone => {}
         }
         for (index, service) in spec.services.iter().enumerate() {
             check(&format!("services[{index}]"), Kind::Service, &name::canonical_service(service));

@@ -72,7 +72,9 @@ impl Plan {
 
     fn derive_policy(&self, policy: &mut core::Policy) {
         let own = policy.metadata.as_ref().map_or("", |metadata| &metadata.name);
-        let parent = name::parent_policy(own).and_then(|parent| self.by_name(Kind::Policy, parent));
+        let parent = name::parent_policy(own)
+            .filter(|parent| self.team(parent).is_none())
+            .and_then(|parent| self.by_name(Kind::Policy, parent));
         policy.status.get_or_insert_default().parent_policy_ref = parent.map(lasting_reference);
     }
 

@@ -1,7 +1,7 @@
 //! Validates a change against all other resources: names, references, uniqueness, and that callers don't remove
 //! themselves.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use memchr::memmem::Finder;
 use octelium_actors::login;
@@ -10,7 +10,7 @@ use octelium_api::{
     core::{User, credential, session, user},
     kubernetes,
     name::{self, API_NAMESPACE},
-    validate,
+    team, validate,
 };
 use octelium_consensus::{Requirement, state::Term};
 use tonic::Code;
@@ -28,7 +28,12 @@ const NAMES_SEARCHED_MAX: usize = 16;
 impl Plan {
     /// Collects everything that is wrong. Returns what must exist for the change to take effect.
     pub(super) fn validate(&mut self) -> Vec<Requirement> {
-        let mut found = Vec::new();
+        let mut found = self.check_teams();
+        // The other checks would tell a team which names exist outside it.
+        if !found.is_empty() {
+            self.violations.append(&mut found);
+            return Vec::new();
+        }
         let mut required = HashSet::new();
         for id in &self.order {
             match self.steps.get(id) {
@@ -53,14 +58,31 @@ impl Plan {
         self.check_portal(&mut found);
         self.check_bearer_providers(&mut found);
         self.check_referrers(&mut found);
+        self.check_quotas(&mut found);
         self.violations.append(&mut found);
         let mut required: Vec<_> = required.into_iter().map(|(kind, uid)| Requirement { kind, uid }).collect();
         required.sort_by(|a, b| (a.kind, &a.uid).cmp(&(b.kind, &b.uid)));
         required
     }
 
+    /// The name of a team's Policy ends with its Namespace, and not with a parent.
+    pub(super) fn references_of(&self, object: &Object) -> Vec<validate::Reference> {
+        let mut all = validate::references(object);
+        if let (Object::Policy(_), Some(parent)) = (object, all.first_mut())
+            && parent.path == "metadata.name"
+            && self.team(&parent.name).is_some()
+        {
+            parent.kind = Kind::Namespace;
+        }
+        all
+    }
+
     fn references(&self, path: &str, object: &Object, required: &mut HashSet<Id>, found: &mut Vec<Violation>) {
-        for reference in validate::references(object) {
+        for reference in self.references_of(object) {
+            if let Some(message) = self.crosses_into_team(object, &reference) {
+                found.push(Violation::at(format!("{path}{}", reference.path), message));
+                continue;
+            }
             match self.by_name(reference.kind, &reference.name) {
                 Some(target) => drop(required.insert((reference.kind, target.uid().to_owned()))),
                 None => {
@@ -210,7 +232,10 @@ impl Plan {
                 let message = if name::is_within(hostname, &self.domain) {
                     format!("`{hostname}` is in the cluster's domain, where a Service's host follows from its name")
                 } else if owner.uid() != put.object.uid() {
-                    format!("Service `{}` already has the host name `{hostname}`", owner.name())
+                    match self.limited_rights().is_none_or(|rights| rights.may_get(owner)) {
+                        true => format!("Service `{}` already has the host name `{hostname}`", owner.name()),
+                        false => format!("another Service already has the host name `{hostname}`"),
+                    }
                 } else {
                     continue;
                 };
@@ -245,12 +270,17 @@ impl Plan {
         }
         let now = self.now.unix();
         let searched = ReferrerSearch::new(gone.keys());
-        let kinds = Kind::ALL.iter().filter(|kind| searched.is_among_referrers(**kind));
-        for object in kinds.flat_map(|kind| self.list(*kind)) {
+        let team_of = |(kind, name): &Id| Some(self.state.team(team::namespace_by_name(*kind, name)?)?.name);
+        let teams: Option<BTreeSet<_>> = gone.keys().map(team_of).collect();
+        // Outside a team, only providers can name what is its own.
+        let is_searched =
+            |kind: &&Kind| teams.is_none() && searched.is_among_referrers(**kind) || **kind == Kind::IdentityProvider;
+        let of_teams = teams.iter().flatten().flat_map(|team| self.kept_in(team));
+        for object in Kind::ALL.iter().filter(is_searched).flat_map(|kind| self.list(*kind)).chain(of_teams) {
             if !searched.may_refer(object) || expired(object, now) {
                 continue;
             }
-            for reference in validate::references(object) {
+            for reference in self.references_of(object) {
                 // If the referrer is a document of this change, it has a violation of its own too.
                 if let Some(referrers) = gone.get_mut(&(reference.kind, reference.name)) {
                     referrers.push(format!("{} `{}`", object.kind(), object.name()));
@@ -297,14 +327,15 @@ impl ReferrerSearch {
             Kind::Service | Kind::IdentityProvider | Kind::ClusterConfig => true,
             Kind::User => wants(Kind::Group) || wants(Kind::Policy) || wants(Kind::IdentityProvider),
             Kind::Credential => wants(Kind::User) || wants(Kind::Policy),
-            Kind::Budget => wants(Kind::Group),
+            Kind::Budget => wants(Kind::Group) || wants(Kind::Namespace),
+            Kind::Namespace => wants(Kind::Policy) || wants(Kind::Group) || wants(Kind::Secret),
             _ => wants(Kind::Policy),
         }
     }
 
     /// `false` is certain, `true` isn't.
     fn may_refer(&self, object: &Object) -> bool {
-        let by_policy_alone = matches!(object.kind(), Kind::Session | Kind::Device | Kind::Namespace | Kind::Group);
+        let by_policy_alone = matches!(object.kind(), Kind::Session | Kind::Device | Kind::Group);
         if by_policy_alone && object.attached_policies().is_empty() {
             return false;
         }

@@ -1,8 +1,9 @@
 //! What a change means for people's log-ins: links, identities, Authenticators and the portal's host.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use octelium_actors::issuers;
+use octelium_api::team::Team;
 use octelium_api::{
     Kind, Object,
     core::{
@@ -20,14 +21,33 @@ use crate::change::{draft::Draft, rejection::Violation};
 const ROOT_SERVICE: &str = "default.default";
 
 /// Its place in an order in which nothing is put before what it refers to. A provider's rules name Groups and Users, and other
-/// Users have identities there.
-pub(crate) fn place(object: &Object) -> (usize, usize) {
+/// Users have identities there. `teams` are those of the same change, whose Namespaces name Groups.
+pub(crate) fn place(object: &Object, teams: &HashSet<String>) -> (usize, usize) {
     let (kind, depth) = match object {
+        _ if let Some(depth) = place_after_groups(object, teams) => (Kind::Group, depth),
         Object::IdentityProvider(_) => (Kind::User, 1),
         Object::User(user) => (Kind::User, if login::identities(user).is_empty() { 0 } else { 2 }),
         _ => (object.kind(), object.name().matches('.').count()),
     };
     (Kind::WRITTEN.iter().position(|written| *written == kind).unwrap_or(Kind::WRITTEN.len()), depth)
+}
+
+/// The names of the teams among these resources.
+pub(crate) fn teams_among<'a>(objects: impl Iterator<Item = &'a Object>) -> HashSet<String> {
+    objects.filter_map(Team::of).map(|team| team.name.to_owned()).collect()
+}
+
+/// For a team's Namespace, and what would else come before it, its place after the Groups.
+pub(crate) fn place_after_groups(object: &Object, teams: &HashSet<String>) -> Option<usize> {
+    match object.kind() {
+        Kind::Namespace => Team::of(object).map(|_| 1),
+        Kind::Secret | Kind::Config | Kind::Policy
+            if name::suffix(object.name()).is_some_and(|team| teams.contains(team)) =>
+        {
+            Some(1 + object.name().matches('.').count())
+        }
+        _ => None,
+    }
 }
 
 pub(super) fn derive_provider(provider: &mut IdentityProvider) {
@@ -76,7 +96,7 @@ impl Plan {
         }
     }
 
-    fn puts(&self) -> impl Iterator<Item = &Put> {
+    pub(super) fn puts(&self) -> impl Iterator<Item = &Put> {
         self.order.iter().filter_map(|id| match self.steps.get(id) {
             Some(Step::Put(put)) if put.by_hand => Some(&**put),
             _ => None,

@@ -5,13 +5,13 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{Object, control::Revision};
+use octelium_api::{Kind, Object, control::Revision};
 use octelium_consensus::{Expected, Requirement, SealingKey, Stored, Write, state::budgets::Carry};
 use octelium_tokens::seal;
 use uuid::Uuid;
 
 use super::{Delete, Id, Plan, Put, Step};
-use crate::change::{admission, lockout, operation, rejection::Rejection};
+use crate::change::{admission, lockout, operation, rejection::Rejection, revision::rings};
 
 /// The approximate size of a [`Carry`].
 const CARRY_BYTES: usize = 384;
@@ -44,6 +44,8 @@ pub struct Proposal {
     pub touched: HashMap<Id, Touched>,
     /// What [`crate::change::revision::describe::describe`] begins with.
     pub revision: Revision,
+    /// The team in whose history it is kept, so that no team can push out another's revisions or the administrators'.
+    pub ring: Option<String>,
 }
 
 impl Proposal {
@@ -81,14 +83,17 @@ impl Plan {
     pub fn into_proposal(mut self, sealing: &SealingKey) -> Result<Proposal, Rejection> {
         self.cascade();
         self.delete_budgets_of_keys();
+        self.authorize_steps();
         self.derive();
         self.follow_credentials();
         let requires = self.validate();
         self.check_prices(sealing);
         self.checked()?;
         self.expect_rollouts(sealing);
-        let mut budget_warnings = self.budget_warnings();
-        let mut proposal = Proposal { revision: std::mem::take(&mut self.revision), ..Proposal::default() };
+        let mut warnings = self.budget_warnings();
+        warnings.extend(self.team_warnings());
+        let ring = self.ring();
+        let mut proposal = Proposal { revision: std::mem::take(&mut self.revision), ring, ..Proposal::default() };
         let counts = self.counts();
         // Deletions first: a new resource may have the name of a deleted one.
         let mut puts = Vec::new();
@@ -96,6 +101,9 @@ impl Plan {
             match self.steps.remove(&id) {
                 Some(Step::Put(put)) => puts.push((id, put)),
                 Some(Step::Delete(Delete { before, cascaded, .. })) => {
+                    if id.0 == Kind::Namespace {
+                        self.keys.extend(rings::forget_team(&self.state, sealing, before.object.name()));
+                    }
                     let expected = Expected::Version(before.object.resource_version().to_owned());
                     proposal.writes.push(Write::Delete { kind: id.0, uid: id.1.clone(), expected });
                     proposal.touched.insert(
@@ -114,7 +122,7 @@ impl Plan {
         }
         for (id, put) in puts {
             let (mut touched, write) = self.stamp(*put, sealing);
-            touched.warnings.extend(budget_warnings.remove(&id).unwrap_or_default());
+            touched.warnings.extend(warnings.remove(&id).unwrap_or_default());
             proposal.writes.extend(write);
             proposal.touched.insert(id, touched);
         }
@@ -125,6 +133,21 @@ impl Plan {
         lockout::check(&self.state, &proposal, &self.actor, self.now, &self.domain)?;
         proposal.writes.append(&mut self.keys);
         Ok(proposal)
+    }
+
+    /// See [`Proposal::ring`].
+    fn ring(&self) -> Option<String> {
+        self.limited_rights()?;
+        let changed = self.steps.values().filter_map(|step| match step {
+            Step::Put(put) if put.secret.is_none() && put.before.as_ref().is_some_and(|it| it.object == put.object) => {
+                None
+            }
+            Step::Put(put) => Some(&put.object),
+            Step::Delete(delete) => Some(&delete.before.object),
+        });
+        let teams: BTreeSet<_> =
+            changed.map(|object| self.team_of(object).map(|team| team.name)).collect::<Option<_>>()?;
+        Some(if teams.len() > 1 { rings::SEVERAL_TEAMS } else { teams.first()? }.to_owned())
     }
 
     /// Tells the Services of this change which Secrets change with them.

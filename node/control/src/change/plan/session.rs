@@ -9,6 +9,7 @@ use octelium_api::{
             info::{self, Details},
         },
     },
+    name,
 };
 
 use super::{Plan, lasting_reference};
@@ -17,6 +18,9 @@ use crate::change::random;
 /// A free name for a Session of the User.
 pub fn session_name(plan: &Plan, user: &User) -> String {
     let user = user.metadata.as_ref().map_or("", |metadata| &metadata.name);
+    // That of a team's User has a dot, and may be too long.
+    let user = user[..user.len().min(name::PLAIN_BYTES_MAX)].replace('.', "-");
+    let user = user.trim_end_matches('-');
     loop {
         let name = format!("{user}-{}", random::alphanumeric(6));
         if plan.by_name(Kind::Session, &name).is_none() {

@@ -1,7 +1,9 @@
-//! Where revisions are kept. Each class of authors has a *ring* of its own, so that none can push out those of another.
+//! Where revisions are kept. Each team and each other class of authors has a *ring* of its own, so that none can push out those of another.
 //!
 //! A revision's key is `history/RING/POSITION`. Its *position* is the log index that its node had applied, and its id. A
 //! change that builds on another is planned after it, so positions order them without a counter, for which nodes would compete.
+
+use std::{borrow::Cow, sync::Arc};
 
 use octelium_api::control::{Revision, revision::Source};
 use octelium_consensus::{SealingKey, State, Write};
@@ -13,19 +15,23 @@ use uuid::Uuid;
 const UNSENT_PREFIX: &str = "history/unsent/";
 /// Marks that such a revision had to make room. It sorts before all positions.
 pub const GAP: &str = "history/unsent/-";
-/// Of each ring. Changes at several nodes at once exceed this by one each, until the next change.
-const REVISIONS_MAX: usize = 1_000;
+/// Begins the rings of teams. The team's name and a slash follow.
+const TEAMS_PREFIX: &str = "history/teams/";
+/// Stands for the team of an owner's change to several.
+pub const SEVERAL_TEAMS: &str = "-";
 
+/// Changes at several nodes at once exceed its limits by one revision each, until the next change.
 struct Ring {
-    prefix: &'static str,
+    prefix: Cow<'static, str>,
+    revisions_max: usize,
     bytes_max: usize,
 }
 
-const ADMINISTRATORS: Ring = Ring { prefix: "history/api/", bytes_max: 16 << 20 };
-const KUBERNETES: Ring = Ring { prefix: "history/kubernetes/", bytes_max: 8 << 20 };
-const DIRECTORIES: Ring = Ring { prefix: "history/scim/", bytes_max: 2 << 20 };
-const PEOPLE: Ring = Ring { prefix: "history/people/", bytes_max: 2 << 20 };
-const RINGS: [Ring; 4] = [ADMINISTRATORS, KUBERNETES, DIRECTORIES, PEOPLE];
+const ADMINISTRATORS: Ring = Ring::of_cluster("history/api/", 16 << 20);
+const KUBERNETES: Ring = Ring::of_cluster("history/kubernetes/", 8 << 20);
+const DIRECTORIES: Ring = Ring::of_cluster("history/scim/", 2 << 20);
+const PEOPLE: Ring = Ring::of_cluster("history/people/", 2 << 20);
+static RINGS: [Ring; 4] = [ADMINISTRATORS, KUBERNETES, DIRECTORIES, PEOPLE];
 
 /// A revision that isn't opened yet.
 #[derive(Clone, Copy)]
@@ -47,6 +53,14 @@ impl Kept<'_> {
 }
 
 impl Ring {
+    const fn of_cluster(prefix: &'static str, bytes_max: usize) -> Self {
+        Self { prefix: Cow::Borrowed(prefix), revisions_max: 1_000, bytes_max }
+    }
+
+    fn of_team(team: &str) -> Self {
+        Self { prefix: format!("{TEAMS_PREFIX}{team}/").into(), revisions_max: 200, bytes_max: 2 << 20 }
+    }
+
     fn of(source: Source) -> Self {
         match source {
             Source::Api | Source::Rescue | Source::Unset => ADMINISTRATORS,
@@ -57,28 +71,45 @@ impl Ring {
     }
 
     /// The oldest first.
-    fn list<'s>(&self, state: &'s State) -> impl Iterator<Item = Kept<'s>> + use<'s> {
-        let prefix = self.prefix;
-        state.keys_with(prefix).map(move |(name, sealed)| Kept { position: &name[prefix.len()..], name, sealed })
+    fn list<'s>(&self, state: &'s State) -> Vec<Kept<'s>> {
+        below(state, &self.prefix)
     }
+}
+
+fn below<'s>(state: &'s State, prefix: &str) -> Vec<Kept<'s>> {
+    let kept = |(name, sealed): (&'s str, &'s Arc<[u8]>)| Kept {
+        position: name.rsplit('/').next().unwrap_or_default(),
+        name,
+        sealed,
+    };
+    state.keys_with(prefix).map(kept).collect()
 }
 
 fn open(sealing: &SealingKey, name: &str, sealed: &[u8]) -> Option<Revision> {
     Revision::decode(seal::open_key(sealing, name, sealed)?.as_slice()).ok()
 }
 
-fn all(state: &State) -> impl Iterator<Item = Kept<'_>> {
-    RINGS.into_iter().flat_map(move |ring| ring.list(state))
+fn of_cluster(state: &State) -> impl Iterator<Item = Kept<'_>> {
+    RINGS.iter().flat_map(move |ring| ring.list(state))
 }
 
-pub fn newest_first(state: &State) -> Vec<Kept<'_>> {
-    let mut all: Vec<_> = all(state).collect();
+/// With `teams`, it leaves out the rings of all others.
+pub fn newest_first<'s>(state: &'s State, teams: Option<&[&str]>) -> Vec<Kept<'s>> {
+    let mut all: Vec<_> = of_cluster(state).collect();
+    match teams {
+        Some(teams) => {
+            all.extend(teams.iter().chain(&[SEVERAL_TEAMS]).flat_map(|team| Ring::of_team(team).list(state)))
+        }
+        None => all.extend(below(state, TEAMS_PREFIX)),
+    }
     all.sort_by(|one, other| other.position.cmp(one.position));
     all
 }
 
 pub fn find<'s>(state: &'s State, id: &str) -> Option<Kept<'s>> {
-    all(state).find(|kept| kept.id() == id)
+    of_cluster(state)
+        .find(|kept| kept.id() == id)
+        .or_else(|| below(state, TEAMS_PREFIX).into_iter().find(|kept| kept.id() == id))
 }
 
 /// The marks of the revisions that no collector has taken yet, the oldest first.
@@ -86,41 +117,59 @@ pub fn unsent(state: &State) -> impl Iterator<Item = &str> {
     state.key_names(UNSENT_PREFIX)
 }
 
+/// That of a team's revision ends with a slash and the team.
+fn mark(position: &str, team: Option<&str>) -> String {
+    [UNSENT_PREFIX, position, if team.is_some() { "/" } else { "" }, team.unwrap_or_default()].concat()
+}
+
 pub fn open_marked(state: &State, sealing: &SealingKey, mark: &str) -> Option<Revision> {
     let position = mark.strip_prefix(UNSENT_PREFIX)?;
-    let mut names = RINGS.into_iter().map(|ring| format!("{}{position}", ring.prefix));
+    let of_team = position.split_once('/').map(|(position, team)| format!("{}{position}", Ring::of_team(team).prefix));
+    let mut names = of_team.into_iter().chain(RINGS.iter().map(|ring| format!("{}{position}", ring.prefix)));
     names.find_map(|name| open(sealing, &name, state.key(&name)?))
 }
 
-/// Gives the revision an id. Returns the writes that keep it, and that make room for it.
-pub fn keep(state: &State, sealing: &SealingKey, revision: &mut Revision) -> Vec<Write> {
+/// Gives the revision an id. Returns the writes that keep it, in the ring of `team` if there is one, and that make room for it.
+pub fn keep(state: &State, sealing: &SealingKey, revision: &mut Revision, team: Option<&str>) -> Vec<Write> {
+    let random = || format!("{:08x}", Uuid::new_v4().as_fields().0);
     revision.id = loop {
-        let id = format!("{:08x}", Uuid::new_v4().as_fields().0);
-        if !all(state).any(|kept| kept.position.ends_with(&id)) {
+        // Teams have too many revisions to search them each time.
+        let id = if team.is_some() { break random() + &random() } else { random() };
+        if !of_cluster(state).any(|kept| kept.id() == id) {
             break id;
         }
     };
-    let (ring, position) = (Ring::of(revision.source()), format!("{:016x}-{}", state.index(), revision.id));
-    let (name, mark) = (format!("{}{position}", ring.prefix), format!("{UNSENT_PREFIX}{position}"));
+    let ring = team.map_or_else(|| Ring::of(revision.source()), Ring::of_team);
+    let position = format!("{:016x}-{}", state.index(), revision.id);
+    let name = format!("{}{position}", ring.prefix);
     let sealed = seal::seal_key(sealing, &name, &revision.encode_to_vec());
+    let mut earlier = ring.list(state);
     let (mut count, mut bytes) =
-        ring.list(state).fold((1, sealed.len()), |(count, bytes), kept| (count + 1, bytes + kept.sealed.len()));
-    // A backup of release 0.2.0 opens every key, so a mark is sealed too.
-    let put_mark = |name: String| Write::PutKey { sealed: seal::seal_key(sealing, &name, b""), name };
-    let (mut writes, mut leaves_gap) = (vec![Write::PutKey { name, sealed }, put_mark(mark)], false);
-    for oldest in ring.list(state) {
-        if count <= REVISIONS_MAX && bytes <= ring.bytes_max {
-            break;
-        }
+        (earlier.len() + 1, sealed.len() + earlier.iter().map(|kept| kept.sealed.len()).sum::<usize>());
+    earlier.retain(|oldest| {
+        let must_go = count > ring.revisions_max || bytes > ring.bytes_max;
         (count, bytes) = (count - 1, bytes - oldest.sealed.len());
-        let names = [oldest.name.to_owned(), format!("{UNSENT_PREFIX}{}", oldest.position)];
-        leaves_gap |= state.key(&names[1]).is_some();
-        writes.extend(names.map(|name| Write::DeleteKey { name }));
-    }
-    if leaves_gap && state.key(GAP).is_none() {
-        writes.push(put_mark(GAP.to_owned()));
-    }
-    writes
+        must_go
+    });
+    let writes = [Write::PutKey { name, sealed }, put_mark(sealing, mark(&position, team))];
+    writes.into_iter().chain(forget(state, sealing, &earlier, team)).collect()
+}
+
+/// The writes that remove a team's ring, so that another team of that name doesn't inherit it.
+pub fn forget_team(state: &State, sealing: &SealingKey, team: &str) -> Vec<Write> {
+    forget(state, sealing, &Ring::of_team(team).list(state), Some(team))
+}
+
+fn forget(state: &State, sealing: &SealingKey, revisions: &[Kept<'_>], team: Option<&str>) -> Vec<Write> {
+    let names = revisions.iter().flat_map(|kept| [kept.name.to_owned(), mark(kept.position, team)]);
+    let leaves_gap = revisions.iter().any(|kept| state.key(&mark(kept.position, team)).is_some());
+    let gap = (leaves_gap && state.key(GAP).is_none()).then(|| put_mark(sealing, GAP.to_owned()));
+    names.map(|name| Write::DeleteKey { name }).chain(gap).collect()
+}
+
+/// A backup of release 0.2.0 opens every key, so a mark is sealed too.
+fn put_mark(sealing: &SealingKey, name: String) -> Write {
+    Write::PutKey { sealed: seal::seal_key(sealing, &name, b""), name }
 }
 
 #[cfg(test)]
@@ -129,9 +178,11 @@ mod tests {
 
     use super::*;
 
+    const REVISIONS_MAX: usize = 1_000;
+
     fn add(state: &mut State, sealing: &SealingKey, source: Source, bytes: usize) -> String {
         let mut revision = Revision { source: source.into(), author: "x".repeat(bytes), ..Revision::default() };
-        let command = Command::new(0, keep(state, sealing, &mut revision));
+        let command = Command::new(0, keep(state, sealing, &mut revision, None));
         let index = state.index() + 1;
         state::apply(state, index, &command);
         revision.id
@@ -144,12 +195,12 @@ mod tests {
         let first = add(&mut state, &sealing, Source::SelfService, 1);
         let later: Vec<_> = (0..REVISIONS_MAX).map(|_| add(&mut state, &sealing, Source::SelfService, 1)).collect();
         assert!(find(&state, &first).is_none() && find(&state, &later[0]).is_some());
-        assert_eq!(newest_first(&state)[0].id(), later[REVISIONS_MAX - 1]);
+        assert_eq!(newest_first(&state, None)[0].id(), later[REVISIONS_MAX - 1]);
 
         for _ in 0..5 {
             add(&mut state, &sealing, Source::Scim, 600 << 10);
         }
-        assert_eq!(DIRECTORIES.list(&state).count(), 3);
+        assert_eq!(DIRECTORIES.list(&state).len(), 3);
         assert_eq!(find(&state, &administrators).unwrap().open(&sealing).unwrap().id, administrators);
         assert_eq!(unsent(&state).next(), Some(GAP));
         assert_eq!(unsent(&state).skip(1).count(), 1 + REVISIONS_MAX + 3, "a mark goes with its revision");

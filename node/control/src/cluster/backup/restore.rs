@@ -28,7 +28,7 @@ use crate::{
     Control, Inner,
     change::{
         draft::Draft,
-        plan::{Actor, Plan, Proposal, key},
+        plan::{self, Actor, Plan, Proposal, key},
         rejection::Rejection,
         upgrade,
     },
@@ -165,7 +165,8 @@ impl Contents {
             return Err(damaged("its last record is missing"));
         }
         contents.documents.retain(|document| is_kept(&document.whole, inner.store.now()));
-        contents.documents.sort_by_key(Document::place);
+        let teams = plan::teams_among(contents.documents.iter().map(|document| &document.whole));
+        contents.documents.sort_by_key(|document| document.place(&teams));
         Ok(contents)
     }
 
@@ -257,9 +258,10 @@ impl Document {
     }
 
     /// Its place in an order in which no resource refers to a later one.
-    fn place(&self) -> (usize, usize) {
-        let kind = KINDS.iter().position(|kind| *kind == self.whole.kind()).unwrap_or(KINDS.len());
-        (kind, self.whole.name().matches('.').count())
+    fn place(&self, teams: &HashSet<String>) -> (usize, usize) {
+        let after_groups = plan::place_after_groups(&self.whole, teams).map(|depth| (Kind::Group, depth));
+        let (kind, depth) = after_groups.unwrap_or((self.whole.kind(), self.whole.name().matches('.').count()));
+        (KINDS.iter().position(|listed| *listed == kind).unwrap_or(KINDS.len()), depth)
     }
 }
 

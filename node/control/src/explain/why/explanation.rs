@@ -100,7 +100,7 @@ impl Case {
     /// A sentence about the Budgets that would count a sample for this model.
     fn budgets(&self, model: &str) -> Option<String> {
         let (routes, route) = self.routes.as_ref().zip(self.route.as_ref()).filter(|_| !model.is_empty())?;
-        let (_, budgets) = routes.budgets.select(self.session.as_deref(), &route.reference.name, model);
+        let (_, budgets) = routes.budgets.select(self.session.as_deref(), route, model);
         let names: Vec<_> = budgets.iter().filter(|it| !it.is_shadow).map(|it| &*it.name).take(20).collect();
         (!names.is_empty())
             .then(|| format!("These Budgets count it, and could still refuse it: `{}`.", names.join("`, `")))

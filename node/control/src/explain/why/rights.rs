@@ -2,13 +2,10 @@
 
 use tonic::Code;
 
-use crate::{
-    Inner,
-    change::{
-        plan::Actor,
-        rejection::Rejection,
-        rights::{self, CONTROL, CORE},
-    },
+use crate::change::{
+    plan::Actor,
+    rejection::Rejection,
+    rights::{CONTROL, CORE},
 };
 
 const METHODS: [(&str, &str); 13] = [
@@ -35,8 +32,8 @@ impl Rights {
     pub const ALL: Self = Self([true; METHODS.len()]);
 
     /// Decides each method as the gateway would for the same Session and call.
-    pub(crate) fn of(inner: &Inner, actor: &Actor) -> Self {
-        let all = rights::Rights::of(&inner.store, actor);
+    pub(crate) fn of(actor: &Actor) -> Self {
+        let all = actor.rights();
         Self(METHODS.map(|(service, method)| all.may(service, method)))
     }
 

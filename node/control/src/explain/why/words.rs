@@ -169,6 +169,9 @@ fn passing(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
         "MODEL_DATA" => "The request names no model, and the rules would allow it for some.".to_owned(),
         "MODEL_LIST" => "The list of models needs no rule, as the caller may use some of them.".to_owned(),
         "MCP_HANDSHAKE" => "This MCP request needs no rule, as the caller may make some calls.".to_owned(),
+        "PER_RESOURCE" => {
+            "The call may begin, and each of its resources is decided by the rules and the caller's teams.".to_owned()
+        }
         _ => "It needs no credential and no rule.".to_owned(),
     };
     (Verdict::Allowed, Cause::None, summary, String::new())

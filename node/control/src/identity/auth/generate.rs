@@ -19,9 +19,9 @@ use super::{LoginError, credential, session};
 use crate::{
     ClientInfo, Inner,
     change::{
-        list,
         plan::{Actor, Id, Plan, key},
         rejection::Rejection,
+        rights::Verb,
         upgrade,
     },
 };
@@ -44,11 +44,16 @@ pub async fn credential_token(
     let keeps_counts = upgrade::allow_carrying(&inner.store.replica).await?;
     let done = inner.store.change(actor, |plan| {
         let path = "credentialRef";
-        let stored = list::find(plan.state(), Kind::Credential, &reference.uid, &reference.name, path)?.clone();
+        let stored = actor
+            .find(plan.state(), (Verb::Update, Kind::Credential), (&reference.uid, &reference.name), path)?
+            .clone();
         let Object::Credential(mut credential) = stored.object.clone() else {
             return Err(Rejection::not_found(Kind::Credential, &reference.name));
         };
         let spec = credential.spec.clone().unwrap_or_default();
+        if let Some((rights, user)) = actor.rights.as_ref().zip(plan.by_name(Kind::User, &spec.user)) {
+            rights.check_maker(&inner.store, plan.state(), user, path)?;
+        }
         let status = credential.status.get_or_insert_default();
         let reason = match () {
             () if spec.is_disabled => Some("disabled"),

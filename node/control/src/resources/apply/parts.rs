@@ -1,6 +1,8 @@
 //! Makes a change that is larger than a log entry as several. Each of them takes effect as a whole, in an order in
 //! which nothing refers to what doesn't exist yet.
 
+use std::collections::HashSet;
+
 use octelium_api::{
     Kind,
     control::{ApplyResponse, Result as ChangeResult},
@@ -10,7 +12,10 @@ use tonic::{Code, Status};
 use super::{CHANGE_BYTES_MAX, Prepared, PreparedChange, enter, results};
 use crate::{
     Inner,
-    change::{plan::Actor, rejection::Rejection},
+    change::{
+        plan::{self, Actor},
+        rejection::Rejection,
+    },
 };
 
 /// What a resource takes in the log entry beside what was sent: metadata that the server sets, and framing.
@@ -35,14 +40,14 @@ fn size(one: &PreparedChange) -> usize {
 
 /// The order of changes: first deletions that may free a host name or an address for a new resource, and to which
 /// hardly anything refers; then everything that is put; last all other deletions.
-fn rank(one: &PreparedChange) -> (u8, usize, usize) {
+fn rank(one: &PreparedChange, teams: &HashSet<String>) -> (u8, usize, usize) {
     let of = |kind: Kind| Kind::WRITTEN.iter().position(|written| *written == kind).unwrap_or(Kind::WRITTEN.len());
     match one {
         Ok(Prepared::Delete { kind, .. }) if matches!(kind, Kind::Credential | Kind::Service | Kind::User) => {
             (0, Kind::WRITTEN.len() - of(*kind), 0)
         }
         Ok(Prepared::Put(draft, _)) => {
-            let (place, depth) = crate::change::plan::place(&draft.object);
+            let (place, depth) = plan::place(&draft.object, teams);
             (1, place, depth)
         }
         // A Policy is deleted after its children.
@@ -64,7 +69,11 @@ pub async fn apply(
     let actor = &Actor { allows_lockout: true, ..actor.clone() };
     let mut made = 0;
     let mut order: Vec<usize> = (0..prepared.len()).collect();
-    order.sort_by_key(|index| rank(&prepared[*index]));
+    let teams = plan::teams_among(prepared.iter().filter_map(|one| match one {
+        Ok(Prepared::Put(draft, _)) => Some(&draft.object),
+        _ => None,
+    }));
+    order.sort_by_key(|index| rank(&prepared[*index], &teams));
     let mut answer = ApplyResponse { results: vec![ChangeResult::default(); prepared.len()], index: 0 };
     let mut rest = order.as_slice();
     while !rest.is_empty() {

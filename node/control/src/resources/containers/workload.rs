@@ -9,6 +9,7 @@ use aws_lc_rs::{
 use octelium_api::container::{
     Container, Managed, Probe, SecurityContext, credentials::UsernamePassword, env, probe, registry,
 };
+pub use octelium_api::container::{DEFAULT_MEGABYTES, DEFAULT_MILLICORES};
 use prost::Message;
 use zeroize::Zeroizing;
 
@@ -16,10 +17,6 @@ use crate::change::admission::{login, secret_names};
 
 /// The user `nonroot` of common base images.
 const DEFAULT_USER: u32 = 65532;
-/// The limit of a container that sets none, in thousandths of a core.
-pub const DEFAULT_MILLICORES: u32 = 1000;
-/// The same for memory, in MiB.
-pub const DEFAULT_MEGABYTES: u32 = 512;
 /// With it, a name and its hash leave room for the suffixes of pods within 63 characters.
 const READABLE_BYTES_MAX: usize = 33;
 /// Linux starts no program with a variable of 128 KiB.

@@ -1,11 +1,11 @@
-//! Lists revisions, each with only the kinds that the caller may read.
+//! Lists revisions, each with only the resources that the caller may read.
 
 use std::sync::Arc;
 
 use octelium_api::{
     Kind,
     control::{ListRevisionsRequest, ListRevisionsResponse, Revision, RevisionChange},
-    name,
+    name, team,
 };
 use prost::Message;
 use tonic::Code;
@@ -16,7 +16,7 @@ use crate::{
         plan::Actor,
         rejection::Rejection,
         revision::{Subject, describe, rings},
-        rights::{CONTROL, Rights},
+        rights::{Action, CONTROL, CORE, Rights, Verb},
         store::Store,
     },
 };
@@ -34,6 +34,9 @@ pub struct Selection {
     kinds: Vec<&'static str>,
     /// Empty for all.
     name: String,
+    /// Those of `kinds` of which the caller may read only some resources, and what decides which.
+    limited: Vec<Kind>,
+    rights: Arc<Rights>,
 }
 
 impl Selection {
@@ -48,20 +51,48 @@ impl Selection {
             return Err(Rejection::at("kind", format!("this server has no kind `{}`", kind.escape_default())));
         }
         let is_service = kind == Kind::Service.name() && !name.is_empty();
-        Ok(Self { kinds, name: if is_service { name::canonical_service(name) } else { name.to_owned() } })
+        let name = if is_service { name::canonical_service(name) } else { name.to_owned() };
+        Ok(Self { kinds, name, limited: Vec::new(), rights: Arc::default() })
     }
 
-    /// The same without the kinds that the caller may not read.
-    pub fn within(mut self, rights: &Rights) -> Self {
+    /// The same without what the caller may not read.
+    pub fn within(mut self, rights: &Arc<Rights>) -> Self {
         self.kinds.retain(|kind| match kind.parse::<Kind>() {
-            Ok(kind) => rights.may_read(kind),
+            Ok(kind) if rights.may_read(kind) => true,
+            Ok(kind) if rights.lists_by_role(kind) && rights.teams().next().is_none() => false,
+            Ok(kind) => {
+                self.limited.push(kind);
+                true
+            }
             Err(()) => Subject::ALL.iter().any(|it| it.names().0 == *kind && rights.may(CONTROL, it.names().1)),
         });
-        self
+        Self { rights: rights.clone(), ..self }
     }
 
     pub fn has(&self, change: &RevisionChange) -> bool {
-        self.kinds.contains(&change.kind.as_str()) && (self.name.is_empty() || self.name == change.name)
+        self.kinds.contains(&change.kind.as_str())
+            && (self.name.is_empty() || self.name == change.name)
+            && self.may_read(change)
+    }
+
+    fn may_read(&self, change: &RevisionChange) -> bool {
+        let Some(kind) = self.limited.iter().find(|kind| kind.name() == change.kind) else { return true };
+        let may = |action| self.rights.allows_by(CORE, &Verb::List.method(*kind), action);
+        match change.manifests() {
+            (None, None) => may(Action::named(Verb::List, *kind, &change.name)),
+            (before, after) => before.iter().chain(&after).all(|manifest| may(Action::reading(Verb::List, manifest))),
+        }
+    }
+
+    /// The teams whose rings can have what is selected; `None` for all.
+    fn teams(&self) -> Option<Vec<&str>> {
+        let is_by_role = |kind: &Kind| {
+            !self.kinds.contains(&kind.name()) || self.limited.contains(kind) && self.rights.lists_by_role(*kind)
+        };
+        match self.name.as_str() {
+            "" => team::KINDS.iter().all(is_by_role).then(|| self.rights.teams().collect()),
+            name => Some(name::suffix(name).into_iter().collect()),
+        }
     }
 
     /// The revision with only what is selected; `None` if that is nothing. One that doesn't have all its names may have
@@ -71,12 +102,14 @@ impl Selection {
         revision.changes.retain(|change| self.kinds.contains(&change.kind.as_str()));
         let has_all_names = revision.changes.len() == revision.total();
         revision.changes.retain(|change| self.has(change));
-        if !self.name.is_empty() && (has_all_names || !revision.changes.is_empty()) {
-            for count in &mut revision.counts {
-                count.count = revision.changes.iter().filter(|it| it.operation == count.operation).count() as u32;
+        let is_narrowed = !self.name.is_empty() && (has_all_names || !revision.changes.is_empty());
+        for count in &mut revision.counts {
+            if is_narrowed || self.limited.iter().any(|kind| kind.name() == count.kind) {
+                let its = revision.changes.iter().filter(|it| it.operation == count.operation && it.kind == count.kind);
+                count.count = its.count() as u32;
             }
-            revision.counts.retain(|count| count.count > 0);
         }
+        revision.counts.retain(|count| count.count > 0);
         Some(revision).filter(|revision| revision.total() > 0)
     }
 }
@@ -99,7 +132,7 @@ pub async fn list(
             return Err(Rejection::new(Code::PermissionDenied, message));
         }
         let (mut page, mut bytes, mut last) = (ListRevisionsResponse::default(), 0, "");
-        for kept in rings::newest_first(&state) {
+        for kept in rings::newest_first(&state, selection.teams().as_deref()) {
             if !request.page_token.is_empty() && kept.position >= request.page_token.as_str() {
                 continue;
             }
@@ -131,13 +164,13 @@ pub async fn get(inner: &Arc<Inner>, actor: &Actor, id: String) -> Result<Revisi
 pub async fn reading<T: Send + 'static>(
     inner: &Arc<Inner>,
     actor: &Actor,
-    read: impl FnOnce(&Store, &Rights) -> Result<T, Rejection> + Send + 'static,
+    read: impl FnOnce(&Store, &Arc<Rights>) -> Result<T, Rejection> + Send + 'static,
 ) -> Result<T, Rejection> {
     let interrupted = || Rejection::new(Code::Unavailable, "reading the history was interrupted");
     inner.store.catch_up().await?;
     let _turn = inner.listings.acquire().await.map_err(|_| interrupted())?;
-    let (shared, actor) = (inner.clone(), actor.clone());
-    let reading = tokio::task::spawn_blocking(move || read(&shared.store, &Rights::of(&shared.store, &actor)));
+    let (shared, rights) = (inner.clone(), actor.rights());
+    let reading = tokio::task::spawn_blocking(move || read(&shared.store, &rights));
     reading.await.map_err(|_| interrupted())?
 }
 
@@ -157,7 +190,9 @@ pub fn missing(id: &str) -> Rejection {
 
 /// The newest revision that is known to have changed a resource, among those that `is_recent` accepts.
 pub fn last_of(store: &Store, kind: Kind, name: &str, is_recent: impl Fn(&Revision) -> bool) -> Option<Revision> {
-    let (state, selection) = (store.state(), Selection { kinds: vec![kind.name()], name: name.to_owned() });
-    let opened = rings::newest_first(&state).into_iter().filter_map(|kept| kept.open(&store.sealing));
+    let (state, selection) = (store.state(), Selection::of(kind.name(), name).ok()?);
+    let opened = rings::newest_first(&state, selection.teams().as_deref())
+        .into_iter()
+        .filter_map(|kept| kept.open(&store.sealing));
     opened.take_while(is_recent).filter_map(|all| selection.apply(all)).find(|its| !its.changes.is_empty())
 }

@@ -19,7 +19,7 @@ use crate::{
         plan::{self, Actor, Mode, Plan},
         rejection::{Rejection, Violation},
         revision::describe::describe,
-        rights::{CONTROL, CORE, Rights},
+        rights::{Action, CONTROL, CORE, Rights, Verb},
         store::Store,
     },
     resources::lock,
@@ -50,7 +50,7 @@ pub async fn rollback(
     let preparing = read::reading(inner, actor, move |store, rights| {
         let readable = Selection::of("", "")?.within(rights);
         let changes = choose(read::open(store, &id)?, &selection, &readable)?;
-        check_rights(&changes, rights)?;
+        check_rights(&store.state(), &changes, rights)?;
         let undos = prepare(store, changes, linter.as_deref())?;
         check_unchanged(&store.state(), &undos, Some((store, &id)))?;
         Ok((undos, readable))
@@ -95,31 +95,28 @@ fn choose(revision: Revision, selection: &Selection, readable: &Selection) -> Re
 }
 
 /// The caller must be allowed to do the same by `Apply`, or by the methods of the kinds, and to lock by `SetLock`.
-fn check_rights(changes: &[RevisionChange], rights: &Rights) -> Result<(), Rejection> {
-    let may_apply = rights.may(CONTROL, "Apply");
-    let denied = |needed: &str| {
-        Err(Rejection::new(Code::PermissionDenied, format!("this rollback needs the right to call {needed}")))
-    };
-    let mut checked = HashSet::new();
-    for change in changes.iter().filter(|change| !may_apply && has_manifest(change)) {
-        let verb = match change.operation() {
-            Operation::Created => "Delete",
-            Operation::Deleted => "Create",
-            _ => "Update",
+fn check_rights(state: &State, changes: &[RevisionChange], rights: &Rights) -> Result<(), Rejection> {
+    for change in changes {
+        let Ok(kind) = change.kind.parse::<Kind>() else { continue };
+        let denied = |needed: &str| {
+            let message = format!("this rollback needs the right to call {needed} for {kind} `{}`", change.name);
+            Err(Rejection::new(Code::PermissionDenied, message))
         };
-        let method = format!("{verb}{}", change.kind);
-        if checked.insert(method.clone()) && !rights.may(CORE, &method) {
-            return denied(&format!("Apply or {method}"));
+        let (before, after) = change.manifests();
+        if let Some(undo) = Action::changing(after.as_ref(), before.as_ref()) {
+            let method = undo.verb.method(kind);
+            if !rights.allows_by(CONTROL, "Apply", undo) && !rights.allows_by(CORE, &method, undo) {
+                return denied(&format!("Apply or {method}"));
+            }
+        }
+        let lock = state.by_name(kind, &change.name).map(|stored| Action::on(Verb::Update, &stored.object));
+        if is_lock(change)
+            && !rights.allows_by(CONTROL, "SetLock", lock.unwrap_or(Action::named(Verb::Update, kind, &change.name)))
+        {
+            return denied("SetLock");
         }
     }
-    if changes.iter().any(is_lock) && !rights.may(CONTROL, "SetLock") {
-        return denied("SetLock");
-    }
     Ok(())
-}
-
-fn has_manifest(change: &RevisionChange) -> bool {
-    !change.before.is_empty() || !change.after.is_empty()
 }
 
 fn is_lock(change: &RevisionChange) -> bool {

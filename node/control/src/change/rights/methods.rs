@@ -1,0 +1,49 @@
+//! The methods that a caller may begin although no Policy allows them as a whole. Only a method that limits itself to the caller's
+//! [`Rights`](super::Rights) belongs here.
+
+use octelium_api::{Kind, team::Role};
+use octelium_policy::Grpc;
+
+use super::{Action, CONTROL, CORE, Verb};
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Need {
+    /// It decides each resource, so this role in any team will do, or a rule on `ctx.api`.
+    Resources(Role),
+    /// It keeps to the caller's [`Scope`](super::Scope), and needs this role in any team.
+    Report(Role),
+    /// It only tells callers about themselves.
+    Session,
+}
+
+pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
+    Some(match (method.service_full_name, method.method) {
+        (CORE, _) => match action(method)?.verb {
+            Verb::Get | Verb::List => Need::Resources(Role::Viewer),
+            Verb::Create | Verb::Update | Verb::Delete => Need::Resources(Role::Owner),
+        },
+        (CONTROL, "Apply" | "Rollback" | "SetLock") => Need::Resources(Role::Owner),
+        (CONTROL, "ListRevisions" | "GetRevision" | "WaitForIndex" | "WaitForChange" | "GetConsoleLink") => {
+            Need::Resources(Role::Viewer)
+        }
+        (CONTROL, "ListPermissions") => Need::Session,
+        _ => return None,
+    })
+}
+
+/// What the name of a method of the core API tells.
+pub(super) fn action(method: Grpc<'_>) -> Option<Action<'static>> {
+    let name = match (method.service_full_name, method.method) {
+        (CORE, "GenerateCredentialToken") => "UpdateCredential",
+        (CORE, name) => name,
+        _ => return None,
+    };
+    let of = |verb: Verb| Some(Action::named(verb, name.strip_prefix(verb.prefix())?.parse::<Kind>().ok()?, ""));
+    Verb::ALL.into_iter().find_map(of)
+}
+
+/// `service` is the full name.
+pub(super) fn named<'a>(service: &'a str, method: &'a str) -> Grpc<'a> {
+    let (package, short) = service.rsplit_once('.').unwrap_or_default();
+    Grpc { package, service: short, service_full_name: service, method }
+}
