@@ -204,7 +204,7 @@ enum Command {
     Batch(batch::Arguments),
     /// Purge cached responses, or show cache statistics
     Cache(cache::Arguments),
-    /// Manage your own Device and Authenticators
+    /// Ask what you may do; manage your own Device and Authenticators
     Auth(auth::Arguments),
     /// Manage the clusters in config.yaml
     Config(clusters::Arguments),

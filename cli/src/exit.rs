@@ -58,7 +58,7 @@ impl Error {
     }
 }
 
-/// `diff` found differences, or a test failed. The exit code is 1, and no message is printed.
+/// `diff` found differences, a test failed, or `can-i` says no. The exit code is 1, and no message is printed.
 #[derive(Debug, thiserror::Error)]
 #[error("there are differences")]
 pub struct Differences;

@@ -1,6 +1,7 @@
-//! `auth`: the Device and the Authenticators of the Session's own User.
+//! `auth`: the rights, the Device and the Authenticators of the Session's own User.
 
 pub mod authenticator;
+mod can_i;
 pub mod device;
 pub mod totp;
 
@@ -21,6 +22,8 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Say whether you may do something to a resource, and why
+    CanI(can_i::Arguments),
     /// Register this machine as a Device of your User
     #[command(visible_alias = "dev")]
     Device(Device),
@@ -121,6 +124,7 @@ enum DeleteCommand {
 /// If there is no Session of our own, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
+        Command::CanI(arguments) => can_i::run(cluster, arguments).await,
         Command::Device(Device { command: None | Some(DeviceCommand::Register) }) => {
             device::register(cluster).await?;
             Ok(output::result("This machine is registered as a Device\n")?)

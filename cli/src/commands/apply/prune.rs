@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use octelium_api::{
     Kind, Object,
-    control::{Change, change},
+    control::{Change, ListPermissionsRequest, change, list_permissions_request::Question, permission::Answer},
     kubernetes,
     manifest::Document,
+    team::{self, Team},
 };
 
 use super::{Selection, count, selection::OWNER};
@@ -56,7 +57,33 @@ pub async fn find(cluster: &mut Cluster, selection: &Selection, documents: &[Doc
         });
         found.extend(objects);
     }
+    leave_to_administrators(cluster, &mut found).await;
     Ok(found)
+}
+
+/// A team can read its Namespace and the Budgets that limit it, but they aren't its own to delete.
+async fn leave_to_administrators(cluster: &mut Cluster, found: &mut Vec<Object>) {
+    let is_about_team = |object: &&Object| {
+        Team::of(object).is_some() || team::limited_by(object).is_some() && team::namespace_of(object).is_none()
+    };
+    let question = |object: &Object| Question {
+        verb: "delete".to_owned(),
+        kind: object.kind().name().to_owned(),
+        name: object.name().to_owned(),
+    };
+    let questions: Vec<_> = found.iter().filter(is_about_team).map(question).collect();
+    if questions.is_empty() {
+        return;
+    }
+    let request = ListPermissionsRequest { questions, ..ListPermissionsRequest::default() };
+    // Without an answer, the change itself is refused.
+    let Ok(response) = cluster.control(async |control| control.list_permissions(request.clone()).await).await else {
+        return;
+    };
+    let answers = request.questions.into_iter().zip(response.permissions);
+    let refused: Vec<_> =
+        answers.filter(|(_, permission)| permission.answer() == Answer::No).map(|(asked, _)| asked).collect();
+    found.retain(|object| !refused.contains(&question(object)));
 }
 
 fn id(kind: Kind, name: &str) -> (Kind, String) {

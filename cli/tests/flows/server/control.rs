@@ -150,6 +150,13 @@ impl control::control_service_server::ControlService for Cluster {
         Err(Status::unimplemented("ListConnections"))
     }
 
+    async fn list_permissions(
+        &self,
+        _: Request<control::ListPermissionsRequest>,
+    ) -> Result<Response<control::ListPermissionsResponse>, Status> {
+        Err(Status::unimplemented("tested with a real node"))
+    }
+
     async fn delete_connections(
         &self,
         _: Request<control::DeleteConnectionsRequest>,

@@ -1,0 +1,62 @@
+//! `auth can-i`: asks what the cluster would decide about a resource.
+
+use anyhow::Context;
+use octelium_api::{
+    Kind,
+    control::{ListPermissionsRequest, list_permissions_request::Question, permission::Answer},
+};
+
+use crate::{
+    exit::Differences,
+    kinds,
+    output::{self, plain},
+    session::Cluster,
+    targets::Namespace,
+};
+
+const EXAMPLES: &str = "\
+It prints `yes`, `no`, or `sometimes` if that depends on the resource's name or content. Only `yes` exits with 0.
+
+Examples:
+  octeliumctl auth can-i create service orders.payments
+  octeliumctl auth can-i list secrets
+  octeliumctl auth can-i delete key ci.payments --as ann";
+
+/// The question.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub struct Arguments {
+    /// What to do
+    #[arg(value_parser = ["get", "list", "create", "update", "delete"])]
+    verb: String,
+    /// The kind of the resource
+    #[arg(value_parser = kinds::parse)]
+    kind: Kind,
+    /// Its name. Default: any
+    name: Option<String>,
+    #[command(flatten)]
+    namespace: Namespace,
+    /// Ask for this User, without the Policies that only its Credentials have
+    #[arg(long = "as", value_name = "USER")]
+    user: Option<String>,
+}
+
+/// Prints the answer.
+///
+/// # Errors
+/// [`Differences`] unless it is yes; if the server refuses the question.
+pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    let name = match &arguments.name {
+        Some(name) if arguments.kind == Kind::Service => arguments.namespace.service(name)?,
+        name => name.clone().unwrap_or_default(),
+    };
+    let request = ListPermissionsRequest {
+        questions: vec![Question { verb: arguments.verb.clone(), kind: arguments.kind.name().to_owned(), name }],
+        user: arguments.user.clone().unwrap_or_default(),
+    };
+    let response = cluster.control(async |control| control.list_permissions(request.clone()).await).await?;
+    let permission = response.permissions.first().context("the response lacks the answer")?;
+    output::result(&format!("{}\n", permission.answer().as_str_name().to_ascii_lowercase()))?;
+    output::note(&plain(&permission.reason));
+    if permission.answer() == Answer::Yes { Ok(()) } else { Err(Differences.into()) }
+}
