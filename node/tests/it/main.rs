@@ -85,6 +85,7 @@ mod streams;
 mod support;
 #[cfg(debug_assertions)]
 mod tasks;
+mod teams;
 mod telemetry;
 mod timeouts;
 mod tracing;

@@ -1,0 +1,182 @@
+//! What a team's resources can name and reach.
+
+use serde_json::{Value, json};
+
+use super::{Teams, invalid, open_service};
+use crate::support::{
+    http::get,
+    manifest::{resource, secret, service, workload},
+    upstream::Upstream,
+};
+
+fn http(block: Value) -> Value {
+    json!({ "config": { "http": block } })
+}
+
+fn bearer(secret: &str) -> Value {
+    json!({ "bearer": { "fromSecret": secret } })
+}
+
+fn plugin(more: Value) -> Value {
+    http(
+        json!({ "plugins": [crate::support::llm::with(json!({ "name": "step", "condition": { "matchAny": true } }), more)] }),
+    )
+}
+
+#[tokio::test]
+async fn what_leads_outside_the_team_is_refused_by_its_field() {
+    let teams = Teams::start().await;
+    let Teams { cluster, ann, bea, search, .. } = &teams;
+    bea.apply(&[secret("key.search", "s"), workload("ci.search"), resource("Policy", "all.search", json!({}))]).await;
+    ann.apply(&[secret("key.payments", "s"), workload("ci.payments")]).await;
+    teams.permit(json!({ "upstreams": [teams.payments.address, "*.test"], "hostnames": ["*.pay.example"] })).await;
+    let before = cluster.api.versions().await;
+    let url = |url: String| json!({ "config": { "upstream": { "url": url } } });
+    let oauth2 =
+        json!({ "clientID": "id", "clientSecret": { "fromSecret": "key.payments" }, "tokenURL": search.url() });
+    let script = "function onRequest(ctx) end";
+    for (more, field) in [
+        (url(search.url()), "config.upstream.url"),
+        (url(format!("https://{}", cluster.https)), "config.upstream.url"),
+        (url("https://octelium-api.octelium.test".into()), "config.upstream.url"),
+        (
+            json!({ "dynamicConfig": { "configs": [{ "name": "other", "upstream": { "url": search.url() } }] } }),
+            "dynamicConfig.configs[0].upstream.url",
+        ),
+        (json!({ "config": { "upstream": { "user": "ci.search" } } }), "config.upstream.user"),
+        (http(json!({ "auth": bearer("key.search") })), "config.http.auth.bearer.fromSecret"),
+        (http(json!({ "auth": bearer("missing.search") })), "config.http.auth.bearer.fromSecret"),
+        (
+            http(json!({ "auth": { "oauth2ClientCredentials": oauth2 } })),
+            "config.http.auth.oauth2ClientCredentials.tokenURL",
+        ),
+        (http(json!({ "auth": { "workloadIdentity": { "azure": {} } } })), "config.http.auth.workloadIdentity"),
+        (plugin(json!({ "extProc": { "address": search.address } })), "config.http.plugins[0].extProc.address"),
+        (
+            plugin(json!({ "lua": { "inline": script, "allowedDestinations": ["10.0.0.0/8"] } })),
+            "config.http.plugins[0].lua.allowedDestinations",
+        ),
+        (plugin(json!({ "phase": "PRE_AUTH", "lua": { "inline": script } })), "config.http.plugins[0].phase"),
+        (json!({ "authorization": { "policies": ["all.search"] } }), "authorization.policies[0]"),
+        (json!({ "hostnames": ["a.pay.example", "search.example"] }), "hostnames[1]"),
+        (json!({ "authentication": { "alsoLogInTo": ["wiki"] } }), "authentication.alsoLogInTo[0]"),
+        (json!({ "isAnonymous": true, "authorization": null }), "isAnonymous"),
+    ] {
+        invalid(ann, &teams.orders(more), &format!("spec.{field}")).await;
+    }
+    for (kind, spec, field) in [
+        ("User", json!({ "type": "HUMAN" }), "spec.type"),
+        ("User", json!({ "type": "WORKLOAD", "groups": ["search-leads"] }), "spec.groups"),
+        ("User", json!({ "type": "WORKLOAD", "attrs": { "isAdmin": true } }), "spec.attrs"),
+        ("Credential", json!({ "type": "AUTH_TOKEN", "user": "root" }), "spec.user"),
+        (
+            "Credential",
+            json!({ "type": "AUTH_TOKEN", "user": "ci.payments", "authorization": { "policies": ["allow-all"] } }),
+            "spec.authorization.policies[0]",
+        ),
+        ("Budget", json!({ "every": "DAY", "total": "1" }), "spec.for"),
+        ("Budget", json!({ "every": "DAY", "total": "1", "for": { "team": "search" } }), "spec.for.team"),
+        ("Budget", json!({ "every": "DAY", "total": "1", "for": { "group": "search-leads" } }), "spec.for.group"),
+    ] {
+        invalid(ann, &resource(kind, "thing.payments", spec), field).await;
+    }
+    invalid(ann, &secret("crt-ns-default.payments", "x"), "metadata.name").await;
+    assert_eq!(cluster.api.versions().await, before);
+}
+
+#[tokio::test]
+async fn expressions_and_scripts_reach_no_further() {
+    let teams = Teams::start().await;
+    let Teams { cluster, ann, bea, payments, search, tokens: [token, ..], .. } = &teams;
+    bea.apply(&[secret("key.search", "theirs")]).await;
+    ann.apply(&[secret("key.payments", "ours")]).await;
+    cluster.api.apply(&[secret("company", "theirs")]).await;
+    let call = async |host, value: &str| cluster.call(&get(host, "/").token(token).header("x-wish", value)).await;
+    let wish = "ctx.request.http.headers['x-wish']";
+
+    let by_name = http(json!({ "auth": { "bearer": { "fromSecretEval": wish } } }));
+    ann.apply(&[teams.orders(by_name.clone())]).await;
+    cluster.api.apply(&[service("wiki", &payments.url(), by_name)]).await;
+    for (host, name) in [("orders.payments", "key.search"), ("orders.payments", "company"), ("wiki", "key.payments")] {
+        assert_eq!(call(host, name).await.code(), "SECRET_UNAVAILABLE", "{host} {name}");
+    }
+    assert_eq!(call("orders.payments", "key.payments").await.status, 200);
+
+    let generated = |config: String| json!({ "dynamicConfig": { "rules": [{ "condition": { "matchAny": true }, "eval": config }] } });
+    ann.apply(&[teams.orders(generated(format!("{{'upstream': {{'url': {wish}}}}}")))]).await;
+    assert_eq!(call("orders.payments", &search.url()).await.code(), "CONFIG_INVALID");
+    assert_eq!(call("orders.payments", &payments.url()).await.status, 200);
+    ann.apply(&[teams.orders(generated(format!(
+        "{{'parent': 'default', 'http': {{'auth': {{'bearer': {{'fromSecret': {wish}}}}}}}}}"
+    )))])
+    .await;
+    assert_eq!(call("orders.payments", "key.search").await.code(), "CONFIG_INVALID");
+    assert_eq!(call("orders.payments", "key.payments").await.status, 200);
+
+    let script = "function onRequest(ctx)
+        local response, failure = http.client():request():get(ctx.request.http.headers['x-wish'])
+        octelium.req.setResponseBody(failure or 'fetched')
+        octelium.req.exit(200)
+    end";
+    ann.apply(&[teams.orders(plugin(json!({ "lua": { "inline": script } })))]).await;
+    assert!(call("orders.payments", &search.url()).await.text().contains("the team's `upstreams`"));
+    assert_eq!(call("orders.payments", &payments.url()).await.text(), "fetched");
+    assert!(
+        search.seen().is_empty()
+            && payments.seen().iter().all(|seen| seen.header("authorization") != Some("Bearer theirs"))
+    );
+}
+
+#[tokio::test]
+async fn a_permitted_name_cannot_lead_to_the_node() {
+    let teams = Teams::start().await;
+    let Teams { cluster, ann, search, tokens: [token, ..], .. } = &teams;
+    // With this scheme, an address in another spelling passes for a name until it is looked up.
+    teams.permit(json!({ "upstreams": ["*"] })).await;
+    ann.apply(&[open_service("orders.payments", &format!("h2c://127.1:{}", search.address.port()), json!({}))]).await;
+    let answer = cluster.call(&get("orders.payments", "/").token(token)).await;
+    assert!(cluster.record_of(&answer).await.to_string().contains("the team's `upstreams`"));
+    assert_eq!(search.connections(), 0);
+}
+
+#[tokio::test]
+async fn a_lent_secret_goes_only_to_its_origin_and_until_it_is_withdrawn() {
+    let (teams, vendor) = (Teams::start().await, Upstream::ok().await);
+    let Teams { cluster, ann, tokens: [token, ..], .. } = &teams;
+    cluster.api.apply(&[secret("vendor", "lent")]).await;
+    let upstreams = json!([teams.payments.address, vendor.address]);
+    let lent = json!({ "upstreams": upstreams, "lentSecrets": [{ "name": "vendor", "origins": [vendor.url()] }] });
+    teams.permit(lent.clone()).await;
+    let orders = |more| {
+        crate::support::llm::with(
+            open_service("orders.payments", &vendor.url(), http(json!({ "auth": bearer("vendor") }))),
+            json!({ "spec": more }),
+        )
+    };
+    let field = "config.http.auth.bearer.fromSecret";
+    let child = json!({ "name": "child", "parent": "default", "upstream": { "url": teams.payments.url() } });
+    let custom =
+        json!({ "bearer": null, "custom": { "header": "x-request-tag", "value": { "fromSecret": "vendor" } } });
+    ann.apply(&[workload("agent.payments")]).await;
+    for (more, field) in [
+        (json!({ "config": { "upstream": { "url": teams.payments.url() } } }), field),
+        (json!({ "config": { "upstream": { "user": "agent.payments" } } }), field),
+        (http(json!({ "header": { "host": { "value": "other.example" } } })), field),
+        (json!({ "dynamicConfig": { "configs": [child] } }), "dynamicConfig.configs[0].http.auth.bearer.fromSecret"),
+        (http(json!({ "auth": custom })), "config.http.auth.custom.value.fromSecret"),
+    ] {
+        assert!(invalid(ann, &orders(more), &format!("spec.{field}")).await.contains("the lent Secret `vendor`"));
+    }
+    ann.apply(&[orders(json!({}))]).await;
+    let call = async || cluster.call(&get("orders.payments", "/").token(token)).await;
+    assert_eq!(call().await.status, 200);
+    assert_eq!(vendor.only().header("authorization"), Some("Bearer lent"));
+    for withdrawn in
+        [json!({ "upstreams": upstreams }), crate::support::llm::with(lent.clone(), json!({ "upstreams": null }))]
+    {
+        assert!(teams.permit(withdrawn).await[0].contains("Service `orders.payments` refuses all requests now"));
+        assert_eq!(call().await.code(), "SERVICE_INVALID");
+    }
+    teams.permit(lent).await;
+    assert_eq!(call().await.status, 200);
+}
