@@ -65,13 +65,17 @@ upstreams:
   # list and watch their Services and EndpointSlices.
   namespaces: []
 
-# Resources as Kubernetes objects in the release's namespace.
+# Resources as Kubernetes objects in the release's namespace, and in those of teams.
 gitops:
   enabled: true
   # Only objects whose label octelium.com/class has this value count; if it is empty, only those without the label.
   class: ""
   # RBAC subjects that get the Role <name>-admin, which may write these objects.
   administrators: []
+  # Namespaces that a team has in `spec.team.kubernetesNamespaces`: [{namespace: …, writers: [RBAC subjects]}]. They must
+  # exist. The gateway may read their objects and Secrets. `writers` may write the kinds of a team there, and so can send
+  # any Secret of that namespace to the team's upstreams.
+  teams: []
 crds:
   # Install and upgrade the CRDs if gitops is enabled.
   install: true

@@ -58,4 +58,14 @@
 {{- if and $values.gitops.administrators (not (and $values.gitops.enabled $values.rbac.create)) -}}
 {{- fail "gitops.administrators needs gitops.enabled and rbac.create" -}}
 {{- end -}}
+{{- $taken := list .Release.Namespace -}}
+{{- range $values.gitops.teams -}}
+{{- if not (and $values.gitops.enabled $values.rbac.create) -}}
+{{- fail "gitops.teams needs gitops.enabled and rbac.create" -}}
+{{- end -}}
+{{- if has .namespace $taken -}}
+{{- fail (printf "gitops.teams: %s is given twice, or is the gateway's own namespace, whose objects have all rights" .namespace) -}}
+{{- end -}}
+{{- $taken = append $taken .namespace -}}
+{{- end -}}
 {{- end }}

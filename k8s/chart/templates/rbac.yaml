@@ -79,6 +79,59 @@ subjects:
 - {kind: ServiceAccount, name: {{ quote $name }}, namespace: {{ quote $.Release.Namespace }}}
 {{- end }}
 
+{{- range .Values.gitops.teams }}
+{{- $roleName := printf "octelium:%s:%s:team" $.Release.Namespace $name | quote }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $roleName }}
+  namespace: {{ quote .namespace }}
+  {{- include "octelium.labelsAndAnnotations" (dict "root" $) | nindent 2 }}
+rules:
+- {apiGroups: [""], resources: [secrets], verbs: [get, watch]}
+- {apiGroups: [""], resources: [events], verbs: [create]}
+# Also the kinds that a team can't have, so that their status says so.
+- {apiGroups: [octelium.com], resources: [{{ join ", " $plurals }}], verbs: [list, watch]}
+- {apiGroups: [octelium.com], resources: [{{ join "/status, " $plurals }}/status], verbs: [patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $roleName }}
+  namespace: {{ quote .namespace }}
+  {{- include "octelium.labelsAndAnnotations" (dict "root" $) | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $roleName }}}
+subjects:
+- {kind: ServiceAccount, name: {{ quote $name }}, namespace: {{ quote $.Release.Namespace }}}
+{{- if .writers }}
+{{- $roleName = printf "octelium:%s:%s:writer" $.Release.Namespace $name | quote }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $roleName }}
+  namespace: {{ quote .namespace }}
+  {{- include "octelium.labelsAndAnnotations" (dict "root" $) | nindent 2 }}
+rules:
+# `kubectl get octelium` lists every kind.
+- {apiGroups: [octelium.com], resources: [{{ join ", " $plurals }}], verbs: [get, list, watch]}
+- apiGroups: [octelium.com]
+  resources: [budgets, configs, credentials, policies, secrets, services, users]
+  verbs: [create, update, patch, delete, deletecollection]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $roleName }}
+  namespace: {{ quote .namespace }}
+  {{- include "octelium.labelsAndAnnotations" (dict "root" $) | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $roleName }}}
+subjects:
+{{- toYaml .writers | nindent 0 }}
+{{- end }}
+{{- end }}
+
 {{- if or .Values.gitops.enabled (not .Values.join.existingSecret) }}
 {{- /* Neither part can hold a colon, so no two releases get the same name. */}}
 {{- $clusterName := printf "octelium:%s:%s" .Release.Namespace $name | quote }}

@@ -14,6 +14,7 @@ upstreams: {namespaces: [default]}
 gitops:
   class: blue
   administrators: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: alice}]
+  teams: [{namespace: kube-public, writers: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: ann}]}]
 service:
   type: LoadBalancer
   port: 8443

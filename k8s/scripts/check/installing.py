@@ -158,6 +158,13 @@ def all_options_reach_the_pod(cluster):
     for namespace_flag, call in (("--namespace=default", "get secrets"), ("--namespace=default", "patch services"), (there, "list endpointslices")):
         expect_refusal("no\n", cluster.kubectl, namespace_flag, *may, *call.split())
 
+    of_team, writer = "--namespace=kube-public", ["auth", "can-i", "--as=ann"]
+    cluster.kubectl(of_team, *may, "get", "secrets")
+    cluster.kubectl(of_team, *writer, "create", "services.octelium.com")
+    for who, call in ((may, "list secrets"), (may, "patch services.octelium.com"), (writer, "create namespaces.octelium.com")):
+        expect_refusal("no\n", cluster.kubectl, of_team, *who, *call.split())
+    expect_refusal("no\n", cluster.kubectl, there, *writer, "create", "services.octelium.com")
+
 
 def a_host_port_leads_to_the_pod(cluster):
     there = namespace(cluster, "tunnel", "privileged")

@@ -83,6 +83,8 @@ def wrong_values_are_refused_by_name():
         "containers.serviceAccounts[0]=gateway": "the gateway's own ServiceAccount",
         "containers.defaults.serviceAccountName=gateway": "the gateway's own ServiceAccount",
         "containers.defaults.resourceRequest.memory=64Mi": "/containers/defaults/resourceRequest/memory",
+        "gitops.teams[0].namespace=octelium": "the gateway's own namespace",
+        "gitops.teams[0].namespace=payments,gitops.enabled=false": "gitops.teams needs",
         "tunnel.hostPort=443": "/tunnel/hostPort",
         "tunnel.hostPort=7443": "gossip",
         "tunnel.hostPort=53820,settings.tunnelAddress=192.0.2.1": "settings.tunnelAddress is managed",
