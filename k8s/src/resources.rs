@@ -3,12 +3,16 @@
 //! A pass confirms each kind's list against its CRD (`source`), makes the changes that lead to it (`reconciler`), and
 //! writes the statuses that differ (`status`). There are no finalizers: a resource carries the mark of its object, so a
 //! complete list tells what was deleted while nobody watched.
+//!
+//! The namespaces of teams have the same controller (`teams`), with the team's rights and within `limits`.
 
 mod event;
 mod item;
+mod limits;
 mod reconciler;
 mod source;
 mod status;
+pub mod teams;
 
 use std::{
     sync::{
@@ -19,15 +23,15 @@ use std::{
 };
 
 use futures_util::future::{join_all, select_all};
-use octelium_api::{Kind, Object, backoff::Backoff, kubernetes};
+use octelium_api::{Kind, Object, backoff::Backoff, kubernetes, team};
 use octelium_consensus::{State, state::Change};
-use octelium_control::Control;
+use octelium_control::{Control, owned::TeamNamespace};
 use reconciler::Reconciler;
 use source::Source;
 use tokio::{
     sync::watch,
     task::{JoinError, spawn_blocking},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout_at},
 };
 use tracing::{Instrument, info_span};
 
@@ -39,38 +43,68 @@ const GATHER: Duration = Duration::from_millis(100);
 const STATE_EVERY: Duration = Duration::from_millis(200);
 /// Warnings depend on the certificates, which follow the state a moment later. So each change of it gets a second pass.
 const CERTIFICATES_LOADED_WITHIN: Duration = Duration::from_secs(5);
+/// A team's controller rests so many times as long as it has worked, so that no team keeps the leader busy.
+const TEAM_REST_FACTOR: u32 = 3;
 
-/// The number of objects that aren't ready. It is zero once this node doesn't lead.
-struct Gauge(Arc<AtomicUsize>);
+/// One controller's share of the objects that aren't ready. The total is zero once this node doesn't lead.
+struct Gauge<'a> {
+    total: &'a AtomicUsize,
+    own: usize,
+}
 
-impl Drop for Gauge {
+impl Gauge<'_> {
+    fn set(&mut self, count: usize) {
+        self.total.fetch_add(count, Ordering::Relaxed);
+        self.total.fetch_sub(std::mem::replace(&mut self.own, count), Ordering::Relaxed);
+    }
+}
+
+impl Drop for Gauge<'_> {
     fn drop(&mut self) {
-        self.0.store(0, Ordering::Relaxed);
+        self.set(0);
     }
 }
 
 /// Goes on until it is dropped. `class`: see [`kubernetes::CLASS`]. `not_ready` counts the objects that aren't ready.
 pub async fn run(release: Release, control: Control, class: Option<String>, not_ready: Arc<AtomicUsize>) {
-    let not_ready = Gauge(not_ready);
-    let class = class.unwrap_or_default();
-    let sources = crd::resources().map(|(kind, resource)| Source::new(&release, &class, kind, resource)).collect();
+    follow(&release, &control, &class.unwrap_or_default(), None, &not_ready).await;
+}
+
+/// Follows the namespace of `release`, with the rights of `team` if there is one.
+async fn follow(
+    release: &Release,
+    control: &Control,
+    class: &str,
+    team: Option<&TeamNamespace>,
+    not_ready: &AtomicUsize,
+) {
+    let mut not_ready = Gauge { total: not_ready, own: 0 };
+    let name = team.map(|it| it.team.as_str());
+    let sources = crd::resources().map(|(kind, resource)| Source::new(release, class, name, kind, resource)).collect();
     let states = control.watch();
     let seen = states.borrow().clone();
-    let feed = Feed { states, seen, next_look: Instant::now() };
-    let reconciler = Reconciler::new(&release);
-    let mut controller = Box::new(Controller { control, sources, feed, reconciler, second_look: Retry::default() });
+    let mut controller = Box::new(Controller {
+        control: control.clone(),
+        sources,
+        feed: Feed { states, seen, next_look: Instant::now(), team: name.map(str::to_owned) },
+        reconciler: Reconciler::new(release, team),
+        second_look: Retry::default(),
+        worked: Duration::ZERO,
+    });
     // A pass fails only by a panic, after which the controller is restarted.
-    while let Ok(passed) = controller.pass().instrument(info_span!("reconcile resources")).await {
+    while let Ok(passed) = controller.pass(team).instrument(info_span!("reconcile resources")).await {
         controller = passed;
         let items = controller.sources.iter().flat_map(|source| source.items().values());
-        not_ready.0.store(items.filter(|item| !item.is_ready()).count(), Ordering::Relaxed);
+        not_ready.set(items.filter(|item| !item.is_ready()).count());
+        let rest = team.map_or(Duration::ZERO, |_| controller.worked * TEAM_REST_FACTOR);
+        let rested = Instant::now() + rest;
         controller.changed().await;
         let gather = async {
             loop {
                 controller.changed().await;
             }
         };
-        timeout(GATHER, gather).await.ok();
+        timeout_at(rested.max(Instant::now() + GATHER), gather).await.ok();
     }
 }
 
@@ -80,6 +114,8 @@ struct Controller {
     feed: Feed,
     reconciler: Reconciler,
     second_look: Retry,
+    /// How long the last pass took, without its calls to Kubernetes.
+    worked: Duration,
 }
 
 impl Controller {
@@ -96,29 +132,32 @@ impl Controller {
         }
     }
 
-    async fn pass(mut self: Box<Self>) -> Result<Box<Self>, JoinError> {
+    async fn pass(mut self: Box<Self>, team: Option<&TeamNamespace>) -> Result<Box<Self>, JoinError> {
         join_all(self.sources.iter_mut().map(Source::confirm)).await;
         // Objects would be told that something is missing which only isn't listed yet.
         if self.sources.iter().any(Source::is_loading) {
             return Ok(self);
         }
+        let began = Instant::now();
         // Checks and walks over all objects run on a blocking thread, since this runtime runs Raft.
         let (mut this, changes) = spawn_blocking(move || {
             let changes = self.reconciler.plan(&mut self.sources, &self.feed.newest(), &self.control);
             (self, changes)
         })
         .await?;
-        let outcomes = this.control.change_owned(changes).await;
+        let outcomes = this.control.change_owned(team, changes).await;
+        let team = team.cloned();
         let mut this = spawn_blocking(move || {
             this.reconciler.record(outcomes);
             let state = this.feed.newest();
-            let of_services = this.control.lint_owned_services(&state);
+            let of_services = this.control.lint_owned_services(team.as_ref(), &state);
             for source in &mut this.sources {
                 source.queue_statuses(|item| this.reconciler.report(item, &state, &of_services));
             }
             this
         })
         .await?;
+        this.worked = began.elapsed();
         join_all(this.sources.iter_mut().map(|source| source.statuses.write())).await;
         Ok(this)
     }
@@ -129,6 +168,7 @@ struct Feed {
     states: watch::Receiver<Arc<State>>,
     seen: Arc<State>,
     next_look: Instant,
+    team: Option<String>,
 }
 
 impl Feed {
@@ -145,24 +185,39 @@ impl Feed {
             self.next_look = Instant::now() + STATE_EVERY;
             let before = std::mem::replace(&mut self.seen, self.states.borrow_and_update().clone());
             let has_changed = |kind: &Kind| before.changed_index(*kind) != self.seen.changed_index(*kind);
-            if Kind::WRITTEN.iter().any(has_changed) && before.changes(&self.seen).any(matters) {
+            let team = self.team.as_deref();
+            if Kind::WRITTEN.iter().any(has_changed) && before.changes(&self.seen).any(|change| matters(change, team)) {
                 return;
             }
         }
     }
 }
 
-fn matters(change: Change<'_>) -> bool {
+fn matters(change: Change<'_>, team: Option<&str>) -> bool {
+    let counts =
+        |object: &Object| Kind::WRITTEN.contains(&object.kind()) && team.is_none_or(|team| concerns(object, team));
     match change {
-        Change::Created(stored) | Change::Deleted(stored) => Kind::WRITTEN.contains(&stored.object.kind()),
+        Change::Created(stored) | Change::Deleted(stored) => counts(&stored.object),
         Change::Updated { old, new } => match (&old.object, &new.object) {
             // Every log-in is counted in its Credential's status.
             (Object::Credential(before), Object::Credential(after)) => {
-                before.spec != after.spec || kubernetes::owner(&old.object) != kubernetes::owner(&new.object)
+                (before.spec != after.spec || kubernetes::owner(&old.object) != kubernetes::owner(&new.object))
+                    && counts(&old.object)
             }
-            _ => Kind::WRITTEN.contains(&new.object.kind()),
+            _ => counts(&old.object),
         },
         Change::KeyPut { .. } | Change::KeyDeleted { .. } => false,
+    }
+}
+
+/// Whether a team's objects may depend on this resource.
+fn concerns(resource: &Object, team: &str) -> bool {
+    match (resource.kind(), team::namespace_of(resource)) {
+        (Kind::Namespace, _) => resource.name() == team,
+        // Certificates and prices.
+        (Kind::Secret | Kind::ClusterConfig, None) => true,
+        // Anybody may hold a host name that the team waits for.
+        (_, namespace) => namespace == Some(team) || !resource.hostnames().is_empty(),
     }
 }
 

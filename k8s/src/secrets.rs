@@ -44,15 +44,21 @@ struct Reader {
     release: Release,
     reads: Semaphore,
     watches: Semaphore,
+    bytes_max: usize,
     updates: mpsc::Sender<(String, Content)>,
 }
 
 impl Secrets {
     /// Follows no Secret yet.
     pub fn new(release: &Release) -> Self {
+        Self::limited(release, WATCHES_MAX, usize::MAX)
+    }
+
+    /// The same with fewer watches. It refuses a Secret whose entries have more than `bytes_max`.
+    pub fn limited(release: &Release, watches_max: usize, bytes_max: usize) -> Self {
         let (sender, updates) = mpsc::channel(64);
-        let (reads, watches) = (Semaphore::new(READS_MAX), Semaphore::new(WATCHES_MAX));
-        let reader = Arc::new(Reader { release: release.clone(), reads, watches, updates: sender });
+        let (reads, watches) = (Semaphore::new(READS_MAX), Semaphore::new(watches_max));
+        let reader = Arc::new(Reader { release: release.clone(), reads, watches, bytes_max, updates: sender });
         Self { reader, known: BTreeMap::new(), tasks: JoinSet::new(), updates }
     }
 
@@ -158,7 +164,7 @@ impl Reader {
     async fn read(&self, name: &str) -> Result<Option<String>, Error> {
         let _reading = self.reads.acquire().await;
         let secret = self.release.get(Resource::SECRETS, name).await?;
-        self.publish(name, content(name, secret.as_ref())).await;
+        self.publish(name, content(name, secret.as_ref(), self.bytes_max)).await;
         Ok(secret.and_then(|secret| Some(secret["metadata"]["resourceVersion"].as_str()?.to_owned())))
     }
 
@@ -167,7 +173,7 @@ impl Reader {
     }
 }
 
-fn content(name: &str, secret: Option<&Value>) -> Content {
+fn content(name: &str, secret: Option<&Value>, bytes_max: usize) -> Content {
     let missing = || Error::new(404, "SecretNotFound", format!("there is no Kubernetes Secret `{name}`"));
     let secret = secret.ok_or_else(missing)?;
     let labels = &secret["metadata"]["labels"];
@@ -179,7 +185,12 @@ fn content(name: &str, secret: Option<&Value>) -> Content {
     }
     let decoded = |value: &Value| STANDARD.decode(value.as_str()?).ok().map(Zeroizing::new);
     let entries = secret["data"].as_object().into_iter().flatten();
-    Ok(entries.filter_map(|(key, value)| Some((key.clone(), decoded(value)?))).collect())
+    let entries: BTreeMap<_, _> = entries.filter_map(|(key, value)| Some((key.clone(), decoded(value)?))).collect();
+    if entries.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > bytes_max {
+        let message = format!("Kubernetes Secret `{name}` has more than {} KiB: use a smaller one", bytes_max >> 10);
+        return Err(Error::new(413, "SecretRefused", message));
+    }
+    Ok(entries)
 }
 
 fn private(name: &str) -> Error {

@@ -23,10 +23,15 @@ pub(crate) use shallow::Shallow;
 
 /// Objects in one page of a list. Only one page is in memory at a time.
 const PAGE_SIZE: u32 = 100;
+/// The same for a list with a limit, which is checked only after a page is read. One object may have over a megabyte.
+const LIMITED_PAGE_SIZE: u32 = 5;
 /// After an error, a new watch has to last this long before the error is over: a list may be allowed where a watch isn't.
 const PROBATION: Duration = Duration::from_secs(1);
 /// An API server that doesn't answer is tried again this soon: pods may be replaced as soon as it is back.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(3);
+
+/// Says why these objects are too much to keep.
+pub type Limit<T> = fn(&BTreeMap<String, T>) -> Result<(), Error>;
 
 /// See the module. It keeps a projection `T` of each object, and works only while [`Self::changed`] is awaited.
 ///
@@ -35,6 +40,7 @@ pub struct Reflector<T> {
     api: Api<Shallow>,
     selector: Selector,
     project: Box<dyn Fn(DynamicObject) -> T + Send + Sync>,
+    limit: Limit<T>,
     events: BoxStream<'static, watcher::Result<Event<Shallow>>>,
     phase: Phase<T>,
     objects: BTreeMap<String, T>,
@@ -63,6 +69,7 @@ impl<T: PartialEq> Reflector<T> {
             api: release.api(resource),
             selector: selector.page_size(PAGE_SIZE),
             project: Box::new(project),
+            limit: |_| Ok(()),
             events: futures_util::stream::pending().boxed(),
             phase: Phase::Pausing(Instant::now()),
             objects: BTreeMap::new(),
@@ -70,6 +77,12 @@ impl<T: PartialEq> Reflector<T> {
             error: None,
             backoff: Backoff::default(),
         }
+    }
+
+    /// Stops reading at the first object that `limit` refuses, and lists again later. Until that succeeds it isn't complete,
+    /// and has only the objects up to that one.
+    pub fn limited(self, limit: Limit<T>) -> Self {
+        Self { limit, selector: self.selector.page_size(LIMITED_PAGE_SIZE), ..self }
     }
 
     /// The objects by name, as last known.
@@ -107,7 +120,10 @@ impl<T: PartialEq> Reflector<T> {
             Phase::Watching => Ok(self.events.next().await),
         };
         match event {
-            Ok(Some(Ok(event))) => self.follow(event),
+            Ok(Some(Ok(event))) => {
+                let is_news = self.follow(event);
+                self.stop_at_limit() || is_news
+            }
             Ok(Some(Err(error))) => self.fail(cause(error)),
             Err(_) if matches!(self.phase, Phase::Probation(_)) => {
                 (self.phase, self.error, self.backoff) = (Phase::Watching, None, Backoff::default());
@@ -149,6 +165,19 @@ impl<T: PartialEq> Reflector<T> {
             (Event::InitApply(_) | Event::InitDone, _) => {}
         }
         !self.changes.is_empty()
+    }
+
+    /// Returns whether the limit is exceeded.
+    fn stop_at_limit(&mut self) -> bool {
+        let read = match &mut self.phase {
+            Phase::Listing(_, listed) => listed,
+            _ => &mut self.objects,
+        };
+        let Err(error) = (self.limit)(read) else { return false };
+        self.objects = std::mem::take(read);
+        self.events = futures_util::stream::pending().boxed();
+        self.fail(error);
+        true
     }
 
     /// Starts over with a list. The watcher could resume, but wouldn't say when it has.

@@ -116,8 +116,11 @@ impl Operator {
             }
             if let Some(not_ready) = &self.objects_not_ready {
                 let args = (release.clone(), control.clone(), settings.class.clone(), not_ready.clone());
-                controllers.restarting("kubernetes_resources", args, |(release, control, class, not_ready)| {
+                controllers.restarting("kubernetes_resources", args.clone(), |(release, control, class, not_ready)| {
                     octelium_k8s::resources::run(release, control, class, not_ready)
+                });
+                controllers.restarting("kubernetes_teams", args, |(release, control, class, not_ready)| {
+                    octelium_k8s::resources::teams::run(release, control, class, not_ready)
                 });
             }
         }

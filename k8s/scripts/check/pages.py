@@ -29,6 +29,7 @@ def the_page_on_installing_works(cluster):
 def the_page_on_gitops_works(cluster):
     namespace(cluster, "argocd")
     namespace(cluster, "gitops")
+    namespace(cluster, "payments")
     with book.follow("gitops.md", RUNNER, cluster, "gitops") as reader:
         reader.run_through("kubectl patch", printing="my-api")
 

@@ -156,7 +156,8 @@ fn status() -> Value {
         "warnings": list(text(""), "What is valid, but may not be what was meant."),
         "conditions": list(condition, "Whether the object is in effect."),
     }));
-    let message = "no gateway has reported; a gateway reads only the objects of its own namespace and class";
+    let message =
+        "no gateway has reported; a gateway reads only the objects of its class, in its own namespace and its teams'";
     // kstatus, by which Flux waits, takes an object without a status for ready.
     schema["default"] = unserved("Unknown", "NotReported", message);
     described(schema, "What the gateway made of the object.")

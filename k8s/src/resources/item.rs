@@ -9,7 +9,7 @@ use octelium_api::{
         ADOPT, API_VERSION, DATA_FROM, SECRET_REF,
         metadata::{Map, retain_valid},
     },
-    manifest, name,
+    manifest, name, team,
 };
 use octelium_control::owned::{Key, Refusal};
 use serde::Deserialize;
@@ -28,7 +28,7 @@ const WARNINGS_MAX: usize = 20;
 pub struct Item {
     pub name: String,
     pub uid: String,
-    /// The resource that it describes. `my-api` and `my-api.default` have the same.
+    /// The resource that it describes. `my-api` and `my-api.default` have the same, or in a team `my-api.TEAM`.
     pub key: Key,
     pub resource_version: String,
     pub generation: i64,
@@ -40,6 +40,8 @@ pub struct Item {
     pub status: Status,
     /// About the labels and annotations that are left out.
     pub warnings: Vec<String>,
+    /// About how much is kept of it.
+    pub bytes: usize,
     /// JSON, which takes a fraction of the memory of its parsed form.
     document: Box<str>,
     secrets: Vec<(&'static str, SecretReference)>,
@@ -53,13 +55,19 @@ struct SecretReference {
 }
 
 impl Item {
-    pub fn new(kind: Kind, object: DynamicObject) -> Self {
+    /// `team`: the one that has its namespace.
+    pub fn new(kind: Kind, team: Option<&str>, object: DynamicObject) -> Self {
         let DynamicObject { metadata, data: mut document, .. } = object;
+        let status_bytes = document["status"].to_string().len();
         let status = Status::deserialize(document["status"].take()).unwrap_or_default();
         let generation = metadata.generation.unwrap_or_default();
         // Only this much of the status decides how the object is read, so only this is part of the digest.
         document["status"] = json!(status.may_be_pruned(generation));
         let name = metadata.name.unwrap_or_default();
+        let full_name = match team {
+            Some(team) if team::KINDS.contains(&kind) && !name.contains('.') => format!("{name}.{team}"),
+            _ => name.clone(),
+        };
         let mut annotations = metadata.annotations.unwrap_or_default();
         let adopt = annotations.remove(ADOPT).filter(|value| !value.is_empty() && !value.eq_ignore_ascii_case("false"));
         let mut labels = metadata.labels.unwrap_or_default();
@@ -72,14 +80,15 @@ impl Item {
         }
         document["apiVersion"] = json!(API_VERSION);
         document["metadata"] =
-            json!({ "name": name, "uid": metadata.uid, "labels": labels, "annotations": annotations });
+            json!({ "name": full_name, "uid": metadata.uid, "labels": labels, "annotations": annotations });
         let reference = |half| Some((half, SecretReference::deserialize(&document.pointer(half)?[SECRET_REF]).ok()?));
         let secrets = SECRET_HALVES.into_iter().filter(|_| kind == Kind::Secret).filter_map(reference).collect();
         let document = document.to_string();
         let is_terminating = metadata.deletion_timestamp.is_some();
         let hash = digest(&SHA256, format!("{document}{adopt:?}{is_terminating}").as_bytes());
         Self {
-            key: (kind, if kind == Kind::Service { name::canonical_service(&name) } else { name.clone() }),
+            key: (kind, if kind == Kind::Service { name::canonical_service(&full_name) } else { full_name }),
+            bytes: document.len() + status_bytes + adopt.as_ref().map_or(0, String::len),
             name,
             uid: metadata.uid.unwrap_or_default(),
             resource_version: metadata.resource_version.unwrap_or_default(),

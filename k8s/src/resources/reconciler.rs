@@ -6,16 +6,17 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{Kind, Object, container, kubernetes};
+use octelium_api::{Kind, Object, container, core::namespace::spec, kubernetes};
 use octelium_consensus::State;
 use octelium_control::{
     Control,
-    owned::{Change, Document, Key, Outcome, Refusal},
+    owned::{Change, Document, Key, Outcome, Refusal, TeamNamespace, owned_resources},
 };
 
 use super::{
     Retry,
     item::Item,
+    limits,
     source::Source,
     status::{CONTAINERS_NOT_READY, Health, Report, TERMINATING},
 };
@@ -28,6 +29,9 @@ const NAMES_SHOWN: usize = 50;
 
 /// See the module.
 pub struct Reconciler {
+    team: Option<TeamNamespace>,
+    /// What the team was permitted when the entries were made.
+    permissions: Option<spec::Team>,
     entries: HashMap<Key, Entry>,
     /// Resources whose object is gone, and why they aren't.
     undeleted: HashMap<Key, Refusal>,
@@ -60,12 +64,14 @@ enum Progress {
 }
 
 impl Reconciler {
-    pub fn new(release: &Release) -> Self {
+    pub fn new(release: &Release, team: Option<&TeamNamespace>) -> Self {
         Self {
+            team: team.cloned(),
+            permissions: None,
             entries: HashMap::new(),
             undeleted: HashMap::new(),
             orphans: HashMap::new(),
-            secrets: Secrets::new(release),
+            secrets: if team.is_some() { limits::secrets(release) } else { Secrets::new(release) },
             should_retry: false,
             retry: Retry::default(),
             recheck: Retry::default(),
@@ -90,6 +96,11 @@ impl Reconciler {
 
     /// The changes to try now. Kinds whose lists aren't confirmed have none.
     pub fn plan(&mut self, sources: &mut [Source], state: &State, control: &Control) -> Vec<Change> {
+        let permissions = self.team.as_ref().and_then(|it| state.team(&it.team)).map(|team| team.spec);
+        if permissions != self.permissions.as_ref() {
+            self.permissions = permissions.cloned();
+            self.entries.clear();
+        }
         let items = sources.iter().flat_map(|source| source.items().values());
         self.secrets.want(items.flat_map(Item::secret_names).cloned().collect());
         let mut changes = Vec::new();
@@ -101,7 +112,7 @@ impl Reconciler {
                 continue;
             }
             let mut wanted = wanted(source, state);
-            let (gone, orphans) = lost(source, state, &wanted);
+            let (gone, orphans) = lost(source, self.team.as_ref(), state, &wanted);
             self.warn_of_orphans(source.kind, &orphans);
             wanted.retain(|key, _| !gone.contains(*key));
             let known = self.entries.len();
@@ -153,7 +164,8 @@ impl Reconciler {
                 Err(report) => self.enter(item, Progress::Failed(report)),
             }
         }
-        for (item, checked) in read.into_iter().zip(control.check_owned(&documents)) {
+        let checked = control.check_owned(self.team.as_ref(), &documents);
+        for (item, checked) in read.into_iter().zip(checked) {
             match checked {
                 Ok(document) => self.enter(item, Progress::Checked(Arc::new(document), None)),
                 Err(refusal) => self.enter(item, Progress::Failed(Report::from(&refusal))),
@@ -269,19 +281,24 @@ fn wanted<'s>(source: &'s Source, state: &State) -> HashMap<&'s Key, &'s Item> {
 }
 
 /// The owned resources that have lost their object: those to delete, and the names of those that came from another list.
-fn lost<'s>(source: &Source, state: &'s State, wanted: &HashMap<&Key, &Item>) -> (BTreeSet<Key>, Vec<&'s str>) {
+fn lost<'s>(
+    source: &Source,
+    team: Option<&TeamNamespace>,
+    state: &'s State,
+    wanted: &HashMap<&Key, &Item>,
+) -> (BTreeSet<Key>, Vec<&'s str>) {
     let id = source.id();
     // A new object of the same name must not inherit tokens and Sessions.
     let is_identity = matches!(source.kind, Kind::User | Kind::Credential);
     let (mut gone, mut orphans) = (BTreeSet::new(), Vec::new());
-    for resource in state.list(source.kind).map(|stored| &stored.object) {
+    for resource in owned_resources(team, state, source.kind) {
         let label = kubernetes::system_label(resource, kubernetes::SOURCE);
         let Some((list, uid)) = label.and_then(|label| label.rsplit_once('/')) else { continue };
         let key = (source.kind, resource.name().to_owned());
         let item = wanted.get(&key).copied();
         if list == id && item.is_none_or(|item| is_identity && item.uid != uid) {
             gone.insert(key);
-        } else if item.is_none() {
+        } else if item.is_none() && source.answers_for(resource, state) {
             orphans.push(resource.name());
         }
     }

@@ -8,12 +8,15 @@ use std::{collections::BTreeMap, time::Duration};
 use octelium_api::{
     Kind, Object,
     kubernetes::{self, CLASS},
+    team::Team,
 };
-use octelium_control::owned::Owner;
+use octelium_consensus::State;
+use octelium_control::owned::{Owner, owner_namespace};
 
 use super::{
     Retry,
     item::Item,
+    limits,
     status::{OUTDATED_CRD, Report, Writer},
 };
 use crate::{
@@ -33,6 +36,8 @@ pub struct Source {
     pub statuses: Writer,
     release: Release,
     class: String,
+    /// The team that has the namespace.
+    team: Option<String>,
     resource: Resource,
     reflector: Reflector<Item>,
     /// The CRD as it was before the reflector started.
@@ -52,14 +57,15 @@ struct Definition {
 }
 
 impl Source {
-    pub fn new(release: &Release, class: &str, kind: Kind, resource: Resource) -> Self {
+    pub fn new(release: &Release, class: &str, team: Option<&str>, kind: Kind, resource: Resource) -> Self {
         Self {
             kind,
             statuses: Writer::new(release, class, resource),
             release: release.clone(),
             class: class.to_owned(),
+            team: team.map(str::to_owned),
             resource,
-            reflector: reflector(release, class, kind, resource),
+            reflector: reflector(release, class, team, kind, resource),
             definition: Definition::default(),
             confirmed: None,
             problem: None,
@@ -85,6 +91,13 @@ impl Source {
     /// Identifies this list. One of another namespace, class or CRD lacks objects that nobody has deleted.
     pub fn id(&self) -> String {
         format!("{}/{}/{}", self.definition.uid, self.release.namespace, self.class)
+    }
+
+    /// Whether it is for this list to report a resource that has no object. A team's namespace answers for its own.
+    pub fn answers_for(&self, resource: &Object, state: &State) -> bool {
+        let namespace = owner_namespace(resource).unwrap_or_default();
+        let has_it = |team: Team<'_>| team.spec.kubernetes_namespaces.iter().any(|own| own == namespace);
+        namespace == self.release.namespace || self.team.is_none() && !state.team_of(resource).is_some_and(has_it)
     }
 
     pub fn owner(&self, item: &Item) -> Owner {
@@ -150,7 +163,7 @@ impl Source {
             }
             let dropped_fields = crd::dropped_fields(self.kind, &found);
             self.definition = Definition { uid: uid.to_owned(), generation, dropped_fields };
-            self.reflector = reflector(&self.release, &self.class, self.kind, self.resource);
+            self.reflector = reflector(&self.release, &self.class, self.team.as_deref(), self.kind, self.resource);
             self.statuses = Writer::new(&self.release, &self.class, self.resource);
         }
         let dropped = &self.definition.dropped_fields;
@@ -180,7 +193,10 @@ impl Source {
     }
 }
 
-fn reflector(release: &Release, class: &str, kind: Kind, resource: Resource) -> Reflector<Item> {
+fn reflector(release: &Release, class: &str, team: Option<&str>, kind: Kind, resource: Resource) -> Reflector<Item> {
     let labels = if class.is_empty() { format!("!{CLASS}") } else { format!("{CLASS}={class}") };
-    Reflector::new(release, resource, Selector::default().labels(&labels), move |object| Item::new(kind, object))
+    let name = team.map(str::to_owned);
+    let project = move |object| Item::new(kind, name.as_deref(), object);
+    let reflector = Reflector::new(release, resource, Selector::default().labels(&labels), project);
+    if team.is_some() { reflector.limited(limits::check_list) } else { reflector }
 }

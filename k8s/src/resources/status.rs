@@ -58,6 +58,8 @@ impl From<&Refusal> for Report {
         match refusal {
             Refusal::Invalid(message) => Self::new(Health::Stalled, "Invalid", message),
             Refusal::Conflict(message) => Self::new(Health::Stalled, "Conflict", message),
+            Refusal::NotPermitted(message) => Self::new(Health::Stalled, "NotPermitted", message),
+            Refusal::QuotaExceeded(message) => Self::new(Health::Stalled, "QuotaExceeded", message),
             Refusal::Missing(message) => Self::new(Health::Waiting, "MissingReference", message),
             Refusal::Unavailable(message) => Self::new(Health::Waiting, "Unavailable", message),
         }
@@ -268,7 +270,8 @@ impl Writer {
             }
         }
         if let Some((name, error)) = failures.first() {
-            tracing::warn!(objects = resource.plural, name, %error, "the status of an object can't be written");
+            let namespace = release.namespace.as_str();
+            tracing::warn!(objects = resource.plural, namespace, name, %error, "the status of an object can't be written");
         }
         self.retry.record(!failures.is_empty());
     }

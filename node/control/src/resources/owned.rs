@@ -1,6 +1,8 @@
 //! Changes on behalf of Kubernetes objects. Unlike those of `apply` they aren't all or nothing: what is refused is left
 //! out, and the rest is made in few commands.
 
+mod team;
+
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -13,7 +15,9 @@ use octelium_api::{
     validate,
 };
 use octelium_consensus::State;
+use tonic::Code;
 
+pub use self::team::{TeamNamespace, owner_namespace};
 use crate::{
     Control,
     change::{
@@ -21,12 +25,15 @@ use crate::{
         lint::Applied,
         plan::{Actor, Author, MISSING_REFERENCE, Mode, Plan, Proposal, is_system, is_untouched_config},
         rejection::{Rejection, Violation},
+        rights::{FORBIDDEN, Rights},
         store::Store,
     },
 };
 
 /// The most changes in one command. Other changes, log-ins too, wait while it is planned.
 const BATCH_MAX: usize = 500;
+/// The same for a team. Each document above its quota has the others planned again.
+const TEAM_BATCH_MAX: usize = 32;
 /// The most bytes of documents in one command, unless a single one has more.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Stands between the resource and the field in the path of a violation.
@@ -60,6 +67,12 @@ pub enum Refusal {
     /// The resource is somebody else's.
     #[error("{0}")]
     Conflict(String),
+    /// Its team may not do this.
+    #[error("{0}")]
+    NotPermitted(String),
+    /// Its team would have too much.
+    #[error("{0}")]
+    QuotaExceeded(String),
     /// It can't be committed now.
     #[error("{0}")]
     Unavailable(String),
@@ -134,12 +147,29 @@ fn path(kind: Kind, name: &str) -> String {
     format!("{kind} {name}{SEPARATOR}")
 }
 
+/// The resources of a kind that Kubernetes owns: those of `team`, or without one all.
+pub fn owned_resources<'s>(team: Option<&TeamNamespace>, state: &'s State, kind: Kind) -> Vec<&'s Object> {
+    let is_owned = |object: &&Object| kubernetes::owner(object).is_some();
+    match team {
+        Some(it) => state.in_namespace(kind, &it.team).map(|stored| &stored.object).filter(is_owned).collect(),
+        None => state.list(kind).map(|stored| &stored.object).filter(is_owned).collect(),
+    }
+}
+
 impl Control {
     /// Checks each document on its own. This compiles expressions, so it belongs on a blocking thread.
-    pub fn check_owned(&self, documents: &[(Object, Owner)]) -> Vec<Result<Document, Refusal>> {
-        let now = self.inner.store.now().system_time();
+    ///
+    /// `team`, here and below: where the objects are, unless that is the gateway's own namespace.
+    pub fn check_owned(
+        &self,
+        team: Option<&TeamNamespace>,
+        documents: &[(Object, Owner)],
+    ) -> Vec<Result<Document, Refusal>> {
+        let store = &self.inner.store;
+        let (now, state, domain) = (store.now().system_time(), store.state(), &*store.domain);
         let linter = self.inner.hooks.linter.as_deref();
         octelium_policy::compile_each(documents, |(object, owner)| {
+            team.map_or(Ok(()), |team| team.check_name(object))?;
             let draft = Draft::new(path(object.kind(), object.name()), object.clone(), now).checked_by(linter);
             let mut warnings = draft.warnings().to_vec();
             if let Some(linter) = linter.filter(|_| object.kind() == Kind::Secret) {
@@ -150,24 +180,28 @@ impl Control {
                 let message = "the object would bring the Credential back; `maxAuthentications` alone ends its use";
                 violations.push(Violation::at(draft.path_of("spec.autoDelete"), message));
             }
-            match violations.is_empty() {
-                true => Ok(Document { draft, owner: owner.clone(), warnings }),
-                false => Err(refusal(violations)),
+            if !violations.is_empty() {
+                return Err(refusal(violations));
             }
+            team.map_or(Ok(()), |team| team.check_permissions(&state, domain, &draft.object))?;
+            Ok(Document { draft, owner: owner.clone(), warnings })
         })
     }
 
     /// Warnings about the owned Services, by name. They depend on the certificates, so they may change while a Service doesn't.
-    pub fn lint_owned_services<'s>(&self, state: &'s State) -> HashMap<&'s str, Vec<String>> {
+    pub fn lint_owned_services<'s>(
+        &self,
+        team: Option<&TeamNamespace>,
+        state: &'s State,
+    ) -> HashMap<&'s str, Vec<String>> {
         let Some(linter) = &self.inner.hooks.linter else { return HashMap::new() };
-        let all = state.list(Kind::Service).map(|stored| &stored.object);
-        let owned: Vec<_> = all.filter(|object| kubernetes::owner(object).is_some()).collect();
+        let owned = owned_resources(team, state, Kind::Service);
         let applied: Vec<_> = owned.iter().map(|object| Some(Applied { object, secret: None })).collect();
         owned.iter().map(|object| object.name()).zip(linter.warnings(&applied)).collect()
     }
 
     /// Makes those of the changes that can be made. No two may be about the same resource.
-    pub async fn change_owned(&self, mut changes: Vec<Change>) -> HashMap<Key, Outcome> {
+    pub async fn change_owned(&self, team: Option<&TeamNamespace>, mut changes: Vec<Change>) -> HashMap<Key, Outcome> {
         let teams = crate::change::plan::teams_among(changes.iter().filter_map(|change| match change {
             Change::Put(document) => Some(&document.draft.object),
             Change::Delete(_) => None,
@@ -175,23 +209,24 @@ impl Control {
         changes.sort_by_cached_key(|change| change.rank(&teams));
         let mut outcomes = HashMap::new();
         let mut rest = changes.as_slice();
+        let batch_max = if team.is_some() { TEAM_BATCH_MAX } else { BATCH_MAX };
         while !rest.is_empty() {
             let mut bytes = 0;
-            let fitting = rest.iter().take(BATCH_MAX).take_while(|change| {
+            let fitting = rest.iter().take(batch_max).take_while(|change| {
                 bytes += change.bytes();
                 bytes <= BATCH_BYTES_MAX
             });
             let (batch, later) = rest.split_at(fitting.count().max(1));
             rest = later;
-            outcomes.extend(self.change_batch(batch).await);
+            outcomes.extend(self.change_batch(team, batch).await);
         }
         outcomes
     }
 
-    async fn change_batch(&self, batch: &[Change]) -> HashMap<Key, Outcome> {
+    async fn change_batch(&self, team: Option<&TeamNamespace>, batch: &[Change]) -> HashMap<Key, Outcome> {
         let unavailable = |rejection: &Rejection| Err(Refusal::Unavailable(rejection.to_string()));
-        let (inner, planned) = (self.inner.clone(), batch.to_vec());
-        match self.inner.store.change_blocking(move || plan_valid(&inner.store, planned)).await {
+        let (inner, team, planned) = (self.inner.clone(), team.cloned(), batch.to_vec());
+        match self.inner.store.change_blocking(move || plan_valid(&inner.store, team.as_ref(), planned)).await {
             Ok((outcomes, proposal, Ok(()))) => {
                 proposal.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
                 outcomes
@@ -212,23 +247,44 @@ impl Control {
 }
 
 /// Plans the changes again and again, each time without those that were refused, until the rest is valid.
-fn plan_valid(store: &Store, mut changes: Vec<Change>) -> Result<(HashMap<Key, Outcome>, Proposal), Rejection> {
+fn plan_valid(
+    store: &Store,
+    team: Option<&TeamNamespace>,
+    mut changes: Vec<Change>,
+) -> Result<(HashMap<Key, Outcome>, Proposal), Rejection> {
     let author = Author::new(Source::Kubernetes, "");
-    let actor = Actor { operation: "kubernetes".to_owned(), overrides_owner: true, author, ..Actor::default() };
+    let rights = team.map(|it| Arc::new(Rights::of_team(store, &it.team)));
+    let actor = Actor { operation: "kubernetes".to_owned(), overrides_owner: true, author, rights, ..Actor::default() };
+    let finish = |plan: Plan| -> Result<Proposal, Rejection> {
+        let proposal = plan.into_proposal(&store.sealing)?;
+        team.map_or(Ok(()), |team| team.check_cascade(&proposal))?;
+        Ok(proposal)
+    };
+    // What only follows from a change has no path. A team's rights may not cover it.
+    let blame_alone = |change: &Change| {
+        let mut plan = store.plan(&actor);
+        enter(&mut plan, team, change).ok()?;
+        let mut violations = finish(plan).err()?.violations;
+        violations.retain(|violation| violation.path.is_empty());
+        (!violations.is_empty()).then(|| (change.key(), refusal(violations)))
+    };
     let mut outcomes = HashMap::new();
     let mut refused_puts: Vec<Change> = Vec::new();
     let proposal = loop {
         let mut plan = store.plan(&actor);
         changes.retain(|change| {
-            let Err(refusal) = enter(&mut plan, change) else { return true };
+            let Err(refusal) = enter(&mut plan, team, change) else { return true };
             outcomes.insert(change.key(), Err(refusal));
             false
         });
-        let rejection = match plan.into_proposal(&store.sealing) {
+        let rejection = match finish(plan) {
             Ok(proposal) => break proposal,
             Err(rejection) => rejection,
         };
-        let refused = blame(&changes, &rejection);
+        let mut refused = blame(&changes, &rejection);
+        if refused.is_empty() && team.is_some() {
+            refused.extend(changes.iter().filter_map(blame_alone));
+        }
         if refused.is_empty() {
             return Err(rejection);
         }
@@ -251,7 +307,8 @@ fn plan_valid(store: &Store, mut changes: Vec<Change>) -> Result<(HashMap<Key, O
     Ok((outcomes, proposal))
 }
 
-fn enter(plan: &mut Plan, change: &Change) -> Result<(), Refusal> {
+fn enter(plan: &mut Plan, team: Option<&TeamNamespace>, change: &Change) -> Result<(), Refusal> {
+    team.map_or(Ok(()), |team| team.check_owner(plan.state(), &change.key()))?;
     match change {
         Change::Put(document) => {
             may_own(plan.state(), document)?;
@@ -297,18 +354,20 @@ fn may_own(state: &State, Document { draft, owner, .. }: &Document) -> Result<()
 }
 
 /// The changes to leave out next. A change may be refused only because of another that is refused itself, so the
-/// surest go first: documents that name what is missing, then other documents, then deletions.
+/// surest go first: documents that name what is missing, then other documents, then deletions, then
+/// what exceeds a quota.
 fn blame(changes: &[Change], rejection: &Rejection) -> Vec<(Key, Refusal)> {
     let mut by_path: HashMap<&str, Vec<Violation>> = HashMap::new();
     for violation in &rejection.violations {
         let path = violation.path.split_inclusive(SEPARATOR).next().unwrap_or_default();
         by_path.entry(path).or_default().push(violation.clone());
     }
-    let mut groups = [Vec::new(), Vec::new(), Vec::new()];
+    let mut groups = [Vec::new(), Vec::new(), Vec::new(), Vec::new()];
     for change in changes {
         let Some(refusal) = by_path.remove(change.path().as_str()).map(refusal) else { continue };
         let group = match (change, &refusal) {
             (Change::Put(_), Refusal::Missing(_)) => 0,
+            (Change::Put(_), Refusal::QuotaExceeded(_)) => 3,
             (Change::Put(_), _) => 1,
             (Change::Delete(_), _) => 2,
         };
@@ -318,10 +377,18 @@ fn blame(changes: &[Change], rejection: &Rejection) -> Vec<(Key, Refusal)> {
 }
 
 fn refusal(mut violations: Vec<Violation>) -> Refusal {
-    let is_missing = violations.iter().any(|violation| violation.reason == MISSING_REFERENCE);
+    let has = |reason: &str| violations.iter().any(|violation| violation.reason == reason);
+    let variant = if has(FORBIDDEN) {
+        Refusal::NotPermitted
+    } else if has(MISSING_REFERENCE) {
+        Refusal::Missing
+    } else if violations.iter().all(|violation| violation.code == Code::ResourceExhausted) {
+        Refusal::QuotaExceeded
+    } else {
+        Refusal::Invalid
+    };
     for violation in &mut violations {
         violation.path = violation.path.split_once(SEPARATOR).unwrap_or_default().1.to_owned();
     }
-    let text = Rejection::from(violations).to_string();
-    if is_missing { Refusal::Missing(text) } else { Refusal::Invalid(text) }
+    variant(Rejection::from(violations).to_string())
 }

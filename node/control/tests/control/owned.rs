@@ -22,11 +22,11 @@ const CONFIG: &str = "{kind: ClusterConfig, spec: {authorization: {policies: [de
 fn change(cluster: &Cluster, text: &str, adopt: Option<&str>) -> Change {
     let object = manifest::parse("test.yaml", text, &manifest::Limits::default()).unwrap().remove(0).object;
     let owner = Owner { object: format!("git/{}", object.name()), source: "list".into(), adopt: adopt.map(Into::into) };
-    Change::Put(Arc::new(cluster.control.check_owned(&[(object, owner)]).remove(0).unwrap()))
+    Change::Put(Arc::new(cluster.control.check_owned(None, &[(object, owner)]).remove(0).unwrap()))
 }
 
 async fn own(cluster: &Cluster, text: &str, adopt: Option<&str>) -> Outcome {
-    cluster.control.change_owned(vec![change(cluster, text, adopt)]).await.into_values().next().unwrap()
+    cluster.control.change_owned(None, vec![change(cluster, text, adopt)]).await.into_values().next().unwrap()
 }
 
 fn is_owned(cluster: &Cluster, kind: Kind, name: &str) -> bool {
@@ -72,7 +72,7 @@ async fn a_refused_change_takes_no_other_with_it() {
         changes.push(change(&cluster, text, Some("true")));
     }
     let index = cluster.replica.state().index();
-    let outcomes = cluster.control.change_owned(changes).await;
+    let outcomes = cluster.control.change_owned(None, changes).await;
     let of = |kind, name: &str| &outcomes[&(kind, name.to_owned())];
     assert!(of(Kind::Group, "old").is_ok() && of(Kind::User, "bob").is_ok(), "{outcomes:?}");
     assert!(matches!(of(Kind::User, "alice"), Err(Refusal::Missing(_))));
@@ -107,7 +107,7 @@ async fn a_rescue_is_not_undone() {
     assert!(matches!(own(&cluster, CONFIG, Some("true")).await, Err(Refusal::Conflict(_))));
     own(&cluster, CONFIG, Some("again")).await.unwrap();
 
-    cluster.control.change_owned(vec![Change::Delete((Kind::ClusterConfig, "default".into()))]).await;
+    cluster.control.change_owned(None, vec![Change::Delete((Kind::ClusterConfig, "default".into()))]).await;
     assert!(!is_owned(&cluster, Kind::ClusterConfig, "default"));
     let state = cluster.replica.state();
     assert_eq!(state.by_name(Kind::ClusterConfig, "default").unwrap().object.attached_policies(), ["deny-all"]);

@@ -91,8 +91,8 @@ async fn a_rollback_overrides_neither_kubernetes_nor_the_lockout_check() {
     for team in ["a", "b"] {
         let object = parse("git.yaml", &group("ops", team).to_string(), &Limits::default()).unwrap().remove(0).object;
         let owner = Owner { object: "git/ops".into(), source: "list".into(), adopt: Some("true".into()) };
-        let document = control.check_owned(&[(object, owner)]).remove(0).unwrap();
-        assert!(control.change_owned(vec![Change::Put(Arc::new(document))]).await.values().all(Result::is_ok));
+        let document = control.check_owned(None, &[(object, owner)]).remove(0).unwrap();
+        assert!(control.change_owned(None, vec![Change::Put(Arc::new(document))]).await.values().all(Result::is_ok));
         refused(api, &newest(api).await, "owned by Kubernetes").await;
         if team == "a" {
             refused(api, &by_hand, "Group `ops` is owned by Kubernetes").await;

@@ -2,6 +2,7 @@
 
 mod gateway;
 mod reports;
+mod teams;
 
 use octelium_api::control::{ApplyRequest, WaitForIndexRequest};
 use serde_json::{Value, json};

@@ -139,6 +139,14 @@ impl Server {
         release
     }
 
+    /// Creates a namespace without a release. The result only serves to act there.
+    pub async fn create_namespace(self: &Arc<Self>, namespace: &str) -> Release {
+        let (server, namespace) = (Arc::clone(self), namespace.to_owned());
+        let there = Release { server, namespace, name: String::new(), kubeconfig: PathBuf::new() };
+        there.kubectl(&["create", "namespace", &there.namespace]).await;
+        there
+    }
+
     fn file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }

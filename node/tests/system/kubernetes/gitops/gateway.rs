@@ -56,24 +56,12 @@ impl Gateway {
         object("Service", name, spec)
     }
 
-    /// Applies objects as a lenient client does, which lets the API server drop what its schema doesn't know.
     pub async fn apply(&self, objects: &[Value]) {
-        let list = json!({ "apiVersion": "v1", "kind": "List", "items": objects });
-        let arguments = ["apply", "--server-side", "--force-conflicts", "--validate=false", "--filename=-"];
-        self.release.try_kubectl(&arguments, &list.to_string()).await.unwrap();
+        self.release.apply_all(objects).await;
     }
 
-    /// Waits until the object `kind/name` has this reason, and a message with `text`, for its present generation.
     pub async fn reports(&self, object: &str, reason: &str, text: &str) -> Value {
-        let (kind, name) = object.split_once('/').unwrap();
-        let holds = |object: &Value| {
-            let ready = &object["status"]["conditions"][0];
-            object["status"]["observedGeneration"] == object["metadata"]["generation"]
-                && ready["status"] == if reason == "Applied" { "True" } else { "False" }
-                && ready["reason"] == reason
-                && ready["message"].as_str().is_some_and(|message| message.contains(text))
-        };
-        self.release.wait(&format!("{kind}.octelium.com"), name, holds).await["status"].take()
+        self.release.reports(object, reason, text).await
     }
 
     pub async fn ready(&self, object: &str) -> Value {
@@ -107,6 +95,28 @@ impl Gateway {
     /// How often the release has written the status of a Service.
     pub fn status_writes(&self) -> usize {
         self.release.calls().iter().filter(|call| call.contains("/services/") && call.contains("/status")).count()
+    }
+}
+
+impl Release {
+    /// Applies objects as a lenient client does, which lets the API server drop what its schema doesn't know.
+    pub async fn apply_all(&self, objects: &[Value]) {
+        let list = json!({ "apiVersion": "v1", "kind": "List", "items": objects });
+        let arguments = ["apply", "--server-side", "--force-conflicts", "--validate=false", "--filename=-"];
+        self.try_kubectl(&arguments, &list.to_string()).await.unwrap();
+    }
+
+    /// Waits until the object `kind/name` has this reason, and a message with `text`, for its present generation.
+    pub async fn reports(&self, object: &str, reason: &str, text: &str) -> Value {
+        let (kind, name) = object.split_once('/').unwrap();
+        let holds = |object: &Value| {
+            let ready = &object["status"]["conditions"][0];
+            object["status"]["observedGeneration"] == object["metadata"]["generation"]
+                && ready["status"] == if reason == "Applied" { "True" } else { "False" }
+                && ready["reason"] == reason
+                && ready["message"].as_str().is_some_and(|message| message.contains(text))
+        };
+        self.wait(&format!("{kind}.octelium.com"), name, holds).await["status"].take()
     }
 }
 
