@@ -56,6 +56,8 @@ pub struct Routes {
     pub budgets: models::budget::Index,
     /// Secrets by name, sealed.
     pub secrets: imbl::HashMap<Arc<str>, Arc<Stored>>,
+    /// The names of the teams.
+    teams: imbl::HashSet<String>,
     /// The keys of tokens and of owned IDs, by name, sealed.
     pub keys: Arc<[(String, Arc<[u8]>)]>,
     /// People's tokens for upstreams by the names of their keys, sealed.
@@ -79,6 +81,7 @@ impl Routes {
             hosts: Hosts::default(),
             budgets: models::budget::Index::default(),
             secrets: imbl::HashMap::new(),
+            teams: imbl::HashSet::new(),
             keys: Arc::new([]),
             connections: imbl::OrdMap::new(),
             api: None,
@@ -91,6 +94,14 @@ impl Routes {
     /// The Service at `host`, which is lower case and has no port.
     pub fn route(&self, host: &str) -> Option<&Arc<Route>> {
         self.hosts.get(host)
+    }
+
+    /// The team that can serve pages at a host. A page can outlive its Service.
+    pub fn team_at<'a>(&'a self, host: &'a str) -> Option<&'a str> {
+        let Some(labels) = host.strip_suffix(&*self.domain).and_then(|labels| labels.strip_suffix('.')) else {
+            return self.route(host)?.team();
+        };
+        labels.trim_end_matches(".local").rsplit('.').next().filter(|namespace| self.teams.contains(*namespace))
     }
 
     /// The connections whose names begin with `prefix`, the oldest version first.

@@ -55,6 +55,14 @@ impl<'a> Team<'a> {
         name::suffix(resource) == Some(self.name)
     }
 
+    /// Whether its Services may have this among their `hostnames`.
+    pub fn has_hostname(self, name: &str) -> bool {
+        self.spec
+            .hostnames
+            .iter()
+            .any(|pattern| pattern.strip_prefix('*').map_or(pattern == name, |end| name.ends_with(end)))
+    }
+
     /// Its lists of members.
     pub fn members(self) -> impl Iterator<Item = (Role, &'a Members)> {
         let lists = [(Role::Owner, &self.spec.owners), (Role::Viewer, &self.spec.viewers)];

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{Kind, Object, core::Service, login::has_identity_token, long_form, name::API_SERVICE};
+use octelium_api::{Kind, Object, core::Service, login::has_identity_token, long_form, name::API_SERVICE, team::Team};
 use octelium_consensus::{
     Change, SealingKey, State, Stored,
     state::{TOKEN_KEY_PREFIX, keyspace},
@@ -51,6 +51,8 @@ impl Table {
             .view
             .connections
             .extend(state.keys_with(user_token::PREFIX).map(|(name, sealed)| (Arc::<str>::from(name), sealed.clone())));
+        let teams = state.list(Kind::Namespace).filter_map(|stored| Team::of(&stored.object));
+        table.view.teams = teams.map(|team| team.name.to_owned()).collect();
         table.set_keys(state);
         table.view.offers_login = login::is_offered(state);
         table.view.index = state.index();
@@ -90,7 +92,14 @@ impl Table {
             };
             match &any.object {
                 Object::Service(_) => drop(services.insert(any.object.uid().to_owned())),
-                Object::Namespace(_) => drop(namespaces.insert(any.object.name().to_owned())),
+                Object::Namespace(_) => {
+                    let name = any.object.name().to_owned();
+                    match new.team(&name) {
+                        Some(_) => self.view.teams.insert(name.clone()),
+                        None => self.view.teams.remove(&name),
+                    };
+                    namespaces.insert(name);
+                }
                 Object::ClusterConfig(_) => all = true,
                 // Only the team's own Services can name these.
                 Object::Policy(_) | Object::Config(_) if let Some(team) = new.team_of(&any.object) => {

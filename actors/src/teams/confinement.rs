@@ -118,20 +118,17 @@ impl Check<'_> {
     /// The fields whose value alone tells.
     fn value(&mut self, path: &str, field: &str, value: &Value) {
         let (spec, text) = (self.team.spec, value.as_str().unwrap_or_default());
-        let has_hostname = || {
-            let covers =
-                |pattern: &String| pattern.strip_prefix('*').map_or(pattern == text, |end| text.ends_with(end));
-            spec.hostnames.iter().any(covers)
-        };
         let is_image =
             |pattern: &String| pattern.strip_suffix('*').map_or(pattern == text, |start| text.starts_with(start));
         match field {
             "isAnonymous" if !spec.allow_anonymous => self.not_permitted(path, "anonymous Services", "allowAnonymous"),
-            "hostnames" if !has_hostname() => self.not_permitted(path, &format!("the host name `{text}`"), "hostnames"),
+            "hostnames" if !self.team.has_hostname(text) => {
+                self.not_permitted(path, &format!("the host name `{text}`"), "hostnames")
+            }
             "image" if !spec.images.iter().any(is_image) => {
                 self.not_permitted(path, &format!("the image `{text}`"), "images")
             }
-            "alsoLogInTo" if !has_hostname() => self.require_own(path, "Service", text),
+            "alsoLogInTo" if !self.team.has_hostname(text) => self.require_own(path, "Service", text),
             "sharedAs" => self.require_own(path, "the counter", text),
             "address" => self.url(path, &format!("h2c://{text}")),
             "tokenURL" => self.url(path, text),

@@ -236,7 +236,8 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
         }
         if !upstream.user.is_empty() {
             report.owned_name(&format!("{path}.upstream.user"), &upstream.user);
-        } else if !upstream.user.is_empty() && !matches!(upstream.r#type, None | Some(upstream::Type::Url(_))) {
+        }
+        if !upstream.user.is_empty() && !matches!(upstream.r#type, None | Some(upstream::Type::Url(_))) {
             report.add(
                 &format!("{path}.upstream.user"),
                 "needs `url`; with `loadbalance`, each endpoint has its own `user`",

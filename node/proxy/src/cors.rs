@@ -70,7 +70,7 @@ pub fn request_of(exchange: &Exchange, route: &Arc<Route>, routes: &Routes) -> O
     let is_own = origin.is_some_and(|origin| is_own(origin, host_port, exchange, route, routes));
     let cors = route.cors.as_ref();
     let is_sibling = cors.is_some_and(|cors| cors.cluster_services)
-        && origin.is_some_and(|origin| is_sibling(origin, host_port, routes));
+        && origin.is_some_and(|origin| is_sibling(origin, host_port, route, routes));
     let is_listed = cors
         .is_some_and(|cors| cors.any_origin || origin.map_or(cors.null_origin, |origin| cors.origins.contains(origin)));
     let asks =
@@ -175,10 +175,12 @@ fn is_own(origin: &Origin, host_port: Option<u16>, exchange: &Exchange, route: &
 }
 
 /// Whether the page is one of the cluster's, read securely: over https, and on a port where this cluster answers.
-fn is_sibling(origin: &Origin, host_port: Option<u16>, routes: &Routes) -> bool {
+/// A team's pages count only for that team's Services.
+fn is_sibling(origin: &Origin, host_port: Option<u16>, route: &Route, routes: &Routes) -> bool {
     origin.scheme == "https"
         && (origin.port.is_none() || origin.port == host_port)
         && (octelium_api::name::is_within(&origin.host, &routes.domain) || routes.route(&origin.host).is_some())
+        && routes.team_at(&origin.host).is_none_or(|team| route.team() == Some(team))
 }
 
 /// Names separated by commas: nothing else is repeated to a browser.

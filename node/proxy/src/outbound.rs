@@ -146,10 +146,15 @@ struct GuardedConnector<'a> {
 }
 
 impl GuardedConnector<'_> {
+    /// For a team, `*` stands only for what this node finds to be public.
+    fn trusts_name(&self) -> bool {
+        !self.destinations.is_of_team() || self.destinations.names(&self.server.host, self.server.port)
+    }
+
     /// The server's addresses that are allowed. There is at least one.
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let Self { server: Upstream { host, port, .. }, destinations, .. } = self;
-        if let Some(addresses) = self.dialer.overridden(self.server) {
+        if let Some(addresses) = self.dialer.overridden(self.server).filter(|_| self.trusts_name()) {
             return Ok(addresses.to_vec());
         }
         let found = match host.parse::<IpAddr>() {
@@ -189,7 +194,7 @@ impl Connect for GuardedConnector<'_> {
         // Proxies allow by name, and often only they can look one up. With TLS, a server of another name gets no request.
         let is_refused = allowed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
         let host = match self.server.scheme {
-            Scheme::Https if !is_refused => self.server.host.to_string(),
+            Scheme::Https if !is_refused && self.trusts_name() => self.server.host.to_string(),
             _ => allowed?[0].ip().to_string(),
         };
         connector.connect_by_proxy(proxy, &host).await

@@ -34,7 +34,11 @@ pub struct Teams {
 
 impl Teams {
     pub async fn start() -> Self {
-        let (cluster, payments, search) = (Cluster::start().await, Upstream::ok().await, Upstream::ok().await);
+        Self::on(Cluster::start().await).await
+    }
+
+    pub async fn on(cluster: Cluster) -> Self {
+        let (payments, search) = (Upstream::ok().await, Upstream::ok().await);
         let mut tokens = <[String; 3]>::default();
         for (token, (name, group)) in
             tokens.iter_mut().zip([("ann", "payments-leads"), ("vic", "payments"), ("bea", "search-leads")])

@@ -125,7 +125,12 @@ impl Destinations {
         if is_within(own_domain) || is_within("localhost") {
             return self.at(port).any(|(pattern, _)| matches!(pattern, Pattern::Name(name) if name == host));
         }
-        self.has_public && !is_service(host) || self.at(port).any(|(pattern, _)| pattern.names(host))
+        self.has_public && !is_service(host) || self.names(host, port)
+    }
+
+    /// Whether an entry has this name, or a domain above it.
+    pub fn names(&self, host: &str, port: u16) -> bool {
+        self.at(port).any(|(pattern, _)| pattern.names(host.trim_end_matches('.')))
     }
 
     /// Whether `address`, which `host` resolved to, may be dialled. `is_local` tells whether it belongs to this machine.

@@ -99,6 +99,13 @@ struct Put {
     by_hand: bool,
 }
 
+impl Put {
+    /// Secret data counts as new, since only the sealing key could tell.
+    fn is_change(&self) -> bool {
+        self.secret.is_some() || self.before.as_ref().is_none_or(|stored| stored.object != self.object)
+    }
+}
+
 struct Delete {
     path: String,
     before: Arc<Stored>,

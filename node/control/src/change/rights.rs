@@ -146,9 +146,9 @@ impl Rights {
         self.caller.as_ref().is_some_and(|caller| caller.verdict == Verdict::Allowed && !caller.reads_api)
     }
 
-    /// Whether only roles can let the present call do anything.
+    /// Whether the present call has begun only because it decides each resource.
     pub fn is_by_role(&self) -> bool {
-        self.caller.as_ref().is_none_or(|caller| caller.verdict != Verdict::Allowed && !caller.reads_api)
+        self.caller.as_ref().is_none_or(|caller| caller.verdict != Verdict::Allowed)
     }
 
     /// The teams in which the caller has a role.

@@ -40,7 +40,7 @@ pub async fn list(
     let (state, own) = (inner.store.state(), actor.rights());
     let names_rules = own.may(CORE, "GetPolicy");
     let rights = match request.user.as_str() {
-        "" => own,
+        "" => own.clone(),
         user => {
             let is_of_own_team = name::suffix(user).is_some_and(|team| own.teams().any(|own| own == team));
             if !is_of_own_team && !(names_rules && own.may(CORE, "GetUser")) {
@@ -52,7 +52,7 @@ pub async fn list(
         }
     };
     let answer = |(index, question)| {
-        let foresight = foresee(&rights, &state, question)
+        let foresight = foresee(&rights, &own, &state, question)
             .map_err(|(field, message)| Rejection::at(format!("questions[{index}].{field}"), message))?;
         Ok(in_words(foresight, names_rules))
     };
@@ -62,7 +62,12 @@ pub async fn list(
 }
 
 /// The error is the field that is wrong, and why.
-fn foresee(rights: &Rights, state: &State, question: &Question) -> Result<Foresight, (&'static str, String)> {
+fn foresee(
+    rights: &Rights,
+    asker: &Rights,
+    state: &State,
+    question: &Question,
+) -> Result<Foresight, (&'static str, String)> {
     let verb = Verb::ALL.into_iter().find(|verb| verb.to_string() == question.verb);
     let verb = verb.ok_or_else(|| ("verb", "must be get, list, create, update or delete".to_owned()))?;
     let kind: Kind = question.kind.parse().map_err(|()| ("kind", "this server has no such kind".to_owned()))?;
@@ -72,7 +77,8 @@ fn foresee(rights: &Rights, state: &State, question: &Question) -> Result<Foresi
         given if kind == Kind::Service => name::canonical_service(given),
         given => given.to_owned(),
     };
-    let stored = state.by_name(kind, &name).filter(|_| verb != Verb::Create);
+    // With a rule of their own making, askers could else learn what is in it, bit by bit.
+    let stored = state.by_name(kind, &name).filter(|stored| verb != Verb::Create && asker.may_get(&stored.object));
     let action = stored.map_or(Action::named(verb, kind, &name), |stored| Action::on(verb, &stored.object));
     let by_own_method = rights.foresee(CORE, &verb.method(kind), action);
     let by_apply = (!matches!(verb, Verb::Get | Verb::List)).then(|| rights.foresee(CONTROL, "Apply", action));

@@ -120,14 +120,19 @@ impl Dialer {
 
     /// Dials `host` for `upstream`: its own host, or one of its pods.
     async fn tcp(&self, upstream: &Upstream, host: &str, port: u16) -> io::Result<TcpStream> {
-        if let Some(addresses) = self.egress.addresses(host, port) {
-            return tcp::connect(addresses.iter().copied()).await;
-        }
-        if let Ok(address) = host.parse() {
-            return TcpStream::connect(permitted(upstream, vec![SocketAddr::new(address, port)])?[0]).await;
-        }
-        let addresses = RESOLVER.resolve(host).await?.iter().map(|address| SocketAddr::new(*address, port)).collect();
-        tcp::connect(permitted(upstream, addresses)?.into_iter()).await
+        tcp::connect(self.lookup(upstream, host, port).await?.into_iter()).await
+    }
+
+    async fn lookup(&self, upstream: &Upstream, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        let addresses = match (self.egress.addresses(host, port), host.parse()) {
+            (Some(addresses), _) if is_listed(upstream) => return Ok(addresses.to_vec()),
+            (Some(addresses), _) => addresses.to_vec(),
+            (None, Ok(address)) => vec![SocketAddr::new(address, port)],
+            (None, Err(_)) => {
+                RESOLVER.resolve(host).await?.iter().map(|address| SocketAddr::new(*address, port)).collect()
+            }
+        };
+        permitted(upstream, addresses)
     }
 
     /// The addresses that the node's setting `resolve` has for an upstream.
@@ -187,7 +192,12 @@ impl Connector<'_> {
         let Upstream { scheme, is_http2, authority, .. } = self.upstream;
         // A proxy would replace another `Host`, and drop `Upgrade`.
         let needs_tunnel = *wants_websocket || headers.get("host") != Some(authority.as_bytes());
-        if *scheme == Scheme::Https || *is_http2 || needs_tunnel || !target.starts_with('/') {
+        if *scheme == Scheme::Https
+            || *is_http2
+            || !is_listed(self.upstream)
+            || needs_tunnel
+            || !target.starts_with('/')
+        {
             return;
         }
         let Some(proxy) = self.proxy().filter(|proxy| proxy.takes_requests()) else { return };
@@ -222,7 +232,16 @@ impl Connect for Connector<'_> {
 
     async fn connect(&self) -> io::Result<UpstreamIo> {
         if let Some(proxy) = self.proxy() {
-            return self.connect_by_proxy(proxy, &self.upstream.host).await;
+            let Upstream { host, port, destinations, .. } = self.upstream;
+            if destinations.is_none() {
+                return self.connect_by_proxy(proxy, host).await;
+            }
+            // Often only the proxy can look a name up. It gets one only if an administrator has listed it for the team.
+            return match self.dialer.lookup(self.upstream, host, *port).await {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
+                _ if is_listed(self.upstream) => self.connect_by_proxy(proxy, host).await,
+                found => self.connect_by_proxy(proxy, &found?[0].ip().to_string()).await,
+            };
         }
         match (&self.upstream.user, self.via) {
             (None, _) => {
@@ -334,6 +353,11 @@ impl Connector<'_> {
         }
         Ok(stream)
     }
+}
+
+/// Whether an administrator has chosen its name: all of the cluster's own are, and those that a team's list has.
+fn is_listed(Upstream { host, port, destinations, .. }: &Upstream) -> bool {
+    destinations.as_ref().is_none_or(|destinations| destinations.names(host, *port))
 }
 
 /// A connection to an upstream.

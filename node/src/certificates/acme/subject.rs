@@ -65,7 +65,8 @@ pub fn wanted(state: &State, acme: &Acme, certificates: &ConfiguredCertificates)
         if !is_public || name::split_service(object.name()).1 == name::API_NAMESPACE {
             continue;
         }
-        object.hostnames().iter().for_each(|hostname| add(&[hostname]));
+        let is_permitted = |hostname: &&String| state.team_of(object).is_none_or(|team| team.has_hostname(hostname));
+        object.hostnames().iter().filter(is_permitted).for_each(|hostname| add(&[hostname]));
         // Only the name in its URL: the longer spellings would double what counts against the CA's limits.
         let primary = name::hosts(object.name(), domain).primary;
         if acme.dns01.is_none() && !primary.is_empty() {

@@ -1,9 +1,11 @@
 //! What a team's resources can name and reach.
 
+use octelium_control::containers::Workloads;
 use serde_json::{Value, json};
 
 use super::{Teams, invalid, open_service};
 use crate::support::{
+    cluster::Cluster,
     http::get,
     manifest::{resource, secret, service, workload},
     upstream::Upstream,
@@ -85,6 +87,43 @@ async fn what_leads_outside_the_team_is_refused_by_its_field() {
 }
 
 #[tokio::test]
+async fn containers_need_a_permitted_image_and_fit_the_quota() {
+    let hooks = octelium_node::config::Settings {
+        container_socket: Some("/nonexistent/docker.sock".into()),
+        ..Default::default()
+    };
+    let teams = Teams::on(Cluster::with(hooks).await).await;
+    teams.cluster.api.apply(&[secret("vendor", "lent")]).await;
+    let lent = json!([{ "name": "vendor", "origins": ["https://vendor.example"] }]);
+    let permitted =
+        json!({ "images": ["registry.example/payments/*"], "lentSecrets": lent, "quota": { "replicas": 4 } });
+    teams.permit(permitted).await;
+    let running = |more| {
+        let container =
+            crate::support::llm::with(json!({ "image": "registry.example/payments/orders", "port": 80 }), more);
+        teams.orders(json!({ "config": { "upstream": { "url": null, "container": container } } }))
+    };
+    for (more, field) in [
+        (json!({ "image": "registry.example/search/index" }), "image"),
+        (json!({ "env": [{ "name": "KEY", "fromSecret": "vendor" }] }), "env[0].fromSecret"),
+        (
+            json!({ "securityContext": { "capabilities": { "add": ["NET_ADMIN"] } } }),
+            "securityContext.capabilities.add",
+        ),
+    ] {
+        invalid(&teams.ann, &running(more), &format!("spec.config.upstream.container.{field}")).await;
+    }
+    let large = running(json!({ "replicas": 2, "resourceLimit": { "memory": { "megabytes": 1_100 } } }));
+    assert!(teams.ann.try_apply(&large.to_string()).await.unwrap_err().message().contains("spec.team.quota.replicas"));
+    teams.ann.apply(&[running(json!({ "replicas": 4 }))]).await;
+    let mut workloads = Workloads::new(&teams.cluster.node.control).await.unwrap();
+    assert_eq!(workloads.iter().count(), 1);
+    teams.permit(json!({})).await;
+    workloads.confirm().await.unwrap();
+    assert_eq!(workloads.iter().count(), 0, "nothing runs an image that was withdrawn");
+}
+
+#[tokio::test]
 async fn expressions_and_scripts_reach_no_further() {
     let teams = Teams::start().await;
     let Teams { cluster, ann, bea, payments, search, tokens: [token, ..], .. } = &teams;
@@ -137,6 +176,27 @@ async fn a_permitted_name_cannot_lead_to_the_node() {
     let answer = cluster.call(&get("orders.payments", "/").token(token)).await;
     assert!(cluster.record_of(&answer).await.to_string().contains("the team's `upstreams`"));
     assert_eq!(search.connections(), 0);
+}
+
+#[tokio::test]
+async fn a_teams_pages_are_trusted_only_by_its_own_services() {
+    let teams = Teams::start().await;
+    let Teams { cluster, ann, payments, .. } = &teams;
+    let cors = http(json!({ "cors": { "allowClusterServices": true } }));
+    cluster.api.apply(&[service("wiki", &payments.url(), cors.clone())]).await;
+    ann.apply(&[teams.orders(cors)]).await;
+    for (host, page, is_trusted) in [
+        ("wiki", "blog", true),
+        ("wiki", "gone.payments", false),
+        ("wiki", "payments", false),
+        ("orders.payments", "web.payments", true),
+        ("orders.payments", "web.search", false),
+    ] {
+        let answer = cluster
+            .call(&get(host, "/").token(&teams.tokens[0]).header("Origin", &format!("https://{page}.octelium.test")))
+            .await;
+        assert_eq!(answer.header("access-control-allow-credentials").is_some(), is_trusted, "{page} at {host}");
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,9 @@
 //! Rules on `ctx.api`, and the order of a team's rules and the cluster's.
 
-use octelium_api::core::{ListGroupOptions, ListUserOptions};
+use octelium_api::{
+    control::{ListPermissionsRequest, list_permissions_request::Question},
+    core::{ListGroupOptions, ListUserOptions},
+};
 use serde_json::json;
 
 use super::{Teams, denied, key, open_service};
@@ -131,4 +134,26 @@ async fn no_key_escapes_a_rule_that_holds_for_its_maker() {
     cluster.api.apply(&[maps("ctx.request.http.method == 'DELETE' && 'payments-leads' in ctx.user.spec.groups")]).await;
     denied(key(ann, "other.payments", json!({})).await, "restricts you at Service `maps.default`");
     key(&cluster.api, "other.payments", json!({})).await.unwrap();
+
+    // Nor on the control API, for a User that is an owner itself.
+    teams.permit(json!({ "owners": { "groups": ["payments-leads"], "users": ["deploy.payments"] } })).await;
+    let no_deletes = rule("DENY", "'payments-leads' in ctx.user.spec.groups && ctx.api.verb == 'delete'");
+    cluster.api.apply(&[resource("ClusterConfig", "default", json!({ "authorization": inline(&[no_deletes]) }))]).await;
+    key(ann, "ci.payments", json!({})).await.unwrap();
+    denied(key(ann, "deploy.payments", json!({})).await, "Service `default.octelium-api`");
+}
+
+#[tokio::test]
+async fn a_teams_rule_on_resources_reveals_none_of_others() {
+    let teams = Teams::start().await;
+    let probe = rule("DENY", "ctx.api.resource.spec.type == 'HUMAN'");
+    teams
+        .ann
+        .apply(&[resource("User", "probe.payments", json!({ "type": "WORKLOAD", "authorization": inline(&[probe]) }))])
+        .await;
+    let questions =
+        ["bea", "root", "nobody"].map(|name| Question { verb: "get".into(), kind: "User".into(), name: name.into() });
+    let request = ListPermissionsRequest { questions: questions.into(), user: "probe.payments".into() };
+    let answers = teams.ann.control().list_permissions(request).await.unwrap().into_inner().permissions;
+    assert!(answers.len() == 3 && answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
 }

@@ -90,7 +90,8 @@ impl Plan {
 
     /// A count moves only as a whole, since nobody knows which plugin has spent which part.
     fn carry_moves(&self, moves: &BTreeMap<Series, Vec<Limit<'_>>>, counts: &mut Counts) {
-        let in_use: HashSet<_> = self.list(Kind::Service).flat_map(limits).map(|limit| limit.series).collect();
+        let in_use: HashSet<_> =
+            self.services_concerned().into_iter().flat_map(limits).map(|limit| limit.series).collect();
         let names = self.state.budgets().current().map(|(_, account)| &account.name);
         let cut_off = names.filter(|name| name.key.len() + size_of::<char>() > CounterName::KEY_BYTES_MAX);
         let cut_off: HashSet<_> = cut_off.map(Name::owner).collect();

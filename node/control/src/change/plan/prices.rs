@@ -59,7 +59,7 @@ impl Plan {
             let message = format!("Service `{}` can't take its prices from Config `{name}`: {error}", service.name());
             Some(Violation::at(path, message))
         };
-        self.list(Kind::Service).filter_map(check).collect()
+        self.services_concerned().into_iter().filter_map(check).collect()
     }
 }
 

@@ -138,15 +138,7 @@ impl Plan {
     /// See [`Proposal::ring`].
     fn ring(&self) -> Option<String> {
         self.limited_rights()?;
-        let changed = self.steps.values().filter_map(|step| match step {
-            Step::Put(put) if put.secret.is_none() && put.before.as_ref().is_some_and(|it| it.object == put.object) => {
-                None
-            }
-            Step::Put(put) => Some(&put.object),
-            Step::Delete(delete) => Some(&delete.before.object),
-        });
-        let teams: BTreeSet<_> =
-            changed.map(|object| self.team_of(object).map(|team| team.name)).collect::<Option<_>>()?;
+        let teams = self.changed_teams()?;
         Some(if teams.len() > 1 { rings::SEVERAL_TEAMS } else { teams.first()? }.to_owned())
     }
 

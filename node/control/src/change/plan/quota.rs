@@ -91,9 +91,12 @@ fn replicas(object: &Object) -> i64 {
     let Object::Service(service) = object else { return 0 };
     let of = |managed: container::Managed| {
         let limit = managed.container.resource_limit.unwrap_or_default();
-        let cores = limit.cpu.map_or(0, |cpu| cpu.millicores).div_ceil(container::DEFAULT_MILLICORES);
-        let memory = limit.memory.map_or(0, |memory| memory.megabytes).div_ceil(container::DEFAULT_MEGABYTES);
-        i64::from(managed.container.replicas.max(1)) * i64::from(cores.max(memory).max(1))
+        let request = managed.container.resource_request.unwrap_or_default();
+        let cores = [limit.cpu, request.cpu]
+            .map(|cpu| cpu.map_or(0, |cpu| cpu.millicores.div_ceil(container::DEFAULT_MILLICORES)));
+        let memory = [limit.memory, request.memory]
+            .map(|it| it.map_or(0, |it| it.megabytes.div_ceil(container::DEFAULT_MEGABYTES)));
+        i64::from(managed.container.replicas.max(1)) * i64::from(cores.into_iter().chain(memory).fold(1, u32::max))
     };
     service.spec.iter().flat_map(container::all).map(of).sum()
 }

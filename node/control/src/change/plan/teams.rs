@@ -1,6 +1,6 @@
 //! Keeps the line between teams and the cluster, whoever makes the change.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use octelium_actors::teams::Confinement;
 use octelium_api::{
@@ -36,10 +36,27 @@ impl Plan {
         })
     }
 
+    /// The Services that this change can concern, as they will be: only a team's, if it is all about that team.
+    pub(super) fn services_concerned(&self) -> Vec<&Object> {
+        let Some([team]) = self.changed_teams().and_then(|teams| <[_; 1]>::try_from(Vec::from_iter(teams)).ok()) else {
+            return self.list(Kind::Service).collect();
+        };
+        let new = self.puts().filter(|put| put.before.is_none()).map(|put| &put.object);
+        self.kept_in(team).chain(new).filter(|object| object.kind() == Kind::Service).collect()
+    }
+
+    /// The teams whose resources change; `None` if one of the cluster does.
+    pub(super) fn changed_teams(&self) -> Option<BTreeSet<&str>> {
+        let changed = self.steps.values().filter_map(|step| match step {
+            Step::Put(put) => put.is_change().then_some(&put.object),
+            Step::Delete(delete) => Some(&delete.before.object),
+        });
+        changed.map(|object| self.team_of(object).map(|team| team.name)).collect()
+    }
+
     /// The documents that change something.
     pub(super) fn changed_documents(&self) -> impl Iterator<Item = &Put> {
-        self.puts()
-            .filter(|put| put.secret.is_some() || put.before.as_ref().is_none_or(|stored| stored.object != put.object))
+        self.puts().filter(|put| put.is_change())
     }
 
     /// What a team's resources may not have, and what can't be done to a team's Namespace.

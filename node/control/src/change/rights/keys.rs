@@ -10,25 +10,27 @@ use octelium_actors::{
     sessions::{SessionEntry, table::assumed},
 };
 use octelium_api::{Kind, Object, name};
-use octelium_consensus::State;
-use octelium_policy::RuleId;
+use octelium_consensus::{State, state::Term};
+use octelium_policy::{Context, RuleId, Unknown};
 use tonic::Code;
 
-use super::{FORBIDDEN, Rights, Verdict};
+use super::{FORBIDDEN, Rights, UNKNOWN_CALL};
 use crate::change::{lockout::of_rule, rejection::Violation, store::Store};
 
 impl Rights {
     /// # Errors
     /// If the caller acts as an owner, and a rule of the cluster restricts it at a Service where it wouldn't restrict `user`.
     pub(crate) fn check_maker(&self, store: &Store, state: &State, user: &Object, path: &str) -> Result<(), Violation> {
-        let caller = self.caller.as_ref().filter(|caller| caller.verdict != Verdict::Allowed);
+        let caller = self.caller.as_ref().filter(|_| self.is_by_role());
         let (Some(caller), Some(team)) = (caller, state.team_of(user)) else { return Ok(()) };
         let sessions = caller.access.session.clone().zip(assumed(state, Arc::default(), user, true, Vec::new()));
         let Some((maker, key)) = sessions else { return Ok(()) };
         let shared = team.spec.shared_services.iter().map(|shared| shared.name.as_str());
         let own = state.in_namespace(Kind::Service, team.name).map(|stored| stored.object.name());
         let routes = store.views.routes.load();
-        for route in shared.chain(own).filter_map(|it| routes.route(&name::hosts(it, &store.domain).private_fqdn)) {
+        let has_role = state.teams_with(Term::TeamUser(user.name())).next().is_some();
+        let served = shared.chain(own).filter_map(|it| routes.route(&name::hosts(it, &store.domain).private_fqdn));
+        for route in served.chain(routes.api.iter().filter(|_| has_role)) {
             let [(of_maker, _), (of_key, is_shut_out)] =
                 [&maker, &key].map(|it| denials(route, it, caller.now.unix_nanos()));
             // The policies of `key` itself were compiled anew, and their rules are known by name.
@@ -52,7 +54,9 @@ impl Rights {
 fn denials(route: &Route, session: &SessionEntry, now_unix_nanos: i64) -> (Vec<Arc<RuleId>>, bool) {
     let policies = policies_of(route, Some(session)).into_iter().filter(|policy| policy.team().is_none());
     let policies: Vec<_> = policies.map(AsRef::as_ref).collect();
-    let mut steps = octelium_policy::trace(&policies, &context_of(route, Some(session), None, now_unix_nanos)).steps;
+    let unknown = (route.reference.name == name::API_SERVICE).then(|| Unknown::new(UNKNOWN_CALL.to_vec()));
+    let context = Context { unknown: unknown.as_ref(), ..context_of(route, Some(session), None, now_unix_nanos) };
+    let mut steps = octelium_policy::trace(&policies, &context).steps;
     steps.retain(|step| step.effect == "DENY" && step.result != Ok(false));
     (steps.iter().filter_map(|step| step.rule.cloned()).collect(), steps.iter().any(|step| step.is_deciding))
 }

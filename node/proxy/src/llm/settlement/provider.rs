@@ -141,6 +141,10 @@ impl Provider {
 
     /// `path` follows the API's version.
     pub async fn send(&self, proxy: &Proxy, method: Method, path: &str) -> Result<Body, Error> {
+        // Its team may have lost the upstream or the Secret.
+        if let Some(reason) = self.route.broken.as_deref().filter(|_| self.route.team().is_some()) {
+            return Err(Error::Unsent(reason.to_owned()));
+        }
         let api = &self.target.api;
         let mut request = Request::new(method, [if api.base.is_empty() { "/v1" } else { &api.base }, path].concat());
         request.headers.append(&header::ACCEPT_ENCODING, &HeaderValue::from_static("identity"));
