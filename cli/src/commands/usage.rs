@@ -37,7 +37,7 @@ enum Command {
 struct Get {
     /// Print one row for each combination of these
     #[arg(long, value_delimiter = ',', default_value = "user,model", value_name = "COLUMNS",
-        value_parser = ["user", "payer", "group", "key", "end-user", "model", "provider", "day", "month", "service"])]
+        value_parser = ["user", "payer", "group", "key", "end-user", "model", "provider", "day", "month", "service", "team"])]
     by: Vec<String>,
     /// The first day, in UTC, such as 2026-12-01
     #[arg(long, value_name = "DAY")]
@@ -63,7 +63,7 @@ struct Get {
     /// Only requests for this model
     #[arg(long, value_name = "NAME")]
     model: Option<String>,
-    /// Only requests that this Group pays for, or `user:NAME` for a User without Groups
+    /// Only requests that this Group pays for, `user:NAME` for a User without Groups, or `team:NAME` for a team
     #[arg(long, value_name = "NAME")]
     payer: Option<String>,
     /// Only requests that this provider or configuration served

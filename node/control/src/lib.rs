@@ -179,10 +179,11 @@ impl Control {
             let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
             let node = replica.node_id();
             move |question| {
-                access_log::answer(recent.get().map(Box::as_ref), question, (clock.wall)())
-                    .or_else(|| traffic::answer(&views, node, recent.get().map(Box::as_ref), question))
+                let (scope, within) = reports::scope::split(question);
+                access_log::answer(recent.get().map(Box::as_ref), &scope, &within, (clock.wall)())
+                    .or_else(|| traffic::answer(&views, node, recent.get().map(Box::as_ref), &scope, &within))
+                    .or_else(|| models::answer(&views, &scope, &within))
                     .or_else(|| cache::answer(&views, question))
-                    .or_else(|| models::answer(&views, question))
                     .or_else(|| {
                         let state = feed.borrow().clone();
                         key_rotation::answer(&state, &sealing, &progress, question)

@@ -7,5 +7,6 @@ pub(crate) mod cache;
 pub(crate) mod models;
 pub(crate) mod prices;
 pub(crate) mod rate_limits;
+pub(crate) mod scope;
 pub(crate) mod traffic;
 pub(crate) mod usage;

@@ -3,6 +3,7 @@
 mod command_line;
 mod confinement;
 mod money;
+mod reports;
 mod rights;
 mod rules;
 

@@ -22,7 +22,7 @@ use crate::{
         trial,
         why::{self, Recorded, Rights},
     },
-    reports::access_log,
+    reports::{access_log, scope::Scope},
 };
 
 /// The most that is read of all nodes together. Each gives the newest of its records.
@@ -89,7 +89,11 @@ async fn read(
 ) -> Result<(u64, bool), Rejection> {
     let ask = |service: &str, since_milliseconds, positions| {
         let filter = AccessLogFilter { service: service.to_owned(), since_milliseconds, ..AccessLogFilter::default() };
-        access_log::read(inner, ReadAccessLogRequest { filter: Some(filter), positions, ..Default::default() })
+        access_log::read(
+            inner,
+            &Scope::All,
+            ReadAccessLogRequest { filter: Some(filter), positions, ..Default::default() },
+        )
     };
     // This only learns where each ring ends. Records that come later aren't waited for.
     let rings = ask("", 1, BTreeMap::new()).await?;

@@ -3,13 +3,15 @@
 use octelium_api::{
     Kind,
     control::{CheckModelsRequest, CheckModelsResponse},
+    validate,
 };
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request};
 
 use crate::{
     Inner,
-    change::{list, rejection::Rejection},
+    change::rejection::Rejection,
+    reports::scope::{self, Scope},
 };
 
 /// What a worker is asked to check.
@@ -22,10 +24,21 @@ pub struct ModelsQuestion {
 
 pub(crate) async fn check(
     inner: &Inner,
+    scope: &Scope,
     request: Request<CheckModelsRequest>,
 ) -> Result<CheckModelsResponse, Rejection> {
     let (_, extensions, mut request) = request.into_parts();
-    let service = list::find(&inner.store.state(), Kind::Service, "", &request.service, "service")?.object.reference();
+    let state = inner.store.state();
+    let service = scope::find(&state, scope, Kind::Service, &request.service, "service")?;
+    if let Some(lent) = validate::references(service).iter().find(|it| it.kind == Kind::Secret && !scope.has(&it.name))
+    {
+        let message = format!(
+            "no Budget limits a check, so only an administrator can make one with the lent Secret `{}`",
+            lent.name
+        );
+        return Err(scope::refusal("service", message));
+    }
+    let service = service.reference();
     request.service = service.uid;
     let unavailable = || Rejection::new(Code::Unavailable, "this node can't reach the providers; try again");
     let (reply, replied) = oneshot::channel();

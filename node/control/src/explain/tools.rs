@@ -13,7 +13,8 @@ use tonic::{Code, Request};
 
 use crate::{
     Caller, Inner,
-    change::{list, rejection::Rejection},
+    change::rejection::Rejection,
+    reports::scope::{self, Scope},
 };
 
 /// What a worker is asked to list.
@@ -27,14 +28,16 @@ pub struct ToolsQuestion {
 
 pub(crate) async fn preview(
     inner: &Inner,
+    scope: &Scope,
     request: &Request<PreviewToolsRequest>,
 ) -> Result<PreviewToolsResponse, Rejection> {
     let (state, PreviewToolsRequest { service, user }) = (inner.store.state(), request.get_ref());
-    let service = &list::find(&state, Kind::Service, "", service, "service")?.object;
+    let service = scope::find(&state, scope, Kind::Service, service, "service")?;
     let session = match request.extensions().get::<Caller>().filter(|_| user.is_empty()) {
         Some(caller) => table::entry(&state, Arc::default(), &caller.session_uid),
         None => {
-            let user = &list::find(&state, Kind::User, "", user, "user")?.object;
+            // The servers are told who asks, so a team can't ask for anybody else.
+            let user = scope::find(&state, scope, Kind::User, user, "user")?;
             let is_public =
                 matches!(service, Object::Service(service) if service.spec.as_ref().is_some_and(|spec| spec.is_public));
             table::assumed(&state, Arc::default(), user, is_public, Vec::new())

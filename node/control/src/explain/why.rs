@@ -21,6 +21,7 @@ use octelium_actors::{
 use octelium_api::{
     Kind,
     control::{ExplainDecisionRequest, ExplainRequestRequest, Explanation},
+    team::Role,
 };
 use octelium_policy::OwnedRequest;
 use tokio::sync::{mpsc, oneshot};
@@ -35,7 +36,10 @@ pub use self::{
 use crate::{
     Inner,
     change::{plan::Actor, rejection::Rejection},
-    reports::access_log,
+    reports::{
+        access_log,
+        scope::{self, Scope},
+    },
     resources::history,
 };
 
@@ -54,9 +58,14 @@ pub(crate) async fn decision(
     actor: &Actor,
     request: &Request<ExplainDecisionRequest>,
 ) -> Result<Explanation, Rejection> {
-    let rights = Rights::of(actor);
-    rights.require("ReadAccessLog", "a request that was sent")?;
-    let line = access_log::find(inner, &request.get_ref().id).await?;
+    let rights = Rights::of(actor).within(match actor.rights().scope("ReadAccessLog", Role::Viewer) {
+        Scope::All => scope::of(actor, Role::Viewer),
+        teams => teams,
+    });
+    if matches!(&rights.scope, Scope::Teams(teams) if teams.is_empty()) {
+        rights.require("ReadAccessLog", "a request that was sent")?;
+    }
+    let line = access_log::find(inner, &rights.scope, &request.get_ref().id).await?;
     let record =
         Recorded::parse(line.as_bytes()).ok_or_else(|| Rejection::new(Code::Internal, "the record is damaged"))?;
     let mut all = explain(inner, reader(inner)?, move |world| Ok(world.replay(&record).explain(&rights))).await?;
@@ -86,24 +95,29 @@ pub(crate) async fn request(
     actor: &Actor,
     request: &Request<ExplainRequestRequest>,
 ) -> Result<Explanation, Rejection> {
-    let (rights, asked) = (Rights::of(actor), request.get_ref().clone());
+    let (rights, asked) = (Rights::of(actor).within(scope::of(actor, Role::Viewer)), request.get_ref().clone());
     let (caller, sample) = (asked.caller.unwrap_or_default(), asked.request.unwrap_or_default());
+    inner.store.catch_up_views().await?;
     // Otherwise the answer would tell who exists, and what they are allowed.
     let own = request.extensions().get::<crate::Caller>().map_or("", |own| &own.user_name);
     for (name, kind) in [(&caller.user, Kind::User), (&caller.key, Kind::Credential), (&caller.session, Kind::Session)]
     {
-        if !name.is_empty() && (kind != Kind::User || name != own) {
+        if !name.is_empty() && (kind != Kind::User || name != own) && !rights.may_get(&inner.store.state(), kind, name)
+        {
             rights.require(&format!("Get{kind}"), &format!("the requests of a {kind}"))?;
         }
     }
     let mut reader = reader(inner)?;
-    if let Some(worker) =
-        request.extensions().get::<mpsc::Sender<WorkerQuestion>>().filter(|_| rights.allows("PreviewTools"))
-    {
-        reader = Arc::new(Listing { worker: worker.clone(), reader });
+    if let Some(worker) = request.extensions().get::<mpsc::Sender<WorkerQuestion>>() {
+        let scope = actor.rights().scope("PreviewTools", Role::Owner);
+        reader = Arc::new(Listing { worker: worker.clone(), reader, scope });
     }
     let now = inner.store.now().unix_nanos();
-    explain(inner, reader, move |world| Ok(world.sample(&caller, &sample, now)?.explain(&rights))).await
+    let explaining = move |world: &World| {
+        world.require_within(&rights.scope, &caller, &sample)?;
+        Ok(world.sample(&caller, &sample, now)?.explain(&rights))
+    };
+    explain(inner, reader, explaining).await
 }
 
 /// Runs `explain` on the present state, on a thread that may block.
@@ -127,6 +141,8 @@ async fn explain(
 struct Listing {
     worker: mpsc::Sender<WorkerQuestion>,
     reader: Arc<dyn Reader>,
+    /// The Services and Users whose tools the caller may preview.
+    scope: Scope,
 }
 
 impl Reader for Listing {
@@ -137,7 +153,9 @@ impl Reader for Listing {
             replied.blocking_recv().ok()
         };
         let needs_lists = question.route.mcp.is_some() && question.sample.annotations.is_empty();
-        needs_lists.then(ask).flatten().unwrap_or_else(|| self.reader.read(question))
+        let may_list = self.scope.has(&question.route.reference.name)
+            && question.session.as_ref().is_none_or(|session| self.scope.has(&session.user.reference.name));
+        (needs_lists && may_list).then(ask).flatten().unwrap_or_else(|| self.reader.read(question))
     }
 
     fn reread(&self, request: &mut OwnedRequest, route: &Route) {

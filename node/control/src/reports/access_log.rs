@@ -1,5 +1,6 @@
 //! Reads the recent access records of all nodes, for `octeliumctl logs` and `top`.
 
+mod abridge;
 mod newest;
 mod record;
 mod ring;
@@ -18,6 +19,7 @@ use prost::Message;
 
 use self::record::Selection;
 pub use self::ring::Ring;
+use super::scope::{self, Scope};
 use crate::{Inner, change::rejection::Rejection};
 
 /// These begin the questions to other nodes. They are as long as the id of a rate limit's counter.
@@ -35,6 +37,8 @@ const NO_ID: &str = "a decision ID has 32 hexadecimal digits in lower case";
 const LEFT_THE_RING: &str = "no node has the record of this decision. It has left the ring of recent records, which a restart \
                              empties, or its request hasn't ended yet. Look for it in the access log's file or at your \
                              collector, and raise `recentRecordsBytesMax` to keep more";
+const NOT_OF_TEAMS: &str = "no node has a record of this decision that is of your teams' Services or Users. Nodes keep only \
+                            their newest records, and write one when its request ends";
 /// The pauses between the searches for a record, in milliseconds.
 const FIND_PAUSES: [u64; 5] = [50, 100, 150, 300, 600];
 
@@ -52,23 +56,24 @@ pub trait Source: Send + Sync {
 
 /// Answers another node's question; `None` if it isn't about records. Without records, a page has no bytes, which is
 /// also what older versions answer.
-pub(crate) fn answer(source: Option<&dyn Source>, question: &[u8], now: SystemTime) -> Option<Vec<u8>> {
+pub(crate) fn answer(source: Option<&dyn Source>, scope: &Scope, question: &[u8], now: SystemTime) -> Option<Vec<u8>> {
     let (kind, request) = question.split_first_chunk().filter(|(kind, _)| [READ, SUMMARIZE].contains(kind))?;
     let answer = source.and_then(|source| {
         if kind == READ {
-            return Some(page(source.ring()?, ReadAccessLogRequest::decode(request).ok()?, now).encode_to_vec());
+            return Some(page(source.ring()?, scope, ReadAccessLogRequest::decode(request).ok()?, now).encode_to_vec());
         }
-        let selection = Selection::new(AccessLogFilter::decode(request).ok()?, now);
-        Some(summary::of_node(source.ring(), &selection, source.warnings()).encode_to_vec())
+        let selection = Selection::new(AccessLogFilter::decode(request).ok()?, scope, now);
+        let warnings = if selection.is_limited() { Vec::new() } else { source.warnings() };
+        Some(summary::of_node(source.ring(), &selection, warnings).encode_to_vec())
     });
     Some(answer.unwrap_or_default())
 }
 
-fn page(ring: &Ring, request: ReadAccessLogRequest, now: SystemTime) -> AccessLogPage {
+fn page(ring: &Ring, scope: &Scope, request: ReadAccessLogRequest, now: SystemTime) -> AccessLogPage {
     if request.newest > 0 {
-        return newest::page(ring, request, now);
+        return newest::page(ring, scope, request, now);
     }
-    let selection = Selection::new(request.filter.unwrap_or_default(), now);
+    let selection = Selection::new(request.filter.unwrap_or_default(), scope, now);
     let position = request.positions.get(&ring.id).copied();
     // An ID is found without parsing, so one page covers the whole ring.
     let bytes_max = if selection.is_of_decision() { usize::MAX } else { PAGE_BYTES_MAX };
@@ -83,17 +88,24 @@ fn page(ring: &Ring, request: ReadAccessLogRequest, now: SystemTime) -> AccessLo
         covered += line.len();
         page.has_gap |= position.is_some() && start > page.next;
         page.next = start + line.len() as u64;
+        let selected = || record::parse(line).filter(|record| selection.matches(record));
         if line.len() > PAGE_BYTES_MAX {
-            page.has_gap = true;
-        } else if selection.has_id(line) && record::parse(line).is_some_and(|record| selection.matches(&record)) {
-            page.records.push(String::from_utf8_lossy(line.trim_ascii_end()).into_owned());
+            page.has_gap |= !selection.is_limited() || selected().is_some();
+        } else if selection.has_id(line)
+            && let Some(record) = selected()
+        {
+            page.records.push(String::from_utf8_lossy(selection.shown(&record, line).trim_ascii_end()).into_owned());
         }
     }
     page
 }
 
 /// One page of each node.
-pub(crate) async fn read(inner: &Inner, request: ReadAccessLogRequest) -> Result<ReadAccessLogResponse, Rejection> {
+pub(crate) async fn read(
+    inner: &Inner,
+    scope: &Scope,
+    request: ReadAccessLogRequest,
+) -> Result<ReadAccessLogResponse, Rejection> {
     request.filter.iter().try_for_each(check)?;
     if request.newest > newest::RECORDS_MAX || request.text.len() > NAME_BYTES_MAX {
         return Err(Rejection::at(
@@ -107,22 +119,24 @@ pub(crate) async fn read(inner: &Inner, request: ReadAccessLogRequest) -> Result
     if request.positions.len() > POSITIONS_MAX {
         return Err(Rejection::at("positions", format!("at most {POSITIONS_MAX}")));
     }
-    let (mut pages, warnings) = ask::<AccessLogPage>(inner, READ, &request).await?;
-    // Release 0.2.0 doesn't know `decision`.
-    let selection = Selection::new(request.filter.unwrap_or_default(), SystemTime::UNIX_EPOCH);
-    pages.iter_mut().for_each(|page| page.records.retain(|record| selection.has_id(record.as_bytes())));
+    let (mut pages, warnings) = ask::<AccessLogPage>(inner, scope, READ, &request).await?;
+    // Release 0.2.0 doesn't know `decision`. It gives teams no answer at all.
+    if *scope == Scope::All {
+        let selection = Selection::new(request.filter.unwrap_or_default(), scope, SystemTime::UNIX_EPOCH);
+        pages.iter_mut().for_each(|page| page.records.retain(|record| selection.has_id(record.as_bytes())));
+    }
     Ok(ReadAccessLogResponse { pages, warnings })
 }
 
 /// The record with this decision ID. It waits a moment for one that is still in its worker's buffer.
-pub(crate) async fn find(inner: &Inner, id: &str) -> Result<String, Rejection> {
+pub(crate) async fn find(inner: &Inner, scope: &Scope, id: &str) -> Result<String, Rejection> {
     if !is_id(id) {
         return Err(Rejection::at("id", NO_ID));
     }
     let filter = Some(AccessLogFilter { decision: id.to_owned(), ..AccessLogFilter::default() });
     let mut pauses = FIND_PAUSES.into_iter();
     let warnings = loop {
-        let read = read(inner, ReadAccessLogRequest { filter: filter.clone(), ..Default::default() }).await?;
+        let read = read(inner, scope, ReadAccessLogRequest { filter: filter.clone(), ..Default::default() }).await?;
         match (read.pages.into_iter().flat_map(|page| page.records).next(), pauses.next()) {
             (Some(record), _) => return Ok(record),
             (None, Some(pause)) => tokio::time::sleep(Duration::from_millis(pause)).await,
@@ -132,7 +146,8 @@ pub(crate) async fn find(inner: &Inner, id: &str) -> Result<String, Rejection> {
     let is_away = warnings.iter().any(|warning| warning != NO_RECORDS);
     let (code, message) = match is_away {
         true => (tonic::Code::Unavailable, "no node that answers has the record of this decision"),
-        false => (tonic::Code::NotFound, LEFT_THE_RING),
+        false if *scope == Scope::All => (tonic::Code::NotFound, LEFT_THE_RING),
+        false => (tonic::Code::NotFound, NOT_OF_TEAMS),
     };
     Err(Rejection::new(code, [message.to_owned()].into_iter().chain(warnings).collect::<Vec<_>>().join("; ")))
 }
@@ -144,6 +159,7 @@ fn is_id(text: &str) -> bool {
 /// The records of all nodes, added up.
 pub(crate) async fn summarize(
     inner: &Inner,
+    scope: &Scope,
     request: SummarizeAccessLogRequest,
 ) -> Result<SummarizeAccessLogResponse, Rejection> {
     let mut filter = request.filter.unwrap_or_default();
@@ -154,7 +170,7 @@ pub(crate) async fn summarize(
     if filter.since_milliseconds == 0 {
         filter.since_milliseconds = WINDOW_MILLISECONDS;
     }
-    let (nodes, warnings) = ask(inner, SUMMARIZE, &filter).await?;
+    let (nodes, warnings) = ask(inner, scope, SUMMARIZE, &filter).await?;
     Ok(summary::merge(nodes, warnings))
 }
 
@@ -169,6 +185,7 @@ fn check(filter: &AccessLogFilter) -> Result<(), Rejection> {
 /// The answers of all nodes, and warnings about those that are left out.
 async fn ask<A: Message + Default>(
     inner: &Inner,
+    scope: &Scope,
     kind: &[u8],
     request: &impl Message,
 ) -> Result<(Vec<A>, Vec<String>), Rejection> {
@@ -176,13 +193,17 @@ async fn ask<A: Message + Default>(
     let mut skipped = inner.silent_nodes.lock().await;
     skipped.retain(|_, since| since.elapsed() < SKIP_SILENT);
     let mut silent = skipped.keys().copied().collect();
-    let all = inner.store.replica.inspect(&[kind, &request.encode_to_vec()].concat(), &mut silent).await;
+    let question = scope::limit(scope, [kind, &request.encode_to_vec()].concat());
+    let all = inner.store.replica.inspect(&question, &mut silent).await;
     for node in &silent {
         skipped.entry(*node).or_insert_with(Instant::now);
     }
     let answers: Vec<A> = all.iter().filter(|bytes| !bytes.is_empty()).flat_map(|bytes| A::decode(&**bytes)).collect();
-    let mut warnings: Vec<_> =
-        silent.iter().map(|node| format!("node {node:016x} doesn't answer: its records are missing")).collect();
+    let warning = |node: &u64| match scope {
+        Scope::All => format!("node {node:016x} doesn't answer: its records are missing"),
+        Scope::Teams(_) => scope::NODE_MISSING.to_owned(),
+    };
+    let mut warnings: Vec<_> = silent.iter().map(warning).collect();
     if answers.is_empty() && silent.is_empty() {
         return Err(Rejection::new(tonic::Code::FailedPrecondition, NO_RECORDS));
     }

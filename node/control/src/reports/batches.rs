@@ -8,6 +8,7 @@ use octelium_consensus::state::{budgets::Unit, keyspace::PENDING_BATCHES};
 use prost_types::Timestamp;
 use tonic::Code;
 
+use super::scope::Scope;
 use crate::{
     Inner,
     change::{plan::Actor, rejection::Rejection, revision::Subject},
@@ -15,16 +16,32 @@ use crate::{
 
 const LIST_MAX: usize = 1_000;
 
-pub(crate) async fn list(inner: &Inner, request: &ListBatchesRequest) -> Result<ListBatchesResponse, Rejection> {
+pub(crate) async fn list(
+    inner: &Inner,
+    scope: &Scope,
+    request: &ListBatchesRequest,
+) -> Result<ListBatchesResponse, Rejection> {
     inner.store.catch_up().await?;
     let state = inner.store.state();
     let all = state.key_names(PENDING_BATCHES).filter_map(|name| stored::open(&state, &inner.store.sealing, name));
-    let mut batches: Vec<_> =
-        all.map(shown).filter(|batch| request.user.is_empty() || batch.user == request.user).collect();
+    let mut batches: Vec<_> = all
+        .map(shown)
+        .filter_map(|batch| within(scope, batch))
+        .filter(|batch| request.user.is_empty() || batch.user == request.user)
+        .collect();
     batches.sort_by_key(|batch| batch.created_at.map(|at| at.seconds));
     let total = batches.len() as u64;
     batches.truncate(LIST_MAX);
     Ok(ListBatchesResponse { batches, total })
+}
+
+/// At a Service of others, a team sees its Users' batches without their provider.
+fn within(scope: &Scope, batch: PendingBatch) -> Option<PendingBatch> {
+    if scope.has(&batch.service) {
+        return Some(batch);
+    }
+    let (provider, provider_id, problem) = Default::default();
+    scope.has(&batch.user).then_some(PendingBatch { provider, provider_id, problem, ..batch })
 }
 
 /// Frees a batch's reservation. Its record stays, so that it is still charged if it ends.

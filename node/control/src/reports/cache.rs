@@ -7,9 +7,11 @@ use octelium_api::{
     Kind, Object,
     control::{CacheStats, GetCacheStatsRequest, GetCacheStatsResponse, PurgeCacheRequest, PurgeCacheResponse},
     core::service::status::cache_purges::Purge,
+    team::Role,
 };
 use prost::Message;
 
+use super::scope::{self, Scope};
 use crate::{
     Inner,
     change::{list, plan::Actor, rejection::Rejection},
@@ -34,8 +36,9 @@ pub(crate) async fn purge(
     actor: &Actor,
     request: &PurgeCacheRequest,
 ) -> Result<PurgeCacheResponse, Rejection> {
-    let purge = checked(request)?;
+    let (purge, scope) = (checked(request)?, scope::of(actor, Role::Owner));
     let done = inner.store.change(actor, |plan| {
+        scope::find(plan.state(), &scope, Kind::Service, &request.service, "service")?;
         let stored = list::find(plan.state(), Kind::Service, "", &request.service, "service")?.clone();
         let mut object = stored.object.clone();
         let purges = match &mut object {
@@ -86,11 +89,15 @@ pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
 ///
 /// # Errors
 /// If there is no such Service.
-pub(crate) async fn stats(inner: &Inner, request: &GetCacheStatsRequest) -> Result<GetCacheStatsResponse, Rejection> {
+pub(crate) async fn stats(
+    inner: &Inner,
+    scope: &Scope,
+    request: &GetCacheStatsRequest,
+) -> Result<GetCacheStatsResponse, Rejection> {
     let state = inner.store.state();
     let uid = match request.service.as_str() {
         "" => "",
-        name => list::find(&state, Kind::Service, "", name, "service")?.object.uid(),
+        name => scope::find(&state, scope, Kind::Service, name, "service")?.uid(),
     };
     let mut silent = BTreeSet::new();
     let answers = inner.store.replica.inspect(&[QUESTION, uid.as_bytes()].concat(), &mut silent).await;
@@ -100,7 +107,9 @@ pub(crate) async fn stats(inner: &Inner, request: &GetCacheStatsRequest) -> Resu
         all.nodes += node.nodes;
         all.bytes_max += node.bytes_max;
         for stats in node.services {
-            let Some(stored) = state.get(Kind::Service, &stats.service) else { continue };
+            let Some(stored) = state.get(Kind::Service, &stats.service).filter(|it| scope.has(it.object.name())) else {
+                continue;
+            };
             let sum = by_name.entry(stored.object.name()).or_default();
             sum.entries += stats.entries;
             sum.bytes += stats.bytes;

@@ -18,10 +18,8 @@ use octelium_api::{
 };
 use prost::Message;
 
-use crate::{
-    Inner,
-    change::{list, rejection::Rejection},
-};
+use super::scope::{self, Scope};
+use crate::{Inner, change::rejection::Rejection};
 
 /// The most rows of a list, so that it fits into a message between nodes.
 const ROWS_MAX: usize = 5_000;
@@ -33,9 +31,9 @@ fn route_of(views: &Views, uid: &[u8]) -> Option<Arc<Route>> {
     views.routes.load().hosts.values().find(|route| route.uid.as_bytes() == uid && route.llm.is_some()).cloned()
 }
 
-pub(crate) fn find(inner: &Inner, name: &str) -> Result<Arc<Route>, Rejection> {
+pub(crate) fn find(inner: &Inner, scope: &Scope, name: &str) -> Result<Arc<Route>, Rejection> {
     let state = inner.store.state();
-    let service = &list::find(&state, Kind::Service, "", name, "service")?.object;
+    let service = scope::find(&state, scope, Kind::Service, name, "service")?;
     let route = route_of(&inner.store.views, service.uid().as_bytes());
     route.ok_or_else(|| Rejection::at("service", format!("`{}` serves no models", service.name())))
 }
@@ -68,11 +66,12 @@ pub(crate) fn states_of(route: &Route) -> impl Iterator<Item = TargetState> {
 }
 
 /// Answers another node's question for targets; `None` if it is another question.
-pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn answer(views: &Views, scope: &Scope, question: &[u8]) -> Option<Vec<u8>> {
     let uid = question.strip_prefix(QUESTION)?;
     let routes = views.routes.load_full();
     let asked =
         routes.hosts.values().filter(|route| route.llm.is_some() && (uid.is_empty() || route.uid.as_bytes() == uid));
+    let asked = asked.filter(|route| scope.has(&route.reference.name));
     let by_name: BTreeMap<_, _> = asked.map(|route| (&route.reference.name, route)).collect();
     let targets = by_name.values().flat_map(|route| states_of(route)).take(ROWS_MAX).collect();
     Some(ListTargetsResponse { targets, nodes: 1, silent_nodes: 0 }.encode_to_vec())
@@ -82,10 +81,15 @@ pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
 ///
 /// # Errors
 /// If there is no such Service, or it serves no models.
-pub(crate) async fn targets(inner: &Inner, request: &ListTargetsRequest) -> Result<ListTargetsResponse, Rejection> {
-    let route = (!request.service.is_empty()).then(|| find(inner, &request.service)).transpose()?;
+pub(crate) async fn targets(
+    inner: &Inner,
+    scope: &Scope,
+    request: &ListTargetsRequest,
+) -> Result<ListTargetsResponse, Rejection> {
+    let route = (!request.service.is_empty()).then(|| find(inner, scope, &request.service)).transpose()?;
     let (uid, mut silent) = (route.as_ref().map_or("", |route| &route.uid), BTreeSet::new());
-    let answers = inner.store.replica.inspect(&[QUESTION, uid.as_bytes()].concat(), &mut silent).await;
+    let question = scope::limit(scope, [QUESTION, uid.as_bytes()].concat());
+    let answers = inner.store.replica.inspect(&question, &mut silent).await;
     let mut all = ListTargetsResponse { silent_nodes: silent.len() as u64, ..ListTargetsResponse::default() };
     // Older nodes name no Service.
     let is_same = |one: &TargetState, other: &TargetState| {

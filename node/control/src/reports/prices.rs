@@ -12,7 +12,10 @@ use octelium_llm::{
 use prost::Message;
 use tonic::Code;
 
-use super::models::{find, targets_of};
+use super::{
+    models::{find, targets_of},
+    scope::Scope,
+};
 use crate::{Inner, change::rejection::Rejection};
 
 /// The most rows of a response.
@@ -22,10 +25,10 @@ const ROWS_MAX: usize = 20_000;
 ///
 /// # Errors
 /// If there is no such Service, it serves no models, or a table can't be read.
-pub(crate) fn list(inner: &Inner, request: &ListPricesRequest) -> Result<ListPricesResponse, Rejection> {
+pub(crate) fn list(inner: &Inner, scope: &Scope, request: &ListPricesRequest) -> Result<ListPricesResponse, Rejection> {
     let mut prices = match request.service.as_str() {
         "" => of_cluster(&Prices::of_cluster(&inner.store.state(), &inner.store.sealing), &request.model)?,
-        name => of_service(&*find(inner, name)?, &request.model)?,
+        name => of_service(&*find(inner, scope, name)?, &request.model)?,
     };
     let is_truncated = prices.len() > ROWS_MAX;
     prices.truncate(ROWS_MAX);

@@ -20,6 +20,7 @@ use octelium_api::{
     },
     core::service::spec::config::llm::plugin,
     llm,
+    team::{self, Role},
 };
 use octelium_consensus::{
     RESETS_MAX, State, Write,
@@ -34,8 +35,11 @@ use uuid::Uuid;
 pub(crate) use self::release::release;
 use crate::{
     Inner,
-    change::{list, plan::Actor, rejection::Rejection, revision::Subject},
-    reports::usage,
+    change::{plan::Actor, rejection::Rejection, revision::Subject},
+    reports::{
+        scope::{self, Scope},
+        usage,
+    },
 };
 
 /// A list is no longer.
@@ -100,7 +104,11 @@ pub(crate) fn answer(views: &Views, question: &[u8]) -> Vec<u8> {
 ///
 /// # Errors
 /// If there is no such Service.
-pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Result<ListRateLimitsResponse, Rejection> {
+pub(crate) async fn list(
+    inner: &Inner,
+    scope: &Scope,
+    request: &ListRateLimitsRequest,
+) -> Result<ListRateLimitsResponse, Rejection> {
     let limit = match request.limit {
         0 => LIST_DEFAULT,
         some if some <= LIST_MAX => some,
@@ -110,7 +118,7 @@ pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Resu
         flush_budgets(inner).await;
     }
     let (state, now) = (inner.store.replica.state(), inner.store.replica.about_log_time());
-    let selector = Selector::of(&state, request.selector.as_ref())?;
+    let selector = Selector::of(&state, scope.clone(), request.selector.as_ref())?;
     let of_requests = state.grants().counters().take_while(|_| !request.only_budgets);
     let mut counters: Vec<(CounterDigest, RateLimit)> =
         of_requests.map(|(id, counter)| (*id, shown(id, counter, now))).collect();
@@ -129,7 +137,7 @@ pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Resu
     counters.retain(|(_, shown)| shown.used > 0 || shown.held > 0);
     counters.sort_by(|(_, a), (_, b)| fullness(b).total_cmp(&fullness(a)).then_with(|| b.used.cmp(&a.used)));
     let (mut total, mut rate_limits) = (0, Vec::new());
-    let is_everything = selector.is_empty();
+    let is_everything = selector.is_empty() && *scope == Scope::All;
     let (mut unnamed, mut silent) = (0, BTreeSet::new());
     for batch in counters.chunks_mut(NAMES_AT_ONCE) {
         let room = (limit as usize).saturating_sub(rate_limits.len());
@@ -142,7 +150,7 @@ pub(crate) async fn list(inner: &Inner, request: &ListRateLimitsRequest) -> Resu
         let mut names = names(inner, &state, &ids, &mut silent).await;
         for (id, shown) in batch {
             let named = names.remove(id);
-            unnamed += u64::from(named.is_none());
+            unnamed += u64::from(named.is_none() && *scope == Scope::All);
             if !selector.matches(&state, named.as_ref()) {
                 continue;
             }
@@ -202,7 +210,7 @@ pub(crate) async fn reset(
     inner.store.catch_up().await?;
     flush_budgets(inner).await;
     let state = inner.store.replica.state();
-    let selector = Selector::for_change(&state, request.selector.as_ref(), request.all)?;
+    let selector = Selector::for_change(&state, actor, request.selector.as_ref(), request.all)?;
     let ids: Vec<CounterDigest> =
         state.grants().counters().map(|(id, _)| *id).chain(state.budgets().iter().map(|(id, _)| *id)).collect();
     let mut selected = Vec::new();
@@ -212,7 +220,8 @@ pub(crate) async fn reset(
         false => {
             for batch in ids.chunks(NAMES_AT_ONCE) {
                 let names = names(inner, &state, batch, &mut silent).await;
-                unnamed += batch.iter().filter(|id| !names.contains_key(*id)).count() as u64;
+                let is_unnamed = |id: &&CounterDigest| selector.scope == Scope::All && !names.contains_key(*id);
+                unnamed += batch.iter().filter(is_unnamed).count() as u64;
                 selected.extend(batch.iter().filter(|id| selector.matches(&state, names.get(*id))));
             }
         }
@@ -286,6 +295,9 @@ async fn names(
 
 /// Which counters are meant.
 struct Selector {
+    scope: Scope,
+    /// Whether the counters will be changed.
+    is_for_change: bool,
     /// Of the Service.
     uid: Option<String>,
     plugin: String,
@@ -297,11 +309,11 @@ struct Selector {
 }
 
 impl Selector {
-    fn of(state: &State, selector: Option<&RateLimitSelector>) -> Result<Self, Rejection> {
+    fn of(state: &State, scope: Scope, selector: Option<&RateLimitSelector>) -> Result<Self, Rejection> {
         let RateLimitSelector { service, plugin, key } = selector.cloned().unwrap_or_default();
         let uid = match service.as_str() {
             "" => None,
-            name => Some(list::find(state, Kind::Service, "", name, "selector.service")?.object.uid().to_owned()),
+            name => Some(scope::find(state, &scope, Kind::Service, name, "selector.service")?.uid().to_owned()),
         };
         let services =
             state.list(Kind::Service).filter(|stored| uid.as_ref().is_none_or(|uid| uid == stored.object.uid()));
@@ -310,13 +322,21 @@ impl Selector {
             let Object::Credential(credential) = &stored.object else { return None };
             Some((credential.status.as_ref()?.counted_session_uid.clone(), stored.object.uid().to_owned()))
         });
-        Ok(Self { uid, plugin, key, shared, credentials: credentials.collect() })
+        Ok(Self { scope, is_for_change: false, uid, plugin, key, shared, credentials: credentials.collect() })
     }
 
     /// A change reaches all counters only if it says so.
-    fn for_change(state: &State, selector: Option<&RateLimitSelector>, all: bool) -> Result<Self, Rejection> {
-        let selector = Self::of(state, selector)?;
+    fn for_change(
+        state: &State,
+        actor: &Actor,
+        selector: Option<&RateLimitSelector>,
+        all: bool,
+    ) -> Result<Self, Rejection> {
+        let selector = Self { is_for_change: true, ..Self::of(state, scope::of(actor, Role::Owner), selector)? };
         match (selector.is_empty(), all) {
+            _ if selector.scope != Scope::All && selector.uid.is_none() => {
+                Err(scope::refusal("selector.service", "name a Service of your teams"))
+            }
             (true, false) => Err(Rejection::at("selector", "say which counters, or that it is all of them")),
             (false, true) => Err(Rejection::at("all", "either all counters, or those that are selected")),
             _ => Ok(selector),
@@ -345,7 +365,24 @@ impl Selector {
         self.uid.is_none() && self.plugin.is_empty() && self.key.is_empty()
     }
 
+    /// A team has the counters of its Services. It sees the Budgets that limit it, but can't empty them.
+    fn is_in_scope(&self, state: &State, named: &Named) -> bool {
+        let real = |name: &str| name.trim_end_matches(SHADOW_SUFFIX).to_owned();
+        match budget::name_of(&named.plugin).filter(|_| named.service_uid.is_empty()) {
+            Some(name) => {
+                let team = state.by_name(Kind::Budget, &real(name)).and_then(|stored| team::limited_by(&stored.object));
+                !self.is_for_change
+                    && matches!(&self.scope, Scope::Teams(own) if team.is_some_and(|team| own.contains(team)))
+            }
+            None if named.shared_as.is_empty() => self.scope.has(&name_of(state, Kind::Service, &named.service_uid)),
+            None => self.scope.has(&real(&named.shared_as)),
+        }
+    }
+
     fn matches(&self, state: &State, named: Option<&Named>) -> bool {
+        if self.scope != Scope::All && !named.is_some_and(|named| self.is_in_scope(state, named)) {
+            return false;
+        }
         let Some(named) = named else { return self.is_empty() };
         let is_plugin = self.plugin.is_empty()
             || [&named.plugin, &named.shared_as]

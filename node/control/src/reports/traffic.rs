@@ -10,6 +10,7 @@ use octelium_actors::{
     traffic::{RESOLUTIONS, Tally},
 };
 use octelium_api::{
+    Kind,
     control::{Cause, Figures, GetTrafficRequest, GetTrafficResponse, ServiceFigures, ToolFigures},
     name::canonical_service,
 };
@@ -20,7 +21,10 @@ use self::report::{Question, ROWS_MAX, Report};
 use crate::{
     Inner,
     change::rejection::Rejection,
-    reports::access_log::{SKIP_SILENT, Source},
+    reports::{
+        access_log::{SKIP_SILENT, Source},
+        scope::{self, Scope},
+    },
 };
 
 /// Begins the question to other nodes. It is as long as the id of a rate limit's counter.
@@ -30,13 +34,21 @@ const NAME_BYTES_MAX: usize = 256;
 const YOUNG_SECONDS: u64 = 900;
 
 /// Answers another node's question; `None` if it is about something else.
-pub(crate) fn answer(views: &Views, node: u64, source: Option<&dyn Source>, question: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn answer(
+    views: &Views,
+    node: u64,
+    source: Option<&dyn Source>,
+    scope: &Scope,
+    question: &[u8],
+) -> Option<Vec<u8>> {
     let Ok(question) = Question::decode(question.strip_prefix(QUESTION)?) else { return Some(Vec::new()) };
-    let mut report = Report::of_node(&views.traffic, &question);
+    let mut report = Report::of_node(&views.traffic, scope, &question);
     report.nodes.push(node);
     match question.is_about_health {
-        true => report.problems = health::problems(views, &question.services),
-        false => report.failing_exports = source.map(Source::warnings).unwrap_or_default(),
+        true => report.problems = health::problems(views, scope, &question.services),
+        false => {
+            report.failing_exports = source.filter(|_| *scope == Scope::All).map(Source::warnings).unwrap_or_default()
+        }
     }
     Some(report.encode_to_vec())
 }
@@ -44,8 +56,12 @@ pub(crate) fn answer(views: &Views, node: u64, source: Option<&dyn Source>, ques
 /// The figures of all nodes that answer.
 ///
 /// # Errors
-/// If it asks for too long a time, or for too many Services.
-pub(crate) async fn get(inner: &Inner, request: &GetTrafficRequest) -> Result<GetTrafficResponse, Rejection> {
+/// If it asks for too long a time, for too many Services, or for one outside the scope.
+pub(crate) async fn get(
+    inner: &Inner,
+    scope: &Scope,
+    request: &GetTrafficRequest,
+) -> Result<GetTrafficResponse, Rejection> {
     let seconds = match request.since_seconds {
         0 if inner.store.views.traffic.age().as_secs() < YOUNG_SECONDS => 300,
         0 => 3600,
@@ -53,7 +69,7 @@ pub(crate) async fn get(inner: &Inner, request: &GetTrafficRequest) -> Result<Ge
     };
     let now = inner.store.now();
     let question = question(now.unix(), seconds, &request.services)?;
-    let (report, missing_nodes) = ask(inner, &question).await;
+    let (report, missing_nodes) = ask(inner, scope, &question).await?;
     let step_seconds = question.step_seconds();
     let mut total = Tally::default();
     report.steps.iter().for_each(|step| total.add(step));
@@ -107,7 +123,8 @@ fn question(now: i64, seconds: u64, services: &[String]) -> Result<Question, Rej
 }
 
 /// The sum of all answers, and the IDs of the members that gave none.
-async fn ask(inner: &Inner, question: &Question) -> (Report, Vec<String>) {
+async fn ask(inner: &Inner, scope: &Scope, question: &Question) -> Result<(Report, Vec<String>), Rejection> {
+    question.services.iter().try_for_each(|name| scope::require(scope, Kind::Service, name, "services"))?;
     let replica = &inner.store.replica;
     // Each question makes every node decode its steps, so they take turns.
     let _turn = inner.listings.acquire().await;
@@ -116,12 +133,14 @@ async fn ask(inner: &Inner, question: &Question) -> (Report, Vec<String>) {
         known.iter().filter(|(_, since)| since.elapsed() < SKIP_SILENT).map(|(node, _)| *node).collect()
     };
     let mut silent = skipped.clone();
-    let answers = replica.inspect(&[&QUESTION[..], &question.encode_to_vec()].concat(), &mut silent).await;
+    let asked = scope::limit(scope, [&QUESTION[..], &question.encode_to_vec()].concat());
+    let answers = replica.inspect(&asked, &mut silent).await;
     inner.silent_nodes.lock().await.extend(silent.difference(&skipped).map(|node| (*node, Instant::now())));
     let report = Report::of_all(answers.into_iter().filter_map(|answer| Report::decode(answer).ok()), question);
     let missing = replica.known_members().into_iter().filter(|member| !report.nodes.contains(&member.id));
-    let missing = missing.map(|member| format!("{:016x}", member.id)).collect();
-    (report, missing)
+    let id = |id: u64| if *scope == Scope::All { format!("{id:016x}") } else { "(withheld)".to_owned() };
+    let missing = missing.map(|member| id(member.id)).collect();
+    Ok((report, missing))
 }
 
 fn figures(tally: &Tally) -> Figures {

@@ -14,6 +14,7 @@ use tokio::{runtime::Handle, time::timeout};
 use tonic::Code;
 
 use self::query::Query;
+use super::scope::{self, Scope};
 use crate::{Inner, change::rejection::Rejection};
 
 /// Asks a node to flush. It is as long as the id of a rate limit's counter, so that an older node answers with nothing.
@@ -55,12 +56,20 @@ pub(crate) async fn flush(inner: &Inner) -> Vec<String> {
 ///
 /// # Errors
 /// If a column or a day is unknown, or there are too many rows.
-pub(crate) async fn get(inner: &Inner, request: SummarizeUsageRequest) -> Result<SummarizeUsageResponse, Rejection> {
-    let query = Query::new(&request)?;
+pub(crate) async fn get(
+    inner: &Inner,
+    scope: &Scope,
+    request: SummarizeUsageRequest,
+) -> Result<SummarizeUsageResponse, Rejection> {
+    let mut query = Query::new(&request)?;
     let mut warnings = if request.skip_latest { Vec::new() } else { flush(inner).await };
+    if *scope != Scope::All && !warnings.is_empty() {
+        warnings = vec![scope::NODE_MISSING.to_owned()];
+    }
     let stops = || Rejection::new(Code::Unavailable, "the node stops");
     let permit = inner.usage_reports.clone().acquire_owned().await.map_err(|_| stops())?;
     let (state, routes) = (inner.store.state(), inner.store.views.routes.load_full());
+    (query.scope, query.state) = (scope.clone(), state.clone());
     if *query.days.start() < state.usage().detailed_since() {
         let first = query::date(state.usage().detailed_since());
         warnings.push(format!("to make room, usage before {first} has `{OTHER}` in place of some names"));

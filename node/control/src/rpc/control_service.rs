@@ -10,6 +10,7 @@ use octelium_api::control::{
     SetNodeDrainedResponse, WaitForChangeRequest, WaitForChangeResponse, WaitForIndexRequest, WaitForIndexResponse,
     control_service_server::ControlService,
 };
+use octelium_api::team::Role;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, mpsc},
@@ -27,7 +28,7 @@ use crate::{
         why::{self, Rights},
     },
     identity::{login::Logins, user_tokens},
-    reports::{access_log, batches, cache, models, prices, rate_limits, traffic, usage},
+    reports::{access_log, batches, cache, models, prices, rate_limits, scope, traffic, usage},
     resources::{apply, certificates, history, lock, price_table, wait},
     rpc::{call::actor, serve::serve},
 };
@@ -205,18 +206,18 @@ serve!(impl ControlService for ControlApi {
         &self,
         request: Request<ListRateLimitsRequest>,
     ) -> Result<Response<ListRateLimitsResponse>, Status> {
-        actor(&request, SERVICE, "ListRateLimits")?;
+        let scope = scope::of(&actor(&request, SERVICE, "ListRateLimits")?, Role::Viewer);
         // It goes through all counters, and asks the other nodes what they count.
         let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
-        Ok(Response::new(rate_limits::list(&self.0, request.get_ref()).await?))
+        Ok(Response::new(rate_limits::list(&self.0, &scope, request.get_ref()).await?))
     }
 
     async fn list_batches(
         &self,
         request: Request<api::ListBatchesRequest>,
     ) -> Result<Response<api::ListBatchesResponse>, Status> {
-        actor(&request, SERVICE, "ListBatches")?;
-        Ok(Response::new(batches::list(&self.0, request.get_ref()).await?))
+        let scope = scope::of(&actor(&request, SERVICE, "ListBatches")?, Role::Viewer);
+        Ok(Response::new(batches::list(&self.0, &scope, request.get_ref()).await?))
     }
 
     async fn release_batch(
@@ -247,10 +248,10 @@ serve!(impl ControlService for ControlApi {
         &self,
         request: Request<api::ListPricesRequest>,
     ) -> Result<Response<api::ListPricesResponse>, Status> {
-        actor(&request, SERVICE, "ListPrices")?;
+        let scope = scope::of(&actor(&request, SERVICE, "ListPrices")?, Role::Viewer);
         let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
         let inner = self.0.clone();
-        let listing = tokio::task::spawn_blocking(move || prices::list(&inner, request.get_ref()));
+        let listing = tokio::task::spawn_blocking(move || prices::list(&inner, &scope, request.get_ref()));
         Ok(Response::new(listing.await.map_err(|_| Status::unavailable("the node stops"))??))
     }
 
@@ -285,49 +286,49 @@ serve!(impl ControlService for ControlApi {
         &self,
         request: Request<api::ListTargetsRequest>,
     ) -> Result<Response<api::ListTargetsResponse>, Status> {
-        actor(&request, SERVICE, "ListTargets")?;
-        Ok(Response::new(models::targets(&self.0, request.get_ref()).await?))
+        let scope = scope::of(&actor(&request, SERVICE, "ListTargets")?, Role::Viewer);
+        Ok(Response::new(models::targets(&self.0, &scope, request.get_ref()).await?))
     }
 
     async fn get_traffic(
         &self,
         request: Request<api::GetTrafficRequest>,
     ) -> Result<Response<api::GetTrafficResponse>, Status> {
-        actor(&request, SERVICE, "GetTraffic")?;
-        Ok(Response::new(traffic::get(&self.0, request.get_ref()).await?))
+        let scope = scope::of(&actor(&request, SERVICE, "GetTraffic")?, Role::Viewer);
+        Ok(Response::new(traffic::get(&self.0, &scope, request.get_ref()).await?))
     }
 
     async fn list_service_health(
         &self,
         request: Request<api::ListServiceHealthRequest>,
     ) -> Result<Response<api::ListServiceHealthResponse>, Status> {
-        actor(&request, SERVICE, "ListServiceHealth")?;
-        Ok(Response::new(traffic::health::list(&self.0, request.get_ref()).await?))
+        let scope = scope::of(&actor(&request, SERVICE, "ListServiceHealth")?, Role::Viewer);
+        Ok(Response::new(traffic::health::list(&self.0, &scope, request.get_ref()).await?))
     }
 
     async fn check_models(
         &self,
         request: Request<api::CheckModelsRequest>,
     ) -> Result<Response<api::CheckModelsResponse>, Status> {
-        actor(&request, SERVICE, "CheckModels")?;
-        Ok(Response::new(crate::explain::models::check(&self.0, request).await?))
+        let scope = scope::of(&actor(&request, SERVICE, "CheckModels")?, Role::Owner);
+        Ok(Response::new(crate::explain::models::check(&self.0, &scope, request).await?))
     }
 
     async fn preview_tools(
         &self,
         request: Request<api::PreviewToolsRequest>,
     ) -> Result<Response<api::PreviewToolsResponse>, Status> {
-        actor(&request, SERVICE, "PreviewTools")?;
-        Ok(Response::new(tools::preview(&self.0, &request).await?))
+        let scope = scope::of(&actor(&request, SERVICE, "PreviewTools")?, Role::Owner);
+        Ok(Response::new(tools::preview(&self.0, &scope, &request).await?))
     }
 
     async fn summarize_usage(
         &self,
         request: Request<api::SummarizeUsageRequest>,
     ) -> Result<Response<api::SummarizeUsageResponse>, Status> {
-        actor(&request, SERVICE, "SummarizeUsage")?;
+        let scope = scope::of(&actor(&request, SERVICE, "SummarizeUsage")?, Role::Viewer);
         let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
-        Ok(Response::new(usage::get(&self.0, request.into_inner()).await?))
+        Ok(Response::new(usage::get(&self.0, &scope, request.into_inner()).await?))
     }
 
     async fn purge_cache(&self, request: Request<PurgeCacheRequest>) -> Result<Response<PurgeCacheResponse>, Status> {
@@ -339,16 +340,16 @@ serve!(impl ControlService for ControlApi {
         &self,
         request: Request<api::ReadAccessLogRequest>,
     ) -> Result<Response<api::ReadAccessLogResponse>, Status> {
-        actor(&request, SERVICE, "ReadAccessLog")?;
-        Ok(Response::new(access_log::read(&self.0, request.into_inner()).await?))
+        let scope = scope::of(&actor(&request, SERVICE, "ReadAccessLog")?, Role::Viewer);
+        Ok(Response::new(access_log::read(&self.0, &scope, request.into_inner()).await?))
     }
 
     async fn summarize_access_log(
         &self,
         request: Request<api::SummarizeAccessLogRequest>,
     ) -> Result<Response<api::SummarizeAccessLogResponse>, Status> {
-        actor(&request, SERVICE, "SummarizeAccessLog")?;
-        Ok(Response::new(access_log::summarize(&self.0, request.into_inner()).await?))
+        let scope = scope::of(&actor(&request, SERVICE, "SummarizeAccessLog")?, Role::Viewer);
+        Ok(Response::new(access_log::summarize(&self.0, &scope, request.into_inner()).await?))
     }
 
     async fn explain_decision(
@@ -371,9 +372,9 @@ serve!(impl ControlService for ControlApi {
         &self,
         request: Request<GetCacheStatsRequest>,
     ) -> Result<Response<GetCacheStatsResponse>, Status> {
-        actor(&request, SERVICE, "GetCacheStats")?;
+        let scope = scope::of(&actor(&request, SERVICE, "GetCacheStats")?, Role::Viewer);
         let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
-        Ok(Response::new(cache::stats(&self.0, request.get_ref()).await?))
+        Ok(Response::new(cache::stats(&self.0, &scope, request.get_ref()).await?))
     }
 
     async fn create_backup(

@@ -87,6 +87,8 @@ impl Answer {
             ("This User's traffic", "/console/traffic", &of.user, url("/console/traffic", &[("user", &of.user)])),
         ];
         let links = links.into_iter().filter(|(_, path, name, _)| !name.is_empty() && console.surroundings.has(path));
+        let hides_service = of.withheld.iter().any(|method| method == "GetService");
+        let links = links.filter(|(_, path, ..)| !hides_service || *path != "/console/services");
         let mut room = Room(RULES_BYTES_MAX);
         // The last rule decides, so it must not be the one that finds no room.
         let mut rules: Vec<_> = of.rules.iter().rev().map(|rule| Rule::of(rule, &mut room)).collect();

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{Kind, Object, control::Revision};
+use octelium_api::{Kind, Object, control::Revision, name};
 use octelium_consensus::{Expected, Requirement, SealingKey, Stored, Write, state::budgets::Carry};
 use octelium_tokens::seal;
 use uuid::Uuid;
@@ -138,7 +138,11 @@ impl Plan {
     /// See [`Proposal::ring`].
     fn ring(&self) -> Option<String> {
         self.limited_rights()?;
-        let teams = self.changed_teams()?;
+        let mut teams = self.changed_teams()?;
+        // A reset of counters changes no resource. Its name begins with its Service.
+        for act in &self.revision.changes {
+            teams.insert(self.team(name::suffix(act.name.split('/').next()?)?)?.name);
+        }
         Some(if teams.len() > 1 { rings::SEVERAL_TEAMS } else { teams.first()? }.to_owned())
     }
 

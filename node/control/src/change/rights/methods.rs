@@ -26,6 +26,15 @@ pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
         (CONTROL, "ListRevisions" | "GetRevision" | "WaitForIndex" | "WaitForChange" | "GetConsoleLink") => {
             Need::Resources(Role::Viewer)
         }
+        (
+            CONTROL,
+            "ReadAccessLog" | "SummarizeAccessLog" | "SummarizeUsage" | "GetTraffic" | "ListServiceHealth"
+            | "ListTargets" | "ListRateLimits" | "GetCacheStats" | "ListPrices" | "ListBatches" | "ExplainDecision"
+            | "ExplainRequest",
+        ) => Need::Report(Role::Viewer),
+        (CONTROL, "PurgeCache" | "ResetRateLimits" | "ReleaseRateLimits" | "PreviewTools" | "CheckModels") => {
+            Need::Report(Role::Owner)
+        }
         (CONTROL, "ListPermissions") => Need::Session,
         _ => return None,
     })

@@ -23,12 +23,12 @@ use super::{
     rules::{self, Rules},
     words,
 };
-use crate::identity::auth::scope;
+use crate::{change::rights::Scope, identity::auth::scope};
 
 impl Case {
     /// Explains it to a caller with these rights. Whoever gets that of a record must be allowed to read records.
     pub fn explain(&self, rights: &Rights) -> Explanation {
-        let (decided, mut censor) = (self.decide(), Censor { rights, withheld: Vec::new() });
+        let (decided, mut censor) = (self.decide(), Censor { rights, case: self, withheld: Vec::new() });
         let mut all = Explanation { present: decided.verdict.into(), ..self.request() };
         self.add_caller(&mut all, &mut censor);
         let rule = match &self.record {
@@ -45,8 +45,16 @@ impl Case {
             all.rules = shown;
             all.notes.extend(notes);
         }
-        all.withheld = censor.withheld;
+        // Rules alone don't tell what becomes of such a call.
+        if all.reason == "PER_RESOURCE" {
+            all.set_present(Verdict::Unknown);
+        }
         words::conclude(&mut all, rule.as_ref(), self.record.as_ref());
+        if rights.scope != Scope::All {
+            let has_service = censor.shows("Service");
+            words::advise_team(&mut all, rule.as_ref().filter(|rule| !rights.scope.has(&rule.resource)), has_service);
+        }
+        all.withheld = censor.withheld;
         all
     }
 
@@ -98,10 +106,11 @@ impl Case {
     }
 
     /// A sentence about the Budgets that would count a sample for this model.
-    fn budgets(&self, model: &str) -> Option<String> {
+    fn budgets(&self, model: &str, censor: &mut Censor<'_>) -> Option<String> {
         let (routes, route) = self.routes.as_ref().zip(self.route.as_ref()).filter(|_| !model.is_empty())?;
         let (_, budgets) = routes.budgets.select(self.session.as_deref(), route, model);
-        let names: Vec<_> = budgets.iter().filter(|it| !it.is_shadow).map(|it| &*it.name).take(20).collect();
+        let shown = budgets.iter().filter(|it| !it.is_shadow && censor.shows_named("Budget", &it.name));
+        let names: Vec<_> = shown.map(|it| &*it.name).take(20).collect();
         (!names.is_empty())
             .then(|| format!("These Budgets count it, and could still refuse it: `{}`.", names.join("`, `")))
     }
@@ -127,7 +136,7 @@ impl Case {
         {
             (all.config, all.upstreams) = (config.name.to_string(), self.upstreams(config, &all.model));
             all.notes.extend(self.route.as_ref().and_then(|route| not_run(route, config)));
-            all.notes.extend(self.budgets(&all.model).filter(|_| censor.shows("Budget")));
+            all.notes.extend(self.budgets(&all.model, censor));
         }
         if self.is_assumed
             && self
@@ -142,7 +151,9 @@ impl Case {
             );
         }
         let rule = decided.rule.as_ref().map(|rule| rules::named(&rule.origin, &rule.name, rule.priority));
-        rule.filter(|rule| rule.kind.is_empty() || censor.shows(&rule.kind))
+        // A team would find the name in the record of the same request.
+        let is_for_team = censor.rights.scope != Scope::All;
+        rule.filter(|rule| rule.kind.is_empty() || is_for_team || censor.shows_named(&rule.kind, &rule.resource))
     }
 
     /// Returns the rule that the record names.
@@ -226,9 +237,13 @@ impl Case {
         let names = self.with_context(|_, policies, _| {
             let owners = policies.iter().filter_map(|policy| rules::owner(policy.origin()));
             let names = owners.filter(|(kind, _)| *kind == "Policy").map(|(_, name)| name).filter(is_newer);
-            names.take(10).map(|name| format!("Policy `{name}`")).collect::<Vec<_>>()
+            names
+                .filter(|name| censor.shows_named("Policy", name))
+                .take(10)
+                .map(|name| format!("Policy `{name}`"))
+                .collect::<Vec<_>>()
         });
-        names.filter(|names| !names.is_empty() && censor.shows("Policy")).unwrap_or_default()
+        names.unwrap_or_default()
     }
 
     fn upstreams(&self, config: &EffectiveConfig, model: &str) -> Vec<String> {

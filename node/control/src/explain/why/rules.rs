@@ -50,7 +50,7 @@ pub(super) fn explain(
         step.is_deciding = false;
         step
     }));
-    steps.retain(|step| owner(step.policy.origin()).is_none_or(|(kind, _)| censor.shows(kind)));
+    steps.retain(|step| owner(step.policy.origin()).is_none_or(|(kind, name)| censor.shows_named(kind, name)));
     let (mut parts_left, count) = (PARTS_MAX[1], steps.len());
     for (_, step) in steps.iter().enumerate().filter(|(at, step)| *at < RULES_MAX - 1 || step.is_deciding) {
         let parts = step.parts(&context, if step.is_deciding { PARTS_MAX[0] } else { PARTS_MAX[0].min(parts_left) });

@@ -12,7 +12,7 @@ use octelium_api::{
     Kind, Object,
     control::{SampleCaller, SampleRequest},
     name::{self, API_SERVICE},
-    origin,
+    origin, team,
 };
 use octelium_policy::{OwnedRequest, Value};
 use tonic::Code;
@@ -21,6 +21,7 @@ use super::{Case, World};
 use crate::{
     change::{list, plan::key, rejection::Rejection},
     identity::auth::scope,
+    reports::scope::{Scope, refusal},
 };
 
 const HEADERS_MAX: usize = 100;
@@ -95,6 +96,31 @@ impl World {
             sample: sample.clone(),
         });
         Ok(case)
+    }
+
+    /// # Errors
+    /// Unless the sample is for a Service of these teams, or is their User's for one that is shared with its team. It is the same
+    /// error if no Service has the host.
+    pub(super) fn require_within(
+        &self,
+        scope: &Scope,
+        caller: &SampleCaller,
+        sample: &SampleRequest,
+    ) -> Result<(), Rejection> {
+        let Scope::Teams(teams) = scope else { return Ok(()) };
+        let service = self.locate(&mut url(&sample.url)?).map_or("", |route| route.reference.name.as_str());
+        let named = [(Kind::User, &caller.user), (Kind::Credential, &caller.key), (Kind::Session, &caller.session)];
+        let team =
+            named.into_iter().find_map(|(kind, name)| team::namespace_of(&self.state.by_name(kind, name)?.object));
+        let team = team.filter(|team| teams.contains(*team)).and_then(|team| self.state.team(team));
+        let mut shared = team.iter().flat_map(|team| &team.spec.shared_services);
+        if scope.has(service) || shared.any(|shared| name::canonical_service(&shared.name) == service) {
+            return Ok(());
+        }
+        Err(refusal(
+            "request.url",
+            "ask about a Service of your teams, or about their Users at one in `spec.team.sharedServices`",
+        ))
     }
 
     /// Finds the Service. If the URL has its name, that becomes its usual host.

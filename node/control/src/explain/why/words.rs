@@ -87,6 +87,27 @@ pub(super) fn conclude(all: &mut Explanation, rule: Option<&ExplainedRule>, reco
     (all.summary, all.advice) = (summary, advice);
 }
 
+/// Replaces advice that only others could follow. `foreign_rule`: the rule that decides, unless it is the team's.
+pub(super) fn advise_team(all: &mut Explanation, foreign_rule: Option<&ExplainedRule>, has_service: bool) {
+    all.advice = match (all.cause(), foreign_rule) {
+        (Cause::Policy, Some(rule)) if all.verdict() == Verdict::Denied && !is_of_sharing(rule) => {
+            format!("If it should pass, ask whoever manages {}.", rule.policy)
+        }
+        _ if has_service => return,
+        (Cause::Budget, _) => "See what your team has spent with `octeliumctl get budget`.".to_owned(),
+        (Cause::RateLimit | Cause::Guard | Cause::Schema | Cause::Plugin | Cause::Upstream | Cause::Gateway, _) => {
+            format!("If it should pass, ask whoever runs Service `{}`.", all.service)
+        }
+        _ => return,
+    };
+}
+
+/// Whether the cluster has derived it from a team's `sharedServices`. No manifest has such a rule.
+fn is_of_sharing(rule: &ExplainedRule) -> bool {
+    rule.policy.starts_with("the inline policy `team` of Namespace")
+        && matches!(rule.name.as_str(), "shared" | "not-shared" | "model-not-shared")
+}
+
 /// "The rule `x` of Policy `y`", or as much of that as may be told.
 fn the_rule(rule: Option<&ExplainedRule>) -> String {
     match rule {
@@ -115,6 +136,17 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
     let error = deciding.map_or("", |rule| &rule.error);
     let subject = the_rule(rule);
     let (summary, advice) = match (all.reason.as_str(), rule) {
+        ("PER_RESOURCE", _) => (
+            "The call was let in, and then refused for a resource that it names.".to_owned(),
+            format!("See which rule or role is missing: `octeliumctl auth can-i VERB KIND NAME --as {}`.", all.user),
+        ),
+        ("POLICY_MATCH", Some(rule)) if is_of_sharing(rule) => {
+            let (team, what) = (&rule.resource, if rule.name == "not-shared" { "Service" } else { "model" });
+            (
+                format!("The caller belongs to team `{team}`, with which this {what} isn't shared."),
+                format!("An administrator can add it to `spec.team.sharedServices` of Namespace `{team}`."),
+            )
+        }
         ("POLICY_BUDGET", _) => (
             "The rules cost too much to evaluate.".to_owned(),
             "Make the last rule that was asked, or those before it, cheaper.".to_owned(),
@@ -164,6 +196,9 @@ fn passing(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
         return (verdict, Cause::Upstream, summary, "Look for the request in the upstream's own log.".to_owned());
     }
     let summary = match all.reason.as_str() {
+        "POLICY_MATCH" if let Some(rule) = rule.filter(|rule| is_of_sharing(rule)) => {
+            format!("The Service is shared with team `{}`, to which the caller belongs.", rule.resource)
+        }
         "POLICY_MATCH" => format!("{} allows it.", the_rule(rule)),
         "CORS_PREFLIGHT" => "It is a CORS preflight, which the gateway answers itself.".to_owned(),
         "MODEL_DATA" => "The request names no model, and the rules would allow it for some.".to_owned(),

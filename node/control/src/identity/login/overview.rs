@@ -81,7 +81,7 @@ impl Logins {
             user: session.user.reference.name.clone(),
             ..SummarizeUsageRequest::default()
         };
-        let summary = usage::get(&self.0, request).await?;
+        let summary = usage::get(&self.0, &crate::reports::scope::Scope::All, request).await?;
         let mut budgets = rate_limits::budgets_of(&self.0, &session.user.reference.uid);
         budgets.extend(crate::reports::budgets::of_user(&self.0, &session.user));
         budgets.sort_by(|one, other| (&one.service, &one.plugin).cmp(&(&other.service, &other.plugin)));

@@ -10,7 +10,7 @@ use memchr::memmem::Finder;
 use octelium_api::control::{AccessLogPage, ReadAccessLogRequest};
 
 use super::{
-    PAGE_BYTES_MAX, Ring,
+    PAGE_BYTES_MAX, Ring, Scope,
     record::{self, Selection},
 };
 
@@ -21,24 +21,31 @@ const SEARCHED_BYTES_MAX: usize = 32 << 20;
 const DISORDER: Duration = Duration::from_millis(500);
 
 /// The newest first. It has a gap if they don't all fit.
-pub fn page(ring: &Ring, request: ReadAccessLogRequest, now: SystemTime) -> AccessLogPage {
-    let selection = Selection::new(request.filter.unwrap_or_default(), now);
+pub fn page(ring: &Ring, scope: &Scope, request: ReadAccessLogRequest, now: SystemTime) -> AccessLogPage {
+    let selection = Selection::new(request.filter.unwrap_or_default(), scope, now);
     let before = request.before.and_then(|before| SystemTime::try_from(before).ok());
     let (wanted, text) = (request.newest.min(RECORDS_MAX) as usize, request.text.to_ascii_lowercase());
     let (finder, span) = (Finder::new(&text), ring.read(0, usize::MAX));
     let lines: Vec<_> = span.lines().map(|(_, line)| line).collect();
+    let has_text = |line: &[u8]| text.is_empty() || finder.find(&line.to_ascii_lowercase()).is_some();
     let (mut kept, mut searched) = (BinaryHeap::new(), 0);
     for line in lines.into_iter().rev() {
         searched += line.len();
         if searched > SEARCHED_BYTES_MAX {
             break;
         }
-        let has_text = text.is_empty() || finder.find(&line.to_ascii_lowercase()).is_some();
-        let Some(record) = has_text.then(|| record::parse(line)).flatten() else { continue };
+        // A team searches only what it is shown, or a match would tell it the rest.
+        let Some(record) = (selection.is_limited() || has_text(line)).then(|| record::parse(line)).flatten() else {
+            continue;
+        };
         if kept.len() == wanted && kept.peek().is_some_and(|Reverse((oldest, _))| record.ended + DISORDER < *oldest) {
             break;
         }
         if selection.matches(&record) && before.is_none_or(|before| record.ended < before) {
+            let line = selection.shown(&record, line);
+            if selection.is_limited() && !has_text(&line) {
+                continue;
+            }
             kept.push(Reverse((record.ended, line)));
             if kept.len() > wanted {
                 kept.pop();

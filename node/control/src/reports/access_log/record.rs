@@ -1,6 +1,9 @@
 //! The members of an access record by which it is selected and counted.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    borrow::Cow,
+    time::{Duration, SystemTime},
+};
 
 use chrono::DateTime;
 use octelium_api::{
@@ -8,6 +11,9 @@ use octelium_api::{
     name::{API_SERVICE, canonical_service},
 };
 use serde::Deserialize;
+
+use super::abridge::abridged;
+use crate::reports::scope::Scope;
 
 /// `metadata.id` ends within so many bytes of a record.
 const ID_END_BYTES: usize = 128;
@@ -28,18 +34,28 @@ pub struct Record<'a> {
     pub first_token: Option<Duration>,
 }
 
-/// A filter, and the time at which it is applied.
+/// A filter, the scope of whoever asks, and the time at which it is applied.
 pub struct Selection {
     filter: AccessLogFilter,
+    scope: Scope,
     pub now: SystemTime,
 }
 
 impl Selection {
-    pub fn new(mut filter: AccessLogFilter, now: SystemTime) -> Self {
+    pub fn new(mut filter: AccessLogFilter, scope: &Scope, now: SystemTime) -> Self {
         if !filter.service.is_empty() {
             filter.service = canonical_service(&filter.service);
         }
-        Self { filter, now }
+        Self { filter, scope: scope.clone(), now }
+    }
+
+    pub fn is_limited(&self) -> bool {
+        self.scope != Scope::All
+    }
+
+    /// The line of a record that matches, as far as it may be seen.
+    pub fn shown<'l>(&self, record: &Record<'_>, line: &'l [u8]) -> Cow<'l, [u8]> {
+        if self.scope.has(record.service) { line.into() } else { abridged(line).into() }
     }
 
     /// How old a record may be.
@@ -64,11 +80,13 @@ impl Selection {
             "" => record.service != API_SERVICE || record.is_denied || *shadow || self.is_of_decision(),
             service => record.service == service,
         };
+        let is_whole = self.scope.has(record.service);
         is_of_service
+            && (is_whole || self.scope.has(record.user))
             && (user.is_empty() || record.user == user)
             && (!denied || record.is_denied)
             && (!failed || record.has_failed)
-            && (!shadow || record.has_shadow)
+            && (!shadow || record.has_shadow && is_whole)
             && self.now.duration_since(record.ended).unwrap_or_default() <= self.window()
     }
 }

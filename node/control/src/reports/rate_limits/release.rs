@@ -35,7 +35,7 @@ pub(crate) async fn release(
     inner.store.catch_up().await?;
     flush_budgets(inner).await;
     let (before, now) = (replica.state(), replica.about_log_time());
-    let selector = Selector::for_change(&before, request.selector.as_ref(), request.all)?;
+    let selector = Selector::for_change(&before, actor, request.selector.as_ref(), request.all)?;
     let is_selected = |account: &Account| account.held(now) > 0 && selector.matches(&before, Some(&Named::of(account)));
     let (ids, accounts): (Vec<_>, Vec<_>) =
         before.budgets().iter().filter(|(_, account)| is_selected(account)).map(|(id, account)| (*id, account)).unzip();

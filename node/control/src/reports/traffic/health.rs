@@ -11,7 +11,11 @@ use octelium_api::control::{
 };
 
 use super::report::{Problem, Question, ROWS_MAX, Sum};
-use crate::{Inner, change::rejection::Rejection, reports::models};
+use crate::{
+    Inner,
+    change::rejection::Rejection,
+    reports::{models, scope::Scope},
+};
 
 const WINDOW_SECONDS: u64 = 300;
 /// A Service is degraded from this share of errors on.
@@ -20,10 +24,10 @@ const ERRORS_PERCENT: u64 = 5;
 const PROBLEMS_MAX: usize = 4;
 
 /// What this node leaves out, of these Services or of all.
-pub(super) fn problems(views: &Views, services: &[String]) -> Vec<Problem> {
+pub(super) fn problems(views: &Views, scope: &Scope, services: &[String]) -> Vec<Problem> {
     let (routes, avoided) = (views.routes.load_full(), views.traffic.avoided());
     let wanted: HashSet<&String> = services.iter().collect();
-    let may_have = |route: &Route| route.llm.is_some() || !avoided.is_empty();
+    let may_have = |route: &Route| (route.llm.is_some() || !avoided.is_empty()) && scope.has(&route.reference.name);
     let asked = routes
         .hosts
         .values()
@@ -58,14 +62,15 @@ fn targets(route: &Route) -> impl Iterator<Item = String> {
 /// The health of the Services that were asked for, or of those that aren't healthy.
 ///
 /// # Errors
-/// If it asks for too many.
+/// If it asks for too many, or for one outside the scope.
 pub(crate) async fn list(
     inner: &Inner,
+    scope: &Scope,
     request: &ListServiceHealthRequest,
 ) -> Result<ListServiceHealthResponse, Rejection> {
     let question = super::question(inner.store.now().unix(), WINDOW_SECONDS, &request.services)?;
     let question = Question { is_about_health: true, ..question };
-    let (report, missing_nodes) = super::ask(inner, &question).await;
+    let (report, missing_nodes) = super::ask(inner, scope, &question).await?;
     let of_services = report.sums.iter().filter(|sum| !sum.row.service.is_empty());
     let mut all: BTreeMap<_, _> = of_services.map(|sum| (sum.row.service.clone(), judge(sum))).collect();
     let idle = |service: &String| ServiceHealth { service: service.clone(), ..ServiceHealth::default() };

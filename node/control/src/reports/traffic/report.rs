@@ -8,6 +8,8 @@ use std::{
 use octelium_actors::traffic::{OTHER, RESOLUTIONS, Row, Tally, Traffic};
 use prost::Message;
 
+use crate::reports::scope::Scope;
+
 /// The most Services in a report, and the most tools. It must fit into a message between nodes.
 pub const ROWS_MAX: usize = 200;
 
@@ -113,17 +115,18 @@ impl Report {
         (Self { steps: vec![Tally::default(); steps], ..Self::default() }, Sums { all: HashMap::new(), steps })
     }
 
-    pub fn of_node(traffic: &Traffic, question: &Question) -> Self {
+    pub fn of_node(traffic: &Traffic, scope: &Scope, question: &Question) -> Self {
         let (mut report, mut sums) = Self::empty(question);
         let wanted: HashSet<&str> = question.services.iter().map(String::as_str).collect();
+        let is_wanted = |row: &Row| scope.has(&row.service) && (wanted.is_empty() || wanted.contains(&*row.service));
         for (time, step) in traffic.steps(question.resolution as usize, question.since) {
             let index = ((time - question.since) / question.step_seconds()) as usize;
             let Some(total) = report.steps.get_mut(index) else { continue };
             report.is_partial |= step.is_partial;
-            if wanted.is_empty() {
+            if wanted.is_empty() && *scope == Scope::All {
                 total.add(&step.rest);
             }
-            for row in step.rows.into_iter().filter(|row| wanted.is_empty() || wanted.contains(&*row.service)) {
+            for row in step.rows.into_iter().filter(is_wanted) {
                 if !row.tool.is_empty() {
                     sums.add(row);
                     continue;

@@ -1,12 +1,15 @@
 //! What a report of usage asks for: its columns, filters and days.
 
-use std::{borrow::Cow, ops::RangeInclusive};
+use std::{borrow::Cow, ops::RangeInclusive, sync::Arc};
 
 use jiff::{ToSpan, civil::Date};
 use octelium_api::{control::SummarizeUsageRequest, name};
-use octelium_consensus::state::usage::{Labels, OTHER, Selection, Span, month_of};
+use octelium_consensus::{
+    State,
+    state::usage::{Labels, OTHER, Selection, Span, month_of},
+};
 
-use crate::change::rejection::Rejection;
+use crate::{change::rejection::Rejection, reports::scope::Scope};
 
 const EPOCH: Date = Date::constant(1970, 1, 1);
 
@@ -22,9 +25,10 @@ pub(super) enum Column {
     Model,
     Provider,
     EndUser,
+    Team,
 }
 
-const COLUMNS: [(&str, Column); 10] = [
+const COLUMNS: [(&str, Column); 11] = [
     ("day", Column::Day),
     ("month", Column::Month),
     ("service", Column::Service),
@@ -35,6 +39,7 @@ const COLUMNS: [(&str, Column); 10] = [
     ("model", Column::Model),
     ("provider", Column::Provider),
     ("end-user", Column::EndUser),
+    ("team", Column::Team),
 ];
 
 impl Column {
@@ -43,7 +48,7 @@ impl Column {
     }
 
     /// What a stored row has in this column. `group` is the one of its Groups that is being counted.
-    pub fn cell<'a>(self, labels: &'a Labels, span: Span, group: &'a str) -> Cow<'a, str> {
+    pub fn cell<'a>(self, labels: &'a Labels, span: Span, group: &'a str, state: &State) -> Cow<'a, str> {
         Cow::Borrowed(match self {
             Self::Day if span == Span::Day => return date(labels.day).into(),
             Self::Day | Self::Month => return month(labels.day).into(),
@@ -55,6 +60,11 @@ impl Column {
             Self::Model => &labels.model,
             Self::Provider => &labels.provider,
             Self::EndUser => &labels.end_user,
+            // One team for each row, so that the rows add up.
+            Self::Team => {
+                let of_service = || name::suffix(&labels.service).filter(|team| state.team(team).is_some());
+                name::suffix(&labels.user).or_else(of_service).unwrap_or_default()
+            }
         })
     }
 }
@@ -78,6 +88,9 @@ pub(super) struct Query {
     /// 0: all.
     pub top: usize,
     pub is_paged: bool,
+    pub scope: Scope,
+    /// Tells which Namespaces are teams.
+    pub state: Arc<State>,
 }
 
 impl Query {
@@ -94,11 +107,15 @@ impl Query {
             "" | OTHER => request.service.clone(),
             service => name::canonical_service(service).to_string(),
         };
+        let payer = match request.payer.strip_prefix("team:").filter(|team| !team.is_empty()) {
+            Some(team) => (Column::Team, team.to_owned()),
+            None => (Column::Payer, request.payer.clone()),
+        };
         let filters = [
             (Column::Service, &service),
             (Column::User, &request.user),
             (Column::Group, &request.group),
-            (Column::Payer, &request.payer),
+            (payer.0, &payer.1),
             (Column::Key, &request.key),
             (Column::Model, &request.model),
             (Column::Provider, &request.provider),
@@ -106,7 +123,15 @@ impl Query {
         ];
         let filters = filters.into_iter().filter(|(_, name)| !name.is_empty());
         let filters = filters.map(|(column, name)| (column, name.clone())).collect();
-        Ok(Self { by, filters, days: days(request)?, top: request.top as usize, is_paged: request.is_paged })
+        Ok(Self {
+            by,
+            filters,
+            days: days(request)?,
+            top: request.top as usize,
+            is_paged: request.is_paged,
+            scope: Scope::All,
+            state: Arc::default(),
+        })
     }
 
     /// What has to be read of these days.
@@ -117,16 +142,25 @@ impl Query {
         Selection {
             days,
             needs_days: needs(&[Column::Day]),
-            needs_users: needs(&[Column::User, Column::Group, Column::Payer, Column::Key]),
+            needs_users: self.scope != Scope::All
+                || needs(&[Column::User, Column::Group, Column::Payer, Column::Key, Column::Team]),
             needs_models: needs(&[Column::Model, Column::Provider]),
             needs_end_users: needs(&[Column::EndUser]),
         }
     }
 
+    /// What may be seen of a row. At a Service of others, a team sees its Users' rows without their provider.
+    pub fn within_scope<'a>(&self, labels: &'a Labels) -> Option<Cow<'a, Labels>> {
+        if self.scope.has(&labels.service) {
+            return Some(Cow::Borrowed(labels));
+        }
+        self.scope.has(&labels.user).then(|| Cow::Owned(Labels { provider: String::new(), ..labels.clone() }))
+    }
+
     pub fn selects(&self, labels: &Labels) -> bool {
         self.filters.iter().all(|(column, wanted)| match column {
             Column::Group => labels.groups.contains(wanted),
-            _ => column.cell(labels, Span::Day, "") == *wanted,
+            _ => column.cell(labels, Span::Day, "", &self.state) == *wanted,
         })
     }
 

@@ -126,6 +126,8 @@ impl Source<'_> {
     ) -> Result<(), Rejection> {
         let mut names = vec![String::new(); by.len()];
         let mut visit = |labels: &Labels, sums: &Sums, span| {
+            let seen = self.query.within_scope(labels);
+            let Some(labels) = seen.as_deref() else { return };
             if summary.rows.len() > ROWS_MAX || !self.query.selects(labels) {
                 return;
             }
@@ -137,7 +139,7 @@ impl Source<'_> {
             summary.counts_twice |= groups.len() > 1;
             for group in groups.iter() {
                 for (name, column) in names.iter_mut().zip(by) {
-                    str::clone_into(&column.cell(labels, span, group), name);
+                    str::clone_into(&column.cell(labels, span, group, &self.query.state), name);
                 }
                 rename(&mut names);
                 summary.add(&names, &sums);

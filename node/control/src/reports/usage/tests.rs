@@ -74,7 +74,7 @@ fn the_first_and_the_last_day_are_included() {
         let request = Request { since: since.into(), until: until.into(), month: month.into(), ..Request::default() };
         assert_eq!(run(&three(), "day", request).ok().as_ref().map(text).as_deref(), expected);
     }
-    assert!(["team", "day,day"].iter().all(|by| run(&three(), by, Request::default()).is_err()));
+    assert!(["office", "day,day"].iter().all(|by| run(&three(), by, Request::default()).is_err()));
 }
 
 #[test]

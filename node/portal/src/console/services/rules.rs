@@ -42,13 +42,14 @@ pub struct Rule {
 impl Rules {
     pub async fn read(console: &Console, service: &str, spec: &service::Spec) -> Self {
         let get = |name: &str| GetOptions { name: name.to_owned(), ..Default::default() };
-        let namespace = console.read(api::GET_NAMESPACE, get(name::split_service(service).1)).await;
-        let outer = namespace.and_then(|namespace| namespace.spec?.authorization).unwrap_or_default();
+        let home = name::split_service(service).1;
+        let namespace = console.read(api::GET_NAMESPACE, get(home)).await.and_then(|it| it.spec).unwrap_or_default();
+        let (outer, team) = (namespace.authorization.unwrap_or_default(), namespace.team.map(|_| home));
         let own = spec.authorization.clone().unwrap_or_default();
         let mut rules = Self::default();
         rules.add_inline("Inline", &own.inline_policies);
         rules.add_inline("Inline in the Namespace", &outer.inline_policies);
-        for (index, name) in with_parents(&[own.policies, outer.policies].concat()).into_iter().enumerate() {
+        for (index, name) in with_parents(&[own.policies, outer.policies].concat(), team).into_iter().enumerate() {
             let policy = if index < POLICIES_MAX { console.read(api::GET_POLICY, get(&name)).await } else { None };
             match policy {
                 Some(policy) => rules.add(&format!("Policy {name}"), policy.spec.as_ref()),
@@ -82,9 +83,11 @@ impl Rules {
     }
 }
 
-fn with_parents(names: &[String]) -> Vec<String> {
-    let all =
-        names.iter().flat_map(|name| std::iter::successors(Some(name.as_str()), |name| name::parent_policy(name)));
+/// The last label of a team's Policy is its Namespace, and no parent.
+fn with_parents(names: &[String], team: Option<&str>) -> Vec<String> {
+    let all = names.iter().flat_map(|name| {
+        std::iter::successors(Some(name.as_str()), move |name| name::parent_policy(name).filter(|it| Some(*it) != team))
+    });
     all.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
 }
 

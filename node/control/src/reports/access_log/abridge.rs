@@ -1,0 +1,57 @@
+//! What a team sees of its own User's request to a Service of others: what the caller has sent and was told, and what decided.
+//! A member that isn't listed here is left out, so a new one can't show by accident.
+
+use serde_json::{Map, Value};
+
+/// Where HTTP's members stand, by protocol.
+const HTTP: [&str; 4] = ["/entry/info/http", "/entry/info/grpc/http", "/entry/info/llm/http", "/entry/info/mcp/http"];
+
+/// An object, and its members that are kept whole.
+type Kept = (&'static str, &'static str);
+
+/// Header rules may have changed `userAgent`, `origin` and `referer`.
+const OF_HTTP: [Kept; 3] = [
+    ("", "httpVersion"),
+    ("/request", "method scheme hasQuery path uri bodyBytes"),
+    ("/response", "code contentType bodyBytes"),
+];
+const OF_RECORD: [Kept; 8] = [
+    ("", "apiVersion kind metadata grpcStatus isAborted clientAddress host plugin versions requestId traceId"),
+    ("/error", "code"),
+    (
+        "/entry/common",
+        "startedAt endedAt status reason sessionRef userRef serviceRef namespaceRef mode connectionID sequence",
+    ),
+    ("/entry/info", ""),
+    ("/entry/info/grpc", "status package service serviceFullName method"),
+    (
+        "/entry/info/llm",
+        "type protocol route operation stream maxOutputTokens inputItemCount hasImageInput hasAudioInput estimatedInputTokens \
+         estimateQuality usage endUser cost finishReason eventCount timeToFirstToken tokenRateLimit tools",
+    ),
+    ("/entry/info/llm/model", "requested"),
+    (
+        "/entry/info/mcp",
+        "type protocolVersion method name requestID isNotification client isError isProtocolError isToolError errorCode",
+    ),
+];
+
+pub fn abridged(line: &[u8]) -> Vec<u8> {
+    let (whole, mut kept) = (serde_json::from_slice::<Value>(line).unwrap_or_default(), Value::Object(Map::new()));
+    let mut keep = |pointer: &str, members: &str| {
+        let Some(from) = whole.pointer(pointer).and_then(Value::as_object) else { return };
+        let to = pointer.split('/').skip(1).fold(&mut kept, |outer, name| &mut outer[name]);
+        let found = members.split_whitespace().filter_map(|name| Some((name.to_owned(), from.get(name)?.clone())));
+        *to = Value::Object(found.collect());
+    };
+    // Each object comes before those inside it.
+    OF_RECORD.into_iter().for_each(|(pointer, members)| keep(pointer, members));
+    for http in HTTP {
+        OF_HTTP.into_iter().for_each(|(pointer, members)| keep(&[http, pointer].concat(), members));
+    }
+    // This cause is the sentence that the caller got.
+    if whole["entry"]["common"]["reason"]["type"] == "PER_RESOURCE" && whole["error"]["code"] == "DENIED" {
+        keep("/error", "code cause");
+    }
+    kept.to_string().into_bytes()
+}

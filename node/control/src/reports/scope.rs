@@ -1,0 +1,72 @@
+//! Keeps reports to the caller's [`Scope`]. Nodes apply it before they cut an answer to size, so it travels with the question.
+
+use octelium_api::{Kind, Object, name, team::Role};
+use octelium_consensus::State;
+use prost::Message;
+use tonic::Code;
+
+pub(crate) use crate::change::rights::Scope;
+use crate::change::{
+    list,
+    plan::Actor,
+    rejection::{Rejection, Violation},
+    rights::FORBIDDEN,
+};
+
+/// Begins a question that is limited. A node that doesn't know it takes it for the id of a counter, and answers with nothing.
+const QUESTION: &[u8; 16] = b"limited to teams";
+/// A team isn't told which nodes there are.
+pub(crate) const NODE_MISSING: &str = "a node doesn't answer, so its part is missing";
+
+#[derive(Clone, PartialEq, Message)]
+struct Limited {
+    #[prost(string, repeated, tag = "1")]
+    teams: Vec<String>,
+    #[prost(bytes = "vec", tag = "2")]
+    question: Vec<u8>,
+}
+
+/// What the present call may report on, or with `Role::Owner` act on.
+pub(crate) fn of(actor: &Actor, role: Role) -> Scope {
+    let method = actor.operation.rsplit('/').next().unwrap_or_default();
+    actor.rights.as_ref().map_or(Scope::All, |rights| rights.scope(method, role))
+}
+
+/// A question to the nodes, which they answer within `scope`.
+pub(crate) fn limit(scope: &Scope, question: Vec<u8>) -> Vec<u8> {
+    let Scope::Teams(teams) = scope else { return question };
+    [&QUESTION[..], &Limited { teams: teams.iter().cloned().collect(), question }.encode_to_vec()].concat()
+}
+
+/// The inverse of [`limit`].
+pub(crate) fn split(question: &[u8]) -> (Scope, Vec<u8>) {
+    let Some(limited) = question.strip_prefix(QUESTION) else { return (Scope::All, question.to_vec()) };
+    let Limited { teams, question } = Limited::decode(limited).unwrap_or_default();
+    (Scope::Teams(teams.into_iter().collect()), question)
+}
+
+/// A refusal that the call's record shows as a denial.
+pub(crate) fn refusal(path: &str, message: impl Into<String>) -> Rejection {
+    Violation { reason: FORBIDDEN, ..Violation::coded(Code::PermissionDenied, path, message) }.into()
+}
+
+/// # Errors
+/// PERMISSION_DENIED at `path`, unless the scope has this full name.
+pub(crate) fn require(scope: &Scope, kind: Kind, name: &str, path: &str) -> Result<(), Rejection> {
+    if scope.has(name) { Ok(()) } else { Err(refusal(path, format!("{kind} `{name}` is outside your teams"))) }
+}
+
+/// As [`list::find`] by the name of a Service or User. Outside the scope, the error doesn't tell whether it exists.
+pub(crate) fn find<'s>(
+    state: &'s State,
+    scope: &Scope,
+    kind: Kind,
+    given: &str,
+    path: &str,
+) -> Result<&'s Object, Rejection> {
+    if name::violation(kind, given).is_none() {
+        let full = if kind == Kind::Service { name::canonical_service(given) } else { given.to_owned() };
+        require(scope, kind, &full, path)?;
+    }
+    Ok(&list::find(state, kind, "", given, path)?.object)
+}
