@@ -96,6 +96,12 @@ spec:
                     description: Name of an API key or another Credential, which needn't exist yet.
                     nullable: true
                     type: string
+                  team:
+                    description: >-
+                      Name of a team's Namespace. The requests of its Users count, and those to its
+                      Services. Since level 8.
+                    nullable: true
+                    type: string
                   user:
                     description: Name of a User, which needn't exist yet.
                     nullable: true
@@ -164,8 +170,8 @@ spec:
             default:
               conditions:
               - message: >-
-                  no gateway has reported; a gateway reads only the objects of its own namespace
-                  and class
+                  no gateway has reported; a gateway reads only the objects of its class, in its
+                  own namespace and its teams'
                 reason: NotReported
                 status: Unknown
                 type: Ready

@@ -79,8 +79,8 @@ spec:
             default:
               conditions:
               - message: >-
-                  no gateway has reported; a gateway reads only the objects of its own namespace
-                  and class
+                  no gateway has reported; a gateway reads only the objects of its class, in its
+                  own namespace and its teams'
                 reason: NotReported
                 status: Unknown
                 type: Ready

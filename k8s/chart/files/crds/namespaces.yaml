@@ -282,14 +282,153 @@ spec:
                     type: array
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              team:
+                description: >-
+                  Hands the Namespace to a team. The team's resources are those named
+                  `NAME.NAMESPACE`. Since level 8.
+                nullable: true
+                properties:
+                  allowAnonymous:
+                    description: "Lets its Services have `isAnonymous`. Default: false."
+                    nullable: true
+                    type: boolean
+                  hostnames:
+                    description: "What its Services may have in `hostnames`: a name or `*.domain`. At most 100. Default: none."
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  images:
+                    description: "The images that its managed containers may run. A name may end with `*`. At most 100. Default: none."
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  kubernetesNamespaces:
+                    description: >-
+                      Namespaces of Kubernetes, of no other team. Their custom resources are applied
+                      with the rights of an owner, and their Services are permitted upstreams. At most
+                      16.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  lentSecrets:
+                    description: At most 100.
+                    items:
+                      properties:
+                        header:
+                          description: The header that may carry it besides `Authorization`, like `x-api-key`.
+                          nullable: true
+                          type: string
+                        name:
+                          description: Name of a Secret that exists. Required.
+                          nullable: true
+                          type: string
+                        origins:
+                          description: Where it may be sent, like `https://api.stripe.com`. 1 to 16.
+                          items:
+                            type: string
+                          nullable: true
+                          type: array
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    nullable: true
+                    type: array
+                  owners:
+                    description: They may read and change the team's resources.
+                    nullable: true
+                    properties:
+                      groups:
+                        description: Names of Groups that exist. At most 100.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                      users:
+                        description: >-
+                          Names of Users, which needn't exist yet, and belong to no other team. At most
+                          100.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  quota:
+                    description: How much it can have.
+                    nullable: true
+                    properties:
+                      megabytes:
+                        description: "The size of these and of its Users' Sessions, in MiB. Default: 16."
+                        nullable: true
+                        type: integer
+                      replicas:
+                        description: "Replicas of managed containers. Each counts once for every core or 512 MiB of its limit. Default: 10."
+                        nullable: true
+                        type: integer
+                      resources:
+                        description: "Services, Secrets, Configs, Policies, Users, Credentials and Budgets together. Default: 1000."
+                        nullable: true
+                        type: integer
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  sharedServices:
+                    description: >-
+                      The team's Users reach these and the team's own Services, and no others. At
+                      most 32.
+                    items:
+                      properties:
+                        models:
+                          description: "The models that they may ask for. A name may end with `*`. At most 32. Default: all."
+                          items:
+                            type: string
+                          nullable: true
+                          type: array
+                        name:
+                          description: Name of the Service. Required.
+                          nullable: true
+                          type: string
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    nullable: true
+                    type: array
+                  upstreams:
+                    description: "The servers that its Services and scripts may reach, at most 100: a name, `*.domain` or an address, each with an optional `:port`, a network like `10.0.0.0/8`, or `*` for the internet. Loopback, link-local and the node's own addresses need an entry with that very address and port. Default: none."
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  viewers:
+                    description: They may read its resources, records, usage and history.
+                    nullable: true
+                    properties:
+                      groups:
+                        description: Names of Groups that exist. At most 100.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                      users:
+                        description: >-
+                          Names of Users, which needn't exist yet, and belong to no other team. At most
+                          100.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
             type: object
             x-kubernetes-preserve-unknown-fields: true
           status:
             default:
               conditions:
               - message: >-
-                  no gateway has reported; a gateway reads only the objects of its own namespace
-                  and class
+                  no gateway has reported; a gateway reads only the objects of its class, in its
+                  own namespace and its teams'
                 reason: NotReported
                 status: Unknown
                 type: Ready

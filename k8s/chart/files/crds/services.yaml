@@ -2876,8 +2876,8 @@ spec:
                                   type: string
                                 sharedAs:
                                   description: >-
-                                    A plain name. The plugins of all Services with this name, unit and period count
-                                    together.
+                                    The plugins of all Services with this name, unit and period count together. In
+                                    a team it is `NAME.NAMESPACE`.
                                   nullable: true
                                   type: string
                                 warnAt:
@@ -8700,8 +8700,8 @@ spec:
             default:
               conditions:
               - message: >-
-                  no gateway has reported; a gateway reads only the objects of its own namespace
-                  and class
+                  no gateway has reported; a gateway reads only the objects of its class, in its
+                  own namespace and its teams'
                 reason: NotReported
                 status: Unknown
                 type: Ready
