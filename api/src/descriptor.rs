@@ -44,7 +44,8 @@ pub fn method_paths() -> impl Iterator<Item = String> {
     methods().map(|method| path_of(&method))
 }
 
-fn methods() -> impl Iterator<Item = MethodDescriptor> {
+/// The same as descriptors.
+pub fn methods() -> impl Iterator<Item = MethodDescriptor> {
     pool().services().flat_map(|service| service.methods().collect::<Vec<_>>())
 }
 
@@ -53,7 +54,8 @@ fn has_no_side_effects(method: &MethodDescriptor) -> bool {
     options.is_some_and(|options| options.idempotency_level() == IdempotencyLevel::NoSideEffects)
 }
 
-fn path_of(method: &MethodDescriptor) -> String {
+/// A method's path, as in a call.
+pub fn path_of(method: &MethodDescriptor) -> String {
     format!("/{}/{}", method.parent_service().full_name(), method.name())
 }
 

@@ -12,6 +12,7 @@ use crate::{Kind, Object, control::PolicyTest, descriptor, text};
 mod alias;
 mod amounts;
 mod custom_resource;
+pub mod message;
 mod misplaced;
 mod read;
 mod scalar;
@@ -236,17 +237,10 @@ pub fn parse_all(source: &str, text: &str, limits: &Limits) -> Result<Documents,
 /// Everything that is wrong with it, without positions.
 pub fn from_json(kind: Kind, value: &serde_json::Value) -> Result<Object, Vec<Error>> {
     let source: Arc<str> = "json".into();
-    let mut errors = Errors { source: source.clone(), list: Vec::new(), more: false };
     let read = tree::from_json(value, &Limits::default())
         .map_err(|error| vec![error])
         .and_then(|root| read::object(kind, &root, &source));
-    match read {
-        Ok(document) => Ok(document.object),
-        Err(found) => {
-            found.into_iter().for_each(|error| errors.push(error));
-            Err(errors.finish())
-        }
-    }
+    read.map(|document| document.object).map_err(|found| Errors::of(source, found))
 }
 
 /// Writes proto JSON. Members have the names as declared (`isTLS`, `clientID`), enums are names, 64-bit integers strings, bytes
@@ -296,6 +290,12 @@ struct Errors {
 }
 
 impl Errors {
+    fn of(source: Arc<str>, found: Vec<tree::Error>) -> Vec<Error> {
+        let mut errors = Self { source, list: Vec::new(), more: false };
+        found.into_iter().for_each(|error| errors.push(error));
+        errors.finish()
+    }
+
     fn push(&mut self, error: tree::Error) {
         if self.list.len() >= ERRORS_MAX {
             self.more = true;

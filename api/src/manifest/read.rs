@@ -3,19 +3,21 @@
 use std::{collections::HashMap, sync::Arc};
 
 use prost::Message;
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind as Type, MapKey, MessageDescriptor, Value};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind as Type, MessageDescriptor, Value};
 use prost_types::{ListValue, Struct, value::Kind as Free};
 
 use super::{
-    Document, ERRORS_MAX, Note, POLICY_TEST, Position, alias, amounts, custom_resource, misplaced,
+    Document, ERRORS_MAX, Note, POLICY_TEST, Position, alias, amounts, custom_resource,
+    message::holds_resource,
+    misplaced,
     scalar::{self, Scalar, found, quote, shorten},
     source_map::{Mark, SourceMap},
     times::{text_duration, timestamp},
-    tree::{Content, Entry, Error, Node},
+    tree::{Content, Entry, Error, Node, join},
     unknown_key,
 };
 use crate::{
-    API_VERSION, Kind,
+    API_VERSION, Kind, Object,
     control::{PolicyTest, policy_test},
     descriptor, name,
     suggest::{did_you_mean, nearest},
@@ -39,17 +41,30 @@ pub(super) fn document(root: &Node<'_>, source: &Arc<str>) -> Result<Option<Read
     let Some(kind) = kind(root).map_err(|error| vec![error])? else {
         return Ok(Some(Read::Test(Box::new(test(root, source)?))));
     };
-    let mut document = object(kind, root, source)?;
+    let document = resource(kind, root, source)?;
     if document.object.name().is_empty() {
-        if kind == Kind::ClusterConfig {
-            // There is only one, so its name may be left out.
-            document.object.metadata_mut().name = name::CLUSTER_CONFIG.to_owned();
-        } else {
-            let at = document.source_map.find("metadata");
-            return Err(vec![error(at, "metadata.name", "missing: every resource has a name")]);
-        }
+        let at = document.source_map.find("metadata");
+        return Err(vec![error(at, "metadata.name", "missing: every resource has a name")]);
     }
     Ok(Some(Read::Resource(Box::new(document))))
+}
+
+/// Reads a message of any type into its protobuf form.
+pub(super) fn any(descriptor: &MessageDescriptor, root: &Node<'_>, source: &Arc<str>) -> Result<Vec<u8>, Vec<Error>> {
+    let kind = descriptor.full_name().strip_prefix("octelium.api.main.core.v1.").and_then(|name| name.parse().ok());
+    Ok(match kind {
+        Some(kind) => resource(kind, root, source)?.object.encode(),
+        None => Reader::new(source, None, false).finish(descriptor, root, |bytes| Ok(bytes.to_vec()))?.object,
+    })
+}
+
+fn resource(kind: Kind, root: &Node<'_>, source: &Arc<str>) -> Result<Document, Vec<Error>> {
+    let mut document = object(kind, root, source)?;
+    if kind == Kind::ClusterConfig && document.object.name().is_empty() {
+        // There is only one, so its name may be left out.
+        document.object.metadata_mut().name = name::CLUSTER_CONFIG.to_owned();
+    }
+    Ok(document)
 }
 
 fn test(root: &Node<'_>, source: &Arc<str>) -> Result<Document<PolicyTest>, Vec<Error>> {
@@ -144,7 +159,7 @@ fn http_mode(entries: &[Entry<'_>]) -> bool {
 
 struct Reader<'s> {
     source: &'s Arc<str>,
-    /// `None` for a test.
+    /// `None` for what is no resource.
     kind: Option<Kind>,
     path: String,
     errors: Vec<Error>,
@@ -270,13 +285,9 @@ impl<'s> Reader<'s> {
                     let first =
                         members.entry(oneof.full_name().to_owned()).or_insert((field.name().to_owned(), entry.at));
                     if first.0 != field.name() {
-                        let message = format!(
-                            "only one of `{}` (at {}:{}) and `{}` can be given",
-                            first.0,
-                            first.1.0,
-                            first.1.1,
-                            field.name()
-                        );
+                        let (name, (line, column)) = first;
+                        let at = if *line == 0 { String::new() } else { format!(" (at {line}:{column})") };
+                        let message = format!("only one of `{name}`{at} and `{}` can be given", field.name());
                         reader.fail(entry.at, message);
                     }
                 }
@@ -285,7 +296,17 @@ impl<'s> Reader<'s> {
                 }
                 let mut child = SourceMap::new(value_mark(entry));
                 child.block = entry.value.first_line.map(|line| (line, entry.value.at.1));
-                if let Some(value) = reader.field(&field, entry, &mut child)
+                let value = match holds_resource(&field) {
+                    true => reader.held(&entries, &entry.value).map(|object| {
+                        // It need not be said twice.
+                        if member(&entries, "kind").is_none() {
+                            message.try_set_field_by_name("kind", Value::String(object.kind().to_string())).ok();
+                        }
+                        Value::Bytes(object.encode().into())
+                    }),
+                    false => reader.field(&field, entry, &mut child),
+                };
+                if let Some(value) = value
                     && let Err(error) = message.try_set_field(&field, value)
                 {
                     reader.fail(entry.at, error.to_string());
@@ -296,7 +317,26 @@ impl<'s> Reader<'s> {
         Some(message)
     }
 
+    /// Reads the resource of a field that [holds one](holds_resource). Its kind is among the field's `siblings`, or its own.
+    fn held(&mut self, siblings: &[Entry<'_>], node: &Node<'_>) -> Option<Object> {
+        if self.errors.len() > ERRORS_MAX {
+            return None;
+        }
+        let no_resource = || error(node.at, "kind", "a test is no resource");
+        let found = match member(siblings, "kind").and_then(|entry| scalar::scalar(&entry.value)) {
+            Some(Scalar::Text(name)) => name.parse().map_err(|()| error(node.at, "", "is of an unknown `kind`")),
+            _ => kind(node).and_then(|kind| kind.ok_or_else(no_resource)),
+        };
+        let read = found.map_err(|error| vec![error]).and_then(|kind| resource(kind, node, self.source));
+        let within = |error: Error| Error { path: join(&self.path, &error.path), ..error };
+        read.map_err(|errors| self.errors.extend(errors.into_iter().map(within))).ok().map(|read| read.object)
+    }
+
     fn unknown(&mut self, descriptor: &MessageDescriptor, entry: &Entry<'_>) {
+        // A hint takes long to find, and this one wouldn't be shown.
+        if self.errors.len() > ERRORS_MAX {
+            return;
+        }
         let hint = unknown_key::hint(self.kind, descriptor, &self.path, &entry.key);
         self.within(format_args!("{}", shorten(&entry.key)), |reader| {
             reader.fail(entry.at, format!("unknown key{hint}"));
@@ -359,16 +399,16 @@ impl<'s> Reader<'s> {
             self.fail(node.at, format!("expected a mapping, found {}", found(node, self.secret())));
             return None;
         };
-        let of = pair.map_entry_value_field().kind();
+        let (of_keys, of) = (pair.map_entry_key_field().kind(), pair.map_entry_value_field().kind());
         let mut values = HashMap::with_capacity(entries.len());
         for entry in entries {
             let mut child = SourceMap::new(entry.at);
-            let value = self
-                .within(format_args!("{}", shorten(&entry.key)), |reader| reader.single(&of, &entry.value, &mut child));
-            // Every map of the model has strings as keys.
-            if let Some(value) = value {
-                values.insert(MapKey::String(entry.key.to_string()), value);
-            }
+            values.extend(self.within(format_args!("{}", shorten(&entry.key)), |reader| {
+                // A key is text, also where it stands for a number.
+                let key = Node::scalar(entry.at, Content::Text(entry.key.as_ref().into()));
+                let key = scalar::value(&of_keys, &key, false).map_err(|message| reader.fail(entry.at, message));
+                Some((key.ok()?.into_map_key()?, reader.single(&of, &entry.value, &mut child)?))
+            }));
             source_map.add(&entry.key, child);
         }
         Some(Value::Map(values))

@@ -347,7 +347,7 @@ fn path(stack: &[Frame<'_>]) -> String {
 }
 
 /// `path.name`, or the one that isn't empty.
-fn join(path: &str, name: &str) -> String {
+pub(super) fn join(path: &str, name: &str) -> String {
     match (path, name) {
         ("", name) => name.to_owned(),
         (path, "") => path.to_owned(),

@@ -1,8 +1,10 @@
 //! Converts a message to a tree of JSON values in declared order. JSON and YAML are written from it.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use prost_reflect::{DynamicMessage, Kind, MapKey, Value};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, Value};
 use prost_types::{Struct, Timestamp, value::Kind as Free};
+
+use super::message::holds_resource;
 
 /// A JSON value whose members keep their order.
 #[derive(Debug, Clone, PartialEq)]
@@ -40,10 +42,20 @@ pub(super) fn tree(message: &DynamicMessage) -> Tree {
             Tree::List(list.values.into_iter().map(free).collect())
         }
         "google.protobuf.Struct" => message.transcode_to::<Struct>().map_or(Tree::Null, free_struct),
-        _ => Tree::Mapping(
-            message.fields().map(|(field, member)| (field.name().to_owned(), value(member, &field.kind()))).collect(),
-        ),
+        _ => {
+            let member = |(field, member): (FieldDescriptor, &Value)| {
+                let held = holds_resource(&field).then(|| resource(message, member)).flatten();
+                (field.name().to_owned(), held.unwrap_or_else(|| value(member, &field.kind())))
+            };
+            Tree::Mapping(message.fields().map(member).collect())
+        }
     }
+}
+
+/// The resource that a member of `message` holds in protobuf form.
+fn resource(message: &DynamicMessage, member: &Value) -> Option<Tree> {
+    let kind: crate::Kind = message.get_field_by_name("kind")?.as_str()?.parse().ok()?;
+    Some(tree(&DynamicMessage::decode(kind.descriptor(), member.as_bytes()?.clone()).ok()?))
 }
 
 fn value(value: &Value, kind: &Kind) -> Tree {
