@@ -164,10 +164,15 @@ impl Cursor {
     }
 }
 
+/// The full name and the comment of each declaration that has one.
+pub fn comments() -> impl Iterator<Item = (&'static str, &'static str)> {
+    DOCS.lines().filter_map(|line| line.split_once('\t'))
+}
+
 /// The comment of the declaration with this name.
 fn text(full_name: &str) -> &'static str {
     static TABLE: OnceLock<HashMap<&str, &str>> = OnceLock::new();
-    let table = TABLE.get_or_init(|| DOCS.lines().filter_map(|line| line.split_once('\t')).collect());
+    let table = TABLE.get_or_init(|| comments().collect());
     table.get(full_name).copied().unwrap_or_default()
 }
 
@@ -233,7 +238,7 @@ fn of(field: &FieldDescriptor, value: &str) -> String {
 }
 
 /// The members of the field's `oneof`, itself included; empty if it has no alternatives.
-fn alternatives(field: &FieldDescriptor) -> Vec<String> {
+pub fn alternatives(field: &FieldDescriptor) -> Vec<String> {
     let Some(one_of) = field.containing_oneof() else { return Vec::new() };
     // A `oneof` with one member has no alternatives. Protocol Buffers also declare one for each `optional` field.
     let names: Vec<_> = one_of.fields().map(|field| field.name().to_owned()).collect();

@@ -153,7 +153,7 @@ fn keep(
     });
 }
 
-/// The comments above messages, their fields, enums and their values: a line for each, `full.name<tab>comment`.
+/// The comments above messages, their fields, enums, their values and methods: a line for each, `full.name<tab>comment`.
 fn docs(pool: &DescriptorPool) -> Result<String, std::fmt::Error> {
     let mut lines = String::new();
     for message in pool.all_messages().filter(|message| message.full_name().starts_with("octelium.")) {
@@ -169,6 +169,11 @@ fn docs(pool: &DescriptorPool) -> Result<String, std::fmt::Error> {
         for value in choices.values() {
             // Protocol Buffers put values beside their enum; here they stand in it.
             line(&mut lines, &file, value.path(), &format!("{}.{}", choices.full_name(), value.name()))?;
+        }
+    }
+    for service in pool.services() {
+        for method in service.methods() {
+            line(&mut lines, &service.parent_file(), method.path(), method.full_name())?;
         }
     }
     Ok(lines)
