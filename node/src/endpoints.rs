@@ -5,5 +5,6 @@ mod call;
 mod console;
 pub mod control;
 mod front;
+mod json;
 mod portal;
 mod scim;

@@ -227,7 +227,7 @@ pub(crate) fn is_large(request: &exchange::Request) -> bool {
 }
 
 /// All bytes of the request's body, decoded. The upstream gets the decoded body too: it reads what the gateway has read.
-pub(crate) async fn decoded(exchange: &mut Exchange, limit: usize) -> Result<Bytes, Rejection> {
+pub async fn decoded(exchange: &mut Exchange, limit: usize) -> Result<Bytes, Rejection> {
     let coding = match exchange.request.body.is_end() {
         true => None,
         false => Coding::of_body(&exchange.outcome.effects.edits.applied(&exchange.request.headers))?,
@@ -412,7 +412,7 @@ pub(crate) async fn offload<T: Send + 'static>(
 }
 
 /// The same for work on `length` bytes that it owns.
-pub(crate) async fn offload_work<T: Send + 'static>(
+pub async fn offload_work<T: Send + 'static>(
     owner: Owner,
     length: usize,
     work: impl FnOnce() -> T + Send + 'static,

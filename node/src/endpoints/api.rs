@@ -1,16 +1,22 @@
-//! The control API's connections: HTTP/2, gRPC.
+//! The control API's connections: gRPC over HTTP/2, and JSON over that or HTTP/1.1.
 
+use http::{Version, header};
 use octelium_http::{Body, Request, Response};
 use octelium_http1::{Handler, MalformedRequest};
 use octelium_proxy::Now;
 
 pub use super::call::Api;
-use super::call::{Call, Entrance};
+use super::{
+    call::{Call, Entrance},
+    json,
+};
 
 impl Handler for Api {
     async fn handle(&self, request: Request) -> Response {
+        let media_type = request.headers.get(header::CONTENT_TYPE).unwrap_or_default();
+        let is_grpc = request.version == Version::HTTP_2 && media_type.starts_with(b"application/grpc");
         let call = Call::begin(Entrance::Api(self), || self.connection.exchange(request, &Now::read()));
-        answer_grpc(call).await
+        if is_grpc { answer_grpc(call).await } else { Box::pin(json::answer(call)).await }
     }
 
     fn given_up(&self, request: Request) {

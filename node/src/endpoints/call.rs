@@ -5,7 +5,7 @@
 mod bodies;
 mod capacity;
 mod dispatch;
-mod needs;
+pub(super) mod needs;
 mod owed;
 mod questions;
 
@@ -31,6 +31,7 @@ use tokio::{
 };
 use tonic::Status;
 
+pub(super) use self::dispatch::MESSAGE_TIMEOUT;
 use self::needs::Need;
 use super::control::ControlEndpoints;
 use crate::certificates::is_api_host;
@@ -118,6 +119,11 @@ impl<'a> Call<'a> {
         request.declared_bytes = Some(0);
         let path = request.escaped_path().to_owned();
         Self { entrance, guard, need: needs::of(&path), path }
+    }
+
+    /// Makes it count as a call of another method.
+    pub fn set_method(&mut self, path: &str) {
+        (self.path, self.need) = (path.to_owned(), needs::of(path));
     }
 
     pub fn exchange(&mut self) -> &mut Exchange {

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tracing::{Instrument, info_span};
 
-use super::{front, portal, scim};
+use super::{front, json, portal, scim};
 use crate::{certificates::is_api_host, telemetry::own};
 
 /// The largest form that is read.
@@ -121,11 +121,14 @@ impl ControlEndpoints {
             if is_of_domain {
                 return Box::pin(portal::answer(self, proxy, exchange)).await;
             }
+            if let Some(response) = json::misdirected(exchange) {
+                return Ok(response);
+            }
             // Clients may use one HTTP/2 connection for several hosts of a certificate; this tells them to make another.
             return Err(if exchange.request.version == Version::HTTP_2 {
                 Rejection::new(Code::Misdirected, "the control API is on connections whose TLS name is its own")
             } else {
-                Rejection::new(Code::Http2Needed, "the control API speaks gRPC, over HTTP/2")
+                Rejection::new(Code::Http2Needed, "the control API needs TLS with its own name, and for gRPC HTTP/2")
             });
         };
         if !matches!(endpoint, Endpoint::Metadata | Endpoint::Keys) {

@@ -15,8 +15,7 @@ const H2: &[u8] = b"h2";
 /// TLS settings of the listeners.
 #[derive(Clone)]
 pub struct Tls {
-    services: Arc<ServerConfig>,
-    api: Arc<ServerConfig>,
+    config: Arc<ServerConfig>,
     certificates: Arc<Certificates>,
     domain: Arc<str>,
     handshake_timeout: Duration,
@@ -26,7 +25,7 @@ pub struct Tls {
 pub struct Accepted {
     /// The connection. It is boxed, so that futures that hand it on don't each hold memory for it.
     pub stream: Box<TlsStream<Rewind<TcpStream>>>,
-    /// Whether it is for the control API, over HTTP/2.
+    /// Whether it is for the control API.
     pub is_api: bool,
     /// Whether the caller chose HTTP/2.
     pub is_http2: bool,
@@ -37,19 +36,10 @@ pub struct Accepted {
 impl Tls {
     /// Certificates come from `certificates`.
     pub fn new(certificates: Arc<Certificates>, domain: &str, handshake_timeout: Duration) -> Self {
-        let config = |alpn: &[&[u8]]| {
-            let mut config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificates.clone());
-            config.alpn_protocols = alpn.iter().map(|protocol| protocol.to_vec()).collect();
-            config.send_tls13_tickets = 1; // a client resumes at most once from each connection
-            Arc::new(config)
-        };
-        Self {
-            services: config(&[H2, b"http/1.1", b"http/1.0"]),
-            api: config(&[H2]),
-            certificates: certificates.clone(),
-            domain: domain.into(),
-            handshake_timeout,
-        }
+        let mut config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificates.clone());
+        config.alpn_protocols = [H2, b"http/1.1", b"http/1.0"].map(<[u8]>::to_vec).into();
+        config.send_tls13_tickets = 1; // a client resumes at most once from each connection
+        Self { config: Arc::new(config), certificates, domain: domain.into(), handshake_timeout }
     }
 
     /// Does the handshake, within its time limit. `has_place` is asked before the expensive part, and is told whether
@@ -72,10 +62,9 @@ impl Tls {
                 return Err(io::Error::other("there are too many connections"));
             }
             let is_challenge = start.client_hello().alpn().is_some_and(|offered| offered.eq([challenge::ALPN]));
-            let config = match (is_challenge, is_api) {
-                (true, _) => name.as_ref().and_then(|name| self.certificates.challenge(name)),
-                (false, true) => Some(self.api.clone()),
-                (false, false) => Some(self.services.clone()),
+            let config = match is_challenge {
+                true => name.as_ref().and_then(|name| self.certificates.challenge(name)),
+                false => Some(self.config.clone()),
             };
             let config = config.ok_or_else(|| io::Error::other("no challenge of ACME is open for this name"))?;
             let mut stream = start.into_stream(config).await?;

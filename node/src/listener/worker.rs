@@ -591,7 +591,7 @@ async fn has_first_byte(server: &Server, stream: &TcpStream) -> bool {
     }
 }
 
-/// Waits for the first bytes within TLS, for HTTP/2, in which the client speaks first.
+/// Waits for the first bytes within TLS, for HTTP/2 and the control API, where the client speaks first.
 async fn read_first_bytes(server: &Server, mut io: Downstream) -> Option<Downstream> {
     let mut seen = BytesMut::new();
     // The handshake may have taken all the time since the node began to drain: the first request gets its own.
@@ -654,13 +654,22 @@ async fn serve_http2(server: &Server, io: Downstream, handler: &Connection, drai
     log_http2_end(server, handler.serve_http2(io, &server.parts.http2, drain), &handler.peer.ip).await;
 }
 
-async fn serve_api(server: &Server, io: Downstream, handler: Connection, local: IpAddr) {
-    // The message of an API call comes at once, so it gets no more time than other bodies.
-    let limits = &server.parts.http2;
-    let limits = octelium_http2::Limits { live_idle_timeout: limits.body_idle_timeout, ..limits.clone() };
+async fn serve_api(server: &Server, mut io: Downstream, handler: Connection, local: IpAddr) {
     let handler = Rc::new(handler);
     let api = Api::new(handler.clone(), server.control.clone(), server.drain.clone(), local);
-    log_http2_end(server, Box::pin(octelium_http2::serve(io, &limits, &api, &server.drain)), &handler.peer.ip).await;
+    let (drain, client) = (&server.drain, &handler.peer.ip);
+    // Not by ALPN, which some clients of gRPC leave out.
+    let Some(is_http2) = begins_http2(server, &mut io, drain).await else { return };
+    // The message of an API call comes at once, so it gets no more time than other bodies.
+    if is_http2 {
+        let limits = &server.parts.http2;
+        let limits = octelium_http2::Limits { live_idle_timeout: limits.body_idle_timeout, ..limits.clone() };
+        return log_http2_end(server, Box::pin(octelium_http2::serve(io, &limits, &api, drain)), client).await;
+    }
+    let limits = Limits { live_idle_timeout: server.parts.limits.body_idle_timeout, ..server.parts.limits.clone() };
+    if let Err(error) = Box::pin(octelium_http1::serve(io, &limits, &api, drain)).await {
+        tracing::debug!(%error, %client, "a connection ended early");
+    }
 }
 
 async fn log_http2_end(server: &Server, serving: Serving<'_, ServeError>, client: &str) {

@@ -1,20 +1,26 @@
-//! Who may call which method, as one golden file. A method without a row fails.
+//! Who may call which method, as one golden file for gRPC, JSON and the console. A method without a row fails.
 //!
 //! A difference that is meant is accepted with `UPDATE=1 cargo test -p octelium-node --test it access_matrix`.
 
-use std::{env, fs};
+use std::{env, fs, time::Duration};
 
+use futures_util::future::join_all;
 use octelium_api::descriptor;
 use octelium_tokens::{Token, TokenKind};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
-use crate::support::{
-    api::Api,
-    cluster::Cluster,
-    manifest::{merge, workload},
-    soon,
+use crate::{
+    console::support::{follow, visit},
+    people::support::browser::Browser,
+    support::{
+        api::Api,
+        cluster::Cluster,
+        json::{JsonApi, request},
+        manifest::{merge, workload},
+        soon,
+    },
 };
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/access_matrix.txt");
@@ -35,18 +41,17 @@ const LEGEND: &str = "\
 #                         may do everything, in a Session with the scope `api:user`, `api:core.MainService/ListUser`, `service:*`
 ";
 
-/// The kinds of callers, in the order of the columns; each is somebody else.
-async fn callers(cluster: &Cluster) -> Vec<(&'static str, Api)> {
+/// The kinds of callers, in the order of the columns, with their tokens; each is somebody else.
+async fn callers(cluster: &Cluster) -> Vec<(&'static str, Option<String>)> {
     let api = &cluster.api;
-    let anonymous = Api::anonymous(cluster.https, &cluster.node.ca_file, "octelium-api.octelium.test");
     let with_policy = async |name: &str, policy: &str| {
         let more = json!({ "authorization": { "policies": [policy] } });
-        anonymous.with(&api.caller_of(name, more).await)
+        Some(api.caller_of(name, more).await)
     };
     // All may do everything, but for their scopes.
     let with_scope = async |name: &str, scope: &str| {
         let may = json!({ "authorization": { "policies": ["allow-all"] } });
-        anonymous.with(&api.login(name, may, &[scope]).await.access)
+        Some(api.login(name, may, &[scope]).await.access)
     };
 
     let disabled = with_policy("disabled", "allow-all").await;
@@ -64,11 +69,11 @@ async fn callers(cluster: &Cluster) -> Vec<(&'static str, Api)> {
     let expired = keys.mint(&Token { expires_unix: 1_000_000_000, ..said });
 
     vec![
-        ("anonymous", anonymous.clone()),
-        ("expired", anonymous.with(&expired)),
-        ("revoked", anonymous.with(&revoked.access)),
+        ("anonymous", None),
+        ("expired", Some(expired)),
+        ("revoked", Some(revoked.access)),
         ("disabled", disabled),
-        ("no-policy", anonymous.with(&api.caller("no-policy").await)),
+        ("no-policy", Some(api.caller("no-policy").await)),
         ("read-only", with_policy("read-only", "octelium-api-read-only").await),
         ("full", with_policy("full", "octelium-api-full-access").await),
         ("allow-all", with_policy("allow-all", "allow-all").await),
@@ -106,7 +111,7 @@ fn outcome(result: Result<(), Status>) -> &'static str {
     }
 }
 
-/// One column: the outcome of each method.
+/// One column: the outcome of each method over gRPC.
 async fn column(api: Api, methods: Vec<(String, String)>) -> Vec<&'static str> {
     let mut calls = JoinSet::new();
     for (at, (service, method)) in methods.into_iter().enumerate() {
@@ -119,6 +124,46 @@ async fn column(api: Api, methods: Vec<(String, String)>) -> Vec<&'static str> {
     let mut outcomes = calls.join_all().await;
     outcomes.sort_unstable();
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+}
+
+/// JSON has the same outcome for each unary method.
+async fn check_json(cluster: &Cluster, (caller, token): &(&str, Option<String>), expected: &[&str]) {
+    let mut api = JsonApi::connect(cluster).await;
+    for ((service, method), expected) in methods().iter().zip(expected) {
+        let call = request(&format!("/{service}/{method}"), "{}");
+        let answer = api.send(&token.iter().fold(call, |call, token| call.token(token))).await;
+        let outcome = match (answer.header("x-octelium-unauthorized"), answer.status) {
+            (Some(_), 415) if answer.text().contains("streams") => continue,
+            (Some(_), 401) => "login",
+            (Some(_), 403) => "denied",
+            (None, ..500) => "allowed",
+            _ => panic!("{method}: {answer:?}"),
+        };
+        assert_eq!(outcome, *expected, "{caller} calls {service}/{method}");
+    }
+}
+
+/// The console shows a page exactly if its method is allowed.
+async fn check_console(cluster: &Cluster, (caller, token): &(&str, Option<String>), expected: &[&str]) {
+    let browser = Browser::new(&[cluster.https], &cluster.node.ca_file);
+    // Not by `GetConsoleLink`, which few may call.
+    let link = |token: &String| cluster.node.control.logins().console_link(token, Duration::from_secs(60));
+    if let Some(link) = token.as_ref().and_then(link) {
+        follow(&browser, &link).await;
+    }
+    let methods = methods();
+    for (page, method) in [
+        ("/services", "ListService"),
+        ("/people?tab=users", "ListUser"),
+        ("/traffic", "ReadAccessLog"),
+        ("/cluster", "GetCluster"),
+        ("/changes", "ListRevisions"),
+    ] {
+        let at = methods.iter().position(|(_, name)| name == method).unwrap();
+        let shown = visit(&browser, page).await;
+        let is_shown = shown.status == 200 && shown.text().contains("<nav");
+        assert_eq!(is_shown, expected[at] == "allowed", "{caller} opens {page}: {shown:?}");
+    }
 }
 
 fn row<'a>(first: &str, cells: impl IntoIterator<Item = &'a str>) -> String {
@@ -159,9 +204,17 @@ async fn every_method_is_open_to_whom_the_table_says() {
     let before = cluster.api.versions().await;
     let methods = methods();
     let mut columns = Vec::new();
-    for (caller, api) in callers {
-        columns.push((caller, column(api, methods.clone()).await));
+    let anonymous = Api::anonymous(cluster.https, &cluster.node.ca_file, "octelium-api.octelium.test");
+    for (caller, token) in &callers {
+        let api = token.as_ref().map_or_else(|| anonymous.clone(), |token| anonymous.with(token));
+        columns.push((*caller, column(api, methods.clone()).await));
     }
+    // Side by side, since each failed log-in takes a second by now.
+    join_all(callers.iter().zip(&columns).map(async |(caller, (_, outcomes))| {
+        check_json(&cluster, caller, outcomes).await;
+        check_console(&cluster, caller, outcomes).await;
+    }))
+    .await;
     assert_eq!(cluster.api.versions().await, before, "empty messages change nothing");
 
     let now = table(&methods, &columns);

@@ -98,17 +98,17 @@ async fn a_change_is_told_by_what_it_did_and_repeated_without_effect() {
 
 /// A caller of a Service's connection can't reach the API on it, nor the other way round.
 #[tokio::test]
-async fn the_api_is_reached_by_its_own_name_over_http2_alone() {
+async fn the_api_is_reached_by_its_own_name_over_tls_alone() {
     let cluster = Cluster::start().await;
     let mut plain = cluster.connect().await;
     let answer = plain.call(&get("octelium-api", "/octelium.api.main.core.v1.MainService/ListUser")).await;
     assert_eq!(answer.short(), (426, "HTTP2_NEEDED"));
 
-    // TLS for the API's name speaks h2 alone: there is no protocol in common with an HTTP/1.1 client.
-    let stream = tokio::net::TcpStream::connect(cluster.https).await.unwrap();
-    let name = rustls::pki_types::ServerName::try_from("octelium-api.octelium.test").unwrap();
-    let tls = crate::support::http::tls_client(&cluster.node.ca_file, b"http/1.1").connect(name, stream).await;
-    assert!(tls.is_err());
+    // HTTP/1.1 under the API's TLS name with another host.
+    let call = crate::support::json::request(&crate::support::json::core("ListUser"), "{}").bytes();
+    let mut secure = cluster.connect_tls("octelium-api").await;
+    secure.send(String::from_utf8(call).unwrap().replace("Host: octelium-api.", "Host: svc.")).await;
+    assert_eq!(secure.answer().await.short(), (404, "HOST_UNKNOWN"));
 
     // HTTP/2 under the API's TLS name with another authority.
     cluster.api.apply(&[service("svc", "http://a.example", json!({}))]).await;

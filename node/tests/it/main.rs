@@ -38,6 +38,7 @@ mod http2;
 mod identity;
 mod interims;
 mod issuers;
+mod json_api;
 mod keys;
 mod listeners;
 mod lists;

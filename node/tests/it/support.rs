@@ -6,6 +6,7 @@ pub mod browser;
 pub mod cluster;
 pub mod collector;
 pub mod http;
+pub mod json;
 pub mod llm;
 pub mod manifest;
 pub mod mcp;

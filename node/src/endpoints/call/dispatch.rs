@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// The time limit for a call's message. The largest is a backup of 256 MiB.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3600);
+pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3600);
 /// What precedes a gRPC message: a flag and its length.
 const PREFIX_BYTES: usize = 5;
 

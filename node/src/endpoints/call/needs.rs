@@ -23,6 +23,11 @@ pub enum Need {
     Models,
 }
 
+/// Whether the method at `path` needs no Session.
+pub fn is_login(path: &str) -> bool {
+    of(path) == Some(Need::NoSession)
+}
+
 /// `path`: as in a call, `/package.Service/Method`.
 pub fn of(path: &str) -> Option<Need> {
     match path {

@@ -72,7 +72,8 @@ async fn users_and_strangers_can_not_use_up_what_is_kept_for_administrators() {
             let stream = connector.connect(ServerName::try_from(full("octelium-api")).unwrap(), stream).await.unwrap();
             let (mut client, connection) = h2::client::handshake(stream).await.unwrap();
             tokio::spawn(async move { connection.await.ok() });
-            let call = Request::post(format!("https://octelium-api.{DOMAIN}/{method}")).body(()).unwrap();
+            let call = Request::post(format!("https://octelium-api.{DOMAIN}/{method}"));
+            let call = call.header("content-type", "application/grpc").body(()).unwrap();
             kept.push((silent, client.send_request(call, false).unwrap(), client));
         }
 
