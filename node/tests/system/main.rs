@@ -13,6 +13,7 @@ mod llm;
 mod mcp;
 mod mcp_peers;
 mod model;
+mod openapi;
 mod recorded;
 mod sdk;
 mod transparency;
