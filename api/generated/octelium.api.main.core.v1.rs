@@ -44,7 +44,7 @@ pub mod namespace {
         /// 100 bytes long.
         #[prost(message, optional, tag = "2")]
         pub attrs: ::core::option::Option<::prost_types::Struct>,
-        /// Hands the Namespace to a team. The team's resources are those named `NAME.NAMESPACE`. Since level 8.
+        /// Hands the Namespace to a team. The team's resources are those named `NAME.NAMESPACE`. Since level 9.
         #[prost(message, optional, tag = "10000")]
         pub team: ::core::option::Option<spec::Team>,
     }
@@ -183,7 +183,7 @@ pub mod namespace {
                 /// The size of these and of its Users' Sessions, in MiB. Default: 16.
                 #[prost(uint32, optional, tag = "2")]
                 pub megabytes: ::core::option::Option<u32>,
-                /// Replicas of managed containers. Each counts once for every core or 512 MiB of its limit. Default: 10.
+                /// Replicas of managed containers. Each counts once for every core or 512 MiB of its limit or request. Default: 10.
                 #[prost(uint32, optional, tag = "3")]
                 pub replicas: ::core::option::Option<u32>,
             }
@@ -19983,7 +19983,7 @@ pub mod budget {
                 /// Name of an API key or another Credential, which needn't exist yet.
                 #[prost(string, tag = "3")]
                 Key(::prost::alloc::string::String),
-                /// Name of a team's Namespace. The requests of its Users count, and those to its Services. Since level 8.
+                /// Name of a team's Namespace. The requests of its Users count, and those to its Services. Since level 9.
                 #[prost(string, tag = "4")]
                 Team(::prost::alloc::string::String),
             }
