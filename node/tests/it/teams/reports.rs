@@ -54,7 +54,7 @@ impl Company {
         let everywhere = resource("ClusterConfig", "default", json!({ "authorization": inline(&[closed]) }));
         gateway.apply(&[everywhere, service("payroll", &upstream.url(), json!({ "config": plugins() }))]).await;
         let (_, _, [of_zebra, _]) = busy_team(&gateway, &upstream, "zebra").await;
-        let of_cluster = gateway.call(get("payroll", "/").token(&gateway.bob)).await.decision().to_owned();
+        let of_cluster = id_of(&gateway.record(&gateway.call(get("payroll", "/").token(&gateway.bob)).await).await);
         assert_eq!(gateway.ask(&chat("gpt-ok").max(50).by(&gateway.bob)).await.status, 200);
         let (lead, bot, [own, shared]) = busy_team(&gateway, &upstream, "payments").await;
         let viewer = root.with(&person(root, "vic", &["payments"]).await);
@@ -108,7 +108,11 @@ async fn busy_team(gateway: &Gateway, upstream: &Upstream, name: &str) -> (Api, 
         gateway.ask(&chat("gpt-ok").max(50).by(&bot).at(&own("llm"))).await,
     ];
     assert_eq!(answers.each_ref().map(|answer| answer.status), [200; 3]);
-    (lead, bot, [0, 1].map(|at| answers[at].decision().to_owned()))
+    (lead, bot, [id_of(&gateway.record(&answers[0]).await), id_of(&gateway.record(&answers[1]).await)])
+}
+
+fn id_of(record: &Value) -> String {
+    record["metadata"]["id"].as_str().unwrap().to_owned()
 }
 
 /// Asserts that the answer has each of `own`, and nothing of others.
@@ -273,7 +277,7 @@ async fn why_names_the_clusters_rules_and_quotes_the_teams() {
     let search = ReadAccessLogRequest { newest: 1, text: "may not get".to_owned(), ..Default::default() };
     let record = until("the record", async || records(&gateway.api, search.clone()).await.pop()).await;
     let record: Value = serde_json::from_str(&record).unwrap();
-    let refused = why(&gateway.api, record["metadata"]["id"].as_str().unwrap()).await.unwrap();
+    let refused = why(&gateway.api, &id_of(&record)).await.unwrap();
     assert!(refused.detail.contains("Service `payroll.default`") && refused.advice.contains("--as payments-lead"));
 }
 
@@ -316,7 +320,8 @@ async fn an_owners_commands_need_no_method_of_administrators() {
     let Some(shell) = shell(&teams.cluster).await else { return };
     let orders = teams.orders(json!({}));
     teams.ann.apply(std::slice::from_ref(&orders)).await;
-    let answer = teams.cluster.call(&get("orders.payments", "/").token(&teams.tokens[1])).await;
+    teams.cluster.call(&get("orders.payments", "/").token(&teams.tokens[1])).await;
+    let record = teams.cluster.record("the call", |it| it["entry"]["common"]["userRef"]["name"] == "vic").await;
     let octelium_api::core::credential_token::Type::AuthenticationToken(token) =
         teams.cluster.api.generate("ann").await
     else {
@@ -324,7 +329,7 @@ async fn an_owners_commands_need_no_method_of_administrators() {
     };
     shell.run(&["logout"]).await.ok();
     shell.run_with(&["login", "--auth-token", "-"], &[], &token.authentication_token).await.ok();
-    let why = format!("why {}", answer.decision());
+    let why = format!("why {}", id_of(&record));
     for command in
         [&*why, "why --as ann orders.payments", "get services", "describe service orders.payments", "logs", "top"]
     {
