@@ -33,6 +33,7 @@ use super::call::{Call, MESSAGE_TIMEOUT, Refusal, needs};
 const BYTES_MAX: usize = 8 << 20;
 /// The same for the methods that need no Policy.
 const OPEN_BYTES_MAX: usize = 64 << 10;
+const QUESTIONS_BYTES_MAX: usize = 256 << 10;
 const USER_PACKAGE: &str = "octelium.api.main.user.v1";
 
 const DOCUMENT: &str = "/openapi.json";
@@ -154,7 +155,12 @@ fn is_json(request: &Request) -> bool {
 async fn read(exchange: &mut Exchange, method: &MethodDescriptor) -> Result<Bytes, Refusal> {
     let is_login = needs::is_login(exchange.request.escaped_path());
     let is_open = is_login || method.parent_service().package_name() == USER_PACKAGE;
-    let reading = Box::pin(body::decoded(exchange, if is_open { OPEN_BYTES_MAX } else { BYTES_MAX }));
+    let bytes_max = match method.name() {
+        _ if is_open => OPEN_BYTES_MAX,
+        "ListPermissions" => QUESTIONS_BYTES_MAX,
+        _ => BYTES_MAX,
+    };
+    let reading = Box::pin(body::decoded(exchange, bytes_max));
     let read = timeout(if is_login { BUILT_IN_TIMEOUT } else { MESSAGE_TIMEOUT }, reading).await;
     exchange.request.body = Body::empty();
     let mut text = read.map_err(|_| error::refusal(Code::BodyBroken, "the body took too long"))?.map_err(disclose)?;
