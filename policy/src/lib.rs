@@ -36,6 +36,7 @@ mod reads;
 mod rego;
 mod scan;
 mod schema;
+mod team_view;
 mod trace;
 mod unknown;
 mod value;

@@ -47,15 +47,15 @@ impl Step<'_> {
             Ok(outline.lines)
         });
         let (lines, mut budget) = (lines.unwrap_or_default(), Budget::new());
-        let input = Input { ctx, attrs: Some(self.policy.attrs()), needs_request: None };
-        let part = |line: &Line<'_>| {
+        let mut part = |ctx: &Context<'_>, line: &Line<'_>| {
+            let input = Input { ctx, attrs: Some(self.policy.attrs()), needs_request: None };
             let value = match &line.code {
                 Code::Node(node) => condition::holds(node, input, &mut budget).map(Value::Bool),
                 Code::Cel(expr) => Interpreter::new(input, &mut budget).eval(expr).map(Val::into_value),
             };
             Part { depth: line.depth, text: line.text.clone(), value, is_input: line.is_input, reads: line.reads }
         };
-        lines.iter().map(part).collect()
+        self.policy.seeing(ctx, |ctx| lines.iter().map(|line| part(ctx, line)).collect())
     }
 }
 

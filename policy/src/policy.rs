@@ -262,19 +262,36 @@ impl Policy {
     }
 
     pub(crate) fn matches(&self, rule: &Rule, ctx: &Context<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
-        rule.condition.evaluate(ctx, Some(&self.attrs), budget)
+        self.holds(&rule.condition, ctx, budget)
+    }
+
+    /// Evaluates one of its conditions.
+    pub(crate) fn holds(
+        &self,
+        condition: &Condition,
+        ctx: &Context<'_>,
+        budget: &mut Budget,
+    ) -> Result<bool, EvalError> {
+        self.seeing(ctx, |ctx| condition.evaluate(ctx, Some(&self.attrs), budget))
+    }
+
+    /// Calls `evaluate` with what its rules may see of `ctx`.
+    pub(crate) fn seeing<T>(&self, ctx: &Context<'_>, evaluate: impl FnOnce(&Context<'_>) -> T) -> T {
+        crate::team_view::with(self.team.as_deref(), ctx, evaluate)
     }
 
     /// Evaluates the rule without a request, see [`precompute`].
     pub(crate) fn precompute_match(&self, rule: &Rule, ctx: &Context<'_>) -> (Option<Result<bool, EvalError>>, u64) {
-        precompute(|budget, needs_request| rule.condition.precompute(ctx, Some(&self.attrs), budget, needs_request))
+        precompute(|budget, needs_request| {
+            self.seeing(ctx, |ctx| rule.condition.precompute(ctx, Some(&self.attrs), budget, needs_request))
+        })
     }
 
     /// Evaluates the enforcement rules without a request, see [`precompute`].
     pub(crate) fn precompute_enforced_rules(&self, ctx: &Context<'_>) -> (Option<EnforcedRules>, u64) {
         let (enforced, cost) = precompute(|budget, needs_request| {
             self.enforced_rules_by(budget, |rule, budget| {
-                rule.condition.precompute(ctx, Some(&self.attrs), budget, needs_request)
+                self.seeing(ctx, |ctx| rule.condition.precompute(ctx, Some(&self.attrs), budget, needs_request))
             })
         });
         (enforced.and_then(Result::ok), cost)
@@ -290,7 +307,7 @@ impl Policy {
     /// # Errors
     /// Only [`EvalError::Budget`].
     pub(crate) fn enforced_rules(&self, ctx: &Context<'_>, budget: &mut Budget) -> Result<EnforcedRules, EvalError> {
-        self.enforced_rules_by(budget, |rule, budget| rule.condition.evaluate(ctx, Some(&self.attrs), budget))
+        self.enforced_rules_by(budget, |rule, budget| self.holds(&rule.condition, ctx, budget))
     }
 
     pub(crate) fn enforced_rules_by<'p>(

@@ -157,7 +157,7 @@ impl<'p, 'c> Tracer<'p, 'c> {
     fn enforced(&mut self, policy: &'p Policy) -> Result<Option<EnforcedRules>, EvalError> {
         let (ctx, mut steps) = (self.ctx, Vec::new());
         let enforced = policy.enforced_rules_by(self.budget, |rule, budget| {
-            let result = rule.condition.evaluate(ctx, Some(policy.attrs()), budget);
+            let result = policy.holds(&rule.condition, ctx, budget);
             let (effect, is_deciding) =
                 (if rule.enforce { "ENFORCE" } else { "IGNORE" }, result == Err(EvalError::Budget));
             let (condition, source) = (&rule.condition, &*rule.source);

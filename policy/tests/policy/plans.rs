@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use octelium_api::core;
 use octelium_policy::{
     Budget, Condition, Context, Decision, Effect, EvalError, Origin, PathIndex, Plan, Policy, Reason, RuleError, Value,
-    could_allow, decide,
+    could_allow, decide, trace,
 };
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
@@ -282,6 +282,43 @@ proptest! {
                 if expected.effect == Effect::Allow {
                     prop_assert!(could_allow(compiled, &Context { request: None, ..ctx }), "left out: {:?}", specs);
                 }
+            }
+        }
+    }
+
+    /// The cluster and two teams: a request passes if one of them allows it and none denies it.
+    #[test]
+    fn no_side_overrides_anothers_denial(
+        sides in prop::array::uniform3(prop::collection::vec(policy(), 0..3)),
+        caller in caller(),
+        requests in prop::collection::vec(sent(), 2),
+    ) {
+        let alone = sides.each_ref().map(|specs| specs.iter().map(|spec| written(0, spec)).collect::<Vec<_>>());
+        let mut all = Vec::new();
+        for (policies, team) in alone.iter().zip([None, Some("default"), Some("other")]) {
+            all.extend(policies.iter().map(|policy| {
+                let compiled = Policy::compile(&policy.spec, Origin::BuiltIn(policy.name.clone()), "spec").unwrap();
+                Arc::new(team.into_iter().fold(compiled, Policy::of_team))
+            }));
+        }
+        let (caller, compiled) = (World::new(&caller), all.iter().map(|policy| &**policy));
+        let known = caller.context();
+        let plan = Plan::new(all.iter(), &known);
+        for world in requests.iter().map(World::new) {
+            let sent = world.context();
+            let ctx = Context { request: sent.request, now_unix_nanos: sent.now_unix_nanos, ..known };
+            let decision = decide(compiled.clone(), &ctx);
+            prop_assert_eq!(told(&plan.decide(&ctx)), told(&decision), "plan: {:?}", sides);
+            prop_assert_eq!(trace(&Vec::from_iter(compiled.clone()), &ctx).effect, Some(decision.effect), "trace: {:?}", sides);
+            // The sides share one budget.
+            if !matches!(decision.reason, Reason::BudgetExceeded { .. }) {
+                let verdicts = alone.iter().map(|policies| plainly(policies, &ctx));
+                let effects: Vec<_> = verdicts.filter(|told| told.by.is_some()).map(|told| told.effect).collect();
+                let is_allowed = !effects.is_empty() && !effects.contains(&Effect::Deny);
+                prop_assert_eq!(decision.effect == Effect::Allow, is_allowed, "decide: {:?}", sides);
+            }
+            if decision.effect == Effect::Allow {
+                prop_assert!(could_allow(compiled.clone(), &Context { request: None, ..ctx }), "left out: {:?}", sides);
             }
         }
     }

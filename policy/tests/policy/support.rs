@@ -138,6 +138,7 @@ impl World {
             namespace: of(&self.namespace),
             claims: None,
             upstream: None,
+            api: None,
             model: None,
             prospect: None,
             unknown: None,
