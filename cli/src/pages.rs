@@ -84,7 +84,11 @@ async fn every_at_once(
     for kind in kinds.iter().copied() {
         say(kind);
         if kind == Kind::ClusterConfig {
-            let object = cluster.core(async |core| kinds::get(core, kind, "").await).await?;
+            let object = match cluster.core(async |core| kinds::get(core, kind, "").await).await {
+                // For a caller who sees only some resources, such as a team's, the lists leave out the others too.
+                Err(error) if kinds.len() > 1 && reason(&error) == Some("FORBIDDEN") => continue,
+                object => object?,
+            };
             config = Some(object.resource_version().to_owned());
             found.push((kind, Some(vec![object])));
             continue;
@@ -178,4 +182,8 @@ async fn read(
 /// The gRPC code of a failed call.
 pub fn code(error: &anyhow::Error) -> Option<Code> {
     error.downcast_ref::<rpc::Error>().map(rpc::Error::code)
+}
+
+fn reason(error: &anyhow::Error) -> Option<&str> {
+    error.downcast_ref::<rpc::Error>()?.reason()
 }
