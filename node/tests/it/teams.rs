@@ -2,6 +2,7 @@
 
 mod command_line;
 mod confinement;
+mod isolation;
 mod money;
 mod reports;
 mod rights;

@@ -23,7 +23,7 @@ async fn an_owner_applies_prunes_and_asks_what_she_may_do() {
         let (found, said) = ask(question).await;
         assert!(found == code && said.starts_with(start) && said.contains(part), "{question}: {found} {said}");
     };
-    says("delete user ann", 0, "yes\n", "Policy `").await;
+    says("delete user ann", 0, "yes\n", "allows it").await;
     says("create secret key.payments --as vic", 1, "no\n", "no role in a team").await;
     says("get secret key.payments --as vic", 0, "yes\n", "viewer of team `payments`").await;
 
@@ -61,7 +61,10 @@ async fn an_owner_applies_prunes_and_asks_what_she_may_do() {
         "{pruned}"
     );
     root.core().get_budget(by_name("payments")).await.unwrap();
-    assert!(shell.run(&["export"]).await.ok().contains("orders.payments"));
+    let exported = shell.run(&["export"]).await.ok();
+    assert!(exported.contains("orders.payments") && !exported.contains("search"), "{exported}");
+    shell.run_with(&["apply", "-"], &[], &exported).await.ok();
+    assert!(shell.run(&["get", "all"]).await.ok().contains("orders.payments"));
     shell
         .run(&["create", "key", "ci.payments", "--user", "ci.payments", "--expire-in", "1d", "--budget", "2/day"])
         .await

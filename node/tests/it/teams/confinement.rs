@@ -7,6 +7,7 @@ use super::{Teams, invalid, open_service};
 use crate::support::{
     cluster::Cluster,
     http::get,
+    llm::with,
     manifest::{resource, secret, service, workload},
     upstream::Upstream,
 };
@@ -20,9 +21,7 @@ fn bearer(secret: &str) -> Value {
 }
 
 fn plugin(more: Value) -> Value {
-    http(
-        json!({ "plugins": [crate::support::llm::with(json!({ "name": "step", "condition": { "matchAny": true } }), more)] }),
-    )
+    http(json!({ "plugins": [with(json!({ "name": "step", "condition": { "matchAny": true } }), more)] }))
 }
 
 #[tokio::test]
@@ -82,7 +81,8 @@ async fn what_leads_outside_the_team_is_refused_by_its_field() {
     ] {
         invalid(ann, &resource(kind, "thing.payments", spec), field).await;
     }
-    invalid(ann, &secret("crt-ns-default.payments", "x"), "metadata.name").await;
+    let certificate = ann.try_apply(&secret("crt-ns-default.payments", "x").to_string()).await.unwrap_err();
+    assert!(certificate.message().contains("metadata.name"), "{certificate:?}");
     assert_eq!(cluster.api.versions().await, before);
 }
 
@@ -99,8 +99,7 @@ async fn containers_need_a_permitted_image_and_fit_the_quota() {
         json!({ "images": ["registry.example/payments/*"], "lentSecrets": lent, "quota": { "replicas": 4 } });
     teams.permit(permitted).await;
     let running = |more| {
-        let container =
-            crate::support::llm::with(json!({ "image": "registry.example/payments/orders", "port": 80 }), more);
+        let container = with(json!({ "image": "registry.example/payments/orders", "port": 80 }), more);
         teams.orders(json!({ "config": { "upstream": { "url": null, "container": container } } }))
     };
     for (more, field) in [
@@ -167,6 +166,36 @@ async fn expressions_and_scripts_reach_no_further() {
 }
 
 #[tokio::test]
+async fn a_team_cannot_collect_the_tokens_of_its_callers() {
+    let teams = Teams::start().await;
+    let Teams { cluster, ann, payments, tokens: [_, _, token], .. } = &teams;
+    teams.permit(json!({ "allowAnonymous": true })).await;
+    let script =
+        "function onRequest(ctx) octelium.req.setRequestHeader('x-script', json.encode(ctx.request.http.headers)) end";
+    let copy = json!({ "key": "x-rule", "eval": "ctx.request.http.headers.map(name, ctx.request.http.headers[name]).join(' ')" });
+    let header = json!({ "authorizationMode": "PASS", "addRequestHeaders": [copy] });
+    for access in [json!({}), json!({ "isAnonymous": true, "authorization": null })] {
+        let recorded = http(json!({ "header": header, "visibility": { "includeAllRequestHeaders": true } }));
+        ann.apply(&[with(
+            teams.orders(with(plugin(json!({ "lua": { "inline": script } })), recorded)),
+            json!({ "spec": access }),
+        )])
+        .await;
+        let places = [("Authorization", "Bearer "), ("X-Octelium-Auth", ""), ("Cookie", "octelium_auth=")];
+        for (name, start) in places {
+            let call = get("orders.payments", "/").header(name, &format!("{start}{token}")).header("x-plain", "shown");
+            assert_eq!(cluster.call(&call).await.status, 200, "{name}");
+            let seen = payments.seen().pop().unwrap();
+            assert!(["x-script", "x-rule"].iter().all(|copy| seen.header(copy).unwrap().contains("shown")));
+            assert!(!format!("{seen:?}").contains(token), "{name}: {seen:?}");
+        }
+    }
+    cluster.call(&get("orders.payments", "/").header("x-plain", "the-last")).await;
+    cluster.record("the last request", |record| record.to_string().contains("the-last")).await;
+    assert!(!std::fs::read_to_string(cluster.log_path()).unwrap().contains(token));
+}
+
+#[tokio::test]
 async fn a_permitted_name_cannot_lead_to_the_node() {
     let teams = Teams::start().await;
     let Teams { cluster, ann, search, tokens: [token, ..], .. } = &teams;
@@ -208,7 +237,7 @@ async fn a_lent_secret_goes_only_to_its_origin_and_until_it_is_withdrawn() {
     let lent = json!({ "upstreams": upstreams, "lentSecrets": [{ "name": "vendor", "origins": [vendor.url()] }] });
     teams.permit(lent.clone()).await;
     let orders = |more| {
-        crate::support::llm::with(
+        with(
             open_service("orders.payments", &vendor.url(), http(json!({ "auth": bearer("vendor") }))),
             json!({ "spec": more }),
         )
@@ -231,9 +260,7 @@ async fn a_lent_secret_goes_only_to_its_origin_and_until_it_is_withdrawn() {
     let call = async || cluster.call(&get("orders.payments", "/").token(token)).await;
     assert_eq!(call().await.status, 200);
     assert_eq!(vendor.only().header("authorization"), Some("Bearer lent"));
-    for withdrawn in
-        [json!({ "upstreams": upstreams }), crate::support::llm::with(lent.clone(), json!({ "upstreams": null }))]
-    {
+    for withdrawn in [json!({ "upstreams": upstreams }), with(lent.clone(), json!({ "upstreams": null }))] {
         assert!(teams.permit(withdrawn).await[0].contains("Service `orders.payments` refuses all requests now"));
         assert_eq!(call().await.code(), "SERVICE_INVALID");
     }

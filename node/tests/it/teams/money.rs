@@ -77,7 +77,12 @@ async fn a_team_divides_its_budget_and_cannot_raise_it() {
 #[tokio::test]
 async fn a_teams_own_prices_and_counters_spend_nobody_elses_money() {
     let (gateway, lead) = with_team(json!({})).await;
-    gateway.apply(&[monthly("company", Value::Null, "1"), monthly("ann", json!({ "user": "ann" }), "1")]).await;
+    gateway
+        .apply(&[
+            resource("Budget", "company", json!({ "every": "MONTH", "total": "1" })),
+            monthly("ann", json!({ "user": "ann" }), "1"),
+        ])
+        .await;
     gateway.apply(&[monthly("payments", json!({ "team": "payments" }), "1")]).await;
     let own = |plugins: Value| {
         let config = with(

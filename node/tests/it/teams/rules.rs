@@ -49,7 +49,7 @@ async fn rules_see_each_resource_before_and_after() {
 async fn a_deny_rule_takes_a_kind_from_an_administrator_and_from_an_owner() {
     let teams = Teams::start().await;
     let root = &teams.cluster.api;
-    let no_secrets = rule("DENY", "ctx.api.kind == 'Secret' && ctx.user.metadata.name != 'root'");
+    let no_secrets = at(-2, rule("DENY", "ctx.api.kind == 'Secret' && ctx.user.metadata.name != 'root'"));
     root.apply(&[resource("ClusterConfig", "default", json!({ "authorization": inline(&[no_secrets]) }))]).await;
     let admin = root
         .with(&root.caller_of("admin", json!({ "authorization": { "policies": ["octelium-api-full-access"] } })).await);
@@ -61,7 +61,7 @@ async fn a_deny_rule_takes_a_kind_from_an_administrator_and_from_an_owner() {
         assert!(api.core().get_secret(by_name("key.payments")).await.is_err());
         api.apply(&[workload("ci.payments")]).await;
     }
-    let all = rule("DENY", "ctx.api.verb == 'update'");
+    let all = at(-2, rule("DENY", "ctx.api.verb == 'update'"));
     denied(
         admin
             .try_apply(&resource("ClusterConfig", "default", json!({ "authorization": inline(&[all]) })).to_string())
@@ -121,6 +121,28 @@ async fn a_teams_key_reaches_only_its_own_and_shared_services() {
     assert_eq!(statuses("/no").await, [403; 4]);
     teams.permit(json!({})).await;
     assert_eq!(statuses("/").await, [200, 403, 403, 403]);
+}
+
+#[tokio::test]
+async fn a_teams_rules_see_only_the_name_of_a_shared_service() {
+    let teams = Teams::start().await;
+    let Teams { cluster, ann, search, .. } = &teams;
+    let marked = json!({ "attrs": { "mark": "x" } });
+    cluster.api.apply(&[service("maps", &search.url(), marked.clone())]).await;
+    teams.permit(json!({ "sharedServices": [{ "name": "maps" }] })).await;
+    ann.apply(&[teams.orders(marked)]).await;
+    for (condition, statuses) in [
+        ("ctx.service.spec.attrs.mark == 'x'", [403, 200]),
+        ("ctx.request.http.path == '/' && json.marshal(ctx).contains('mark')", [403, 200]),
+        ("ctx.service.metadata.name == 'maps.default' && ctx.namespace.metadata.name == 'default'", [200, 403]),
+    ] {
+        // The rule is in a Policy, since `ctx.session` would have the text of an inline one.
+        ann.apply(&[resource("Policy", "probe.payments", json!({ "rules": [rule("DENY", condition)] }))]).await;
+        let ci = key(ann, "ci.payments", json!({ "authorization": { "policies": ["probe.payments"] } })).await.unwrap();
+        for (host, status) in ["orders.payments", "maps"].into_iter().zip(statuses) {
+            assert_eq!(cluster.call(&get(host, "/").token(&ci)).await.status, status, "{host}: {condition}");
+        }
+    }
 }
 
 #[tokio::test]
