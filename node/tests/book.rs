@@ -37,7 +37,7 @@ pages! {
     quick_start first_ai_gateway mcp mcp_bridge publish access login scim web_applications tools passkeys paths migrating models providers budgets prices
     guards policies why testing shadow opa upstreams upstream_credentials upstream_tls headers cors grpc compression direct rate_limiting cache plugins
     lua ext_proc containers behind_nat tunnels certificates troubleshooting administration automate history console backups cluster access_log telemetry metrics rescue
-    configuration octeliumctl explain access_record rotation litellm usage conversations
+    configuration octeliumctl explain access_record rotation litellm usage conversations teams
 }
 
 fn page_of(test: &str) -> String {
