@@ -1,5 +1,5 @@
 //! How the control plane bears many resources: `cargo bench -p octelium-node --bench scale`. Numbers of resources come from
-//! the environment: SERVICES, USERS, SESSIONS. Prints figures; asserts nothing about time.
+//! the environment: SERVICES, USERS, SESSIONS. With TEAMS, it measures an owner's calls instead. Prints figures; asserts nothing about time.
 #![allow(clippy::unwrap_used, reason = "a measurement that can't go on may stop")]
 #![allow(clippy::disallowed_methods, clippy::large_futures, dead_code, reason = "this is the edge of its program")]
 
@@ -21,10 +21,10 @@ use octelium_api::{
 };
 use serde_json::{Value, json};
 use support::{
-    api::Api,
+    api::{Api, by_name},
     cluster::DOMAIN,
     http::{Connection, get},
-    manifest::{resource, service, workload},
+    manifest::{resource, rule, secret, service, workload},
     process::Process,
 };
 
@@ -216,9 +216,73 @@ async fn measure(directory: &Path) {
     process.kill().await;
 }
 
+/// A node with so many teams, each with ten Services, a Secret, a Policy and a User, and the owner of the first.
+async fn with_teams(directory: &Path, teams: usize) -> (Process, Api) {
+    fs::create_dir(directory).unwrap();
+    let process = Process::start(directory, &[], &[]).await.unwrap();
+    let api = process.api().await;
+    let of_team = |n| {
+        let team =
+            json!({ "team": { "owners": { "groups": [format!("leads-{n}")] }, "upstreams": ["*.example.com"] } });
+        let own = [team_policy(n, 0), secret(&format!("key.team-{n}"), "secret"), workload(&format!("ci.team-{n}"))];
+        let first =
+            [resource("Group", &format!("leads-{n}"), json!({})), resource("Namespace", &format!("team-{n}"), team)];
+        first.into_iter().chain(own).chain((0..10).map(move |service| team_service(n, service, 0)))
+    };
+    load(&api, "resources", (0..teams).flat_map(of_team)).await;
+    let owner = api.with(&api.caller_of("lead", json!({ "groups": ["leads-0"] })).await);
+    (process, owner)
+}
+
+fn team_policy(team: usize, version: usize) -> Value {
+    let rules = [rule("ALLOW", &format!("ctx.request.http.path == '/{version}'"))];
+    resource("Policy", &format!("callers.team-{team}"), json!({ "rules": rules }))
+}
+
+fn team_service(team: usize, number: usize, version: usize) -> Value {
+    let more = json!({
+        "authorization": { "policies": [format!("callers.team-{team}")] },
+        "config": { "http": { "auth": { "bearer": { "fromSecret": format!("key.team-{team}") } } } },
+    });
+    service(&format!("svc-{number}.team-{team}"), &format!("https://v{version}.example.com"), more)
+}
+
+/// The same owner's calls on a node with one team and on one with many, in turns.
+async fn measure_teams(directory: &Path, teams: usize) {
+    let nodes = [with_teams(&directory.join("one"), 1).await, with_teams(&directory.join("many"), teams).await];
+    println!("| median | 1 team | {teams} teams | ratio |\n|---|---|---|---|");
+    for what in ["get a Service", "list Services", "apply a Service", "apply a Policy", "create and delete a Secret"] {
+        let mut times = [Vec::new(), Vec::new()];
+        for round in 1..=101 {
+            for ((_, owner), times) in nodes.iter().zip(&mut times) {
+                let began = Instant::now();
+                match what {
+                    "get a Service" => drop(owner.core().get_service(by_name("svc-0.team-0")).await.unwrap()),
+                    "list Services" => drop(owner.core().list_service(ListServiceOptions::default()).await.unwrap()),
+                    "apply a Service" => drop(owner.apply(&[team_service(0, 0, round)]).await),
+                    "apply a Policy" => drop(owner.apply(&[team_policy(0, round)]).await),
+                    _ => {
+                        owner.apply(&[secret("gone.team-0", "secret")]).await;
+                        owner.core().delete_secret(support::api::deletion("gone.team-0")).await.unwrap();
+                    }
+                }
+                times.push(began.elapsed().as_secs_f64() * 1e3);
+            }
+        }
+        let [one, many] = times.map(|mut times| *times.select_nth_unstable_by(50, f64::total_cmp).1);
+        println!("| {what} | {one:.2} ms | {many:.2} ms | {:.2} |", many / one);
+    }
+    for (process, _) in nodes {
+        process.kill().await;
+    }
+}
+
 fn main() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let directory = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    runtime.block_on(measure(directory.path()));
+    match count("TEAMS", 0) {
+        0 => runtime.block_on(measure(directory.path())),
+        teams => runtime.block_on(measure_teams(directory.path(), teams)),
+    }
 }
