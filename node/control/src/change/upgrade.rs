@@ -5,8 +5,13 @@ mod unnumbered;
 
 use std::cmp::Reverse;
 
-use octelium_api::level::{Feature, Level, SCHEMA};
+use octelium_api::{
+    Object,
+    core::policy,
+    level::{Feature, Level, SCHEMA},
+};
 use octelium_consensus::{Error, Replica, State, Write, state::keyspace};
+use prost::Message;
 use tonic::Code;
 
 use super::rejection::Rejection;
@@ -71,8 +76,9 @@ fn needed(state: &State, writes: &[Write]) -> Option<(Level, String)> {
         Some((entry.added.as_ref().map(|added| added.level).max(least)?, format!("the records `{}`", entry.name)))
     };
     let of_write = |write: &Write| match write {
+        Write::Put { object, .. } if names_ctx_api(object) => Some((Level::TEAMS, "`ctx.api` in a rule".to_owned())),
         Write::Put { object, .. }
-            if let octelium_api::Object::Service(service) = object
+            if let Object::Service(service) = object
                 && service.spec.as_ref().is_some_and(octelium_api::mcp::has_query) =>
         {
             Some((Level::OWNERS, "a query in the URL of an MCP server".to_owned()))
@@ -95,4 +101,14 @@ fn needed(state: &State, writes: &[Write]) -> Option<(Level, String)> {
         Write::Delete { .. } | Write::DeleteKey { .. } | Write::TakeKey { .. } | Write::ResetCounters { .. } => None,
     };
     writes.iter().filter_map(of_write).min_by_key(|(level, _)| Reverse(*level))
+}
+
+/// An older member couldn't compile such a policy, and would deny every request that is subject to it.
+fn names_ctx_api(object: &Object) -> bool {
+    policies_in(object).any(|policy| memchr::memmem::find(&policy.encode_to_vec(), b"ctx.api").is_some())
+}
+
+fn policies_in(object: &Object) -> impl Iterator<Item = &policy::Spec> {
+    let own = if let Object::Policy(policy) = object { policy.spec.as_ref() } else { None };
+    own.into_iter().chain(object.inline_policies().iter().filter_map(|inline| inline.spec.as_ref()))
 }

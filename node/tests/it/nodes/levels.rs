@@ -3,7 +3,7 @@
 use std::{path::Path, process::Stdio};
 
 use octelium_api::{
-    control::{ApplyRequest, SummarizeUsageRequest},
+    control::{ApplyRequest, ReadAccessLogRequest, SummarizeUsageRequest},
     level::Level,
 };
 use serde_json::{Value, json};
@@ -13,13 +13,18 @@ use tonic::Code;
 use super::{ALONE, Member, everywhere, nodes, voters};
 use crate::support::{
     api::{Api, by_name},
-    http::Connection,
-    llm::ask::{Format, chat},
-    manifest::{self, service},
+    http::{Connection, get},
+    llm::{
+        ask::{Format, chat},
+        person,
+    },
+    manifest::{self, resource, rule, service},
     process::{Exit, Process},
     provider::{Provider, Vendor},
     tool, until,
+    upstream::Upstream,
 };
+use crate::teams::{open_service, team};
 
 pub const RELEASE: &str = "release/8f10f096/octelium-node";
 
@@ -135,4 +140,36 @@ async fn a_new_field_waits_for_the_last_old_member_and_then_keeps_old_nodes_out(
     late.restart(&["--join", &invitation]).await;
     assert_eq!(sent_by(&late).await, 100, "the token wasn't used up");
     assert!(gives_owned_ids(&new).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn teams_wait_for_the_last_old_member_and_then_span_the_nodes() {
+    let Some(release) = tool(RELEASE) else { return };
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let (founder, mut other, upstream) = (Member::start(&[]).await, empty(), Upstream::ok().await);
+    start_old(&release, &mut other, &["--join", &founder.invitation("10m").await]).await.unwrap();
+    let api = founder.api(&founder).await;
+    let token = person(&api, "ann", &["payments-leads"]).await;
+    let payments = team("payments", json!({ "upstreams": [upstream.address] }));
+    let on_resources = resource("Policy", "no-secrets", json!({ "rules": [rule("DENY", "ctx.api.kind == 'Secret'")] }));
+    for (document, feature) in [(&payments, "`spec.team`"), (&on_resources, "`ctx.api`")] {
+        let refusal = api.try_apply(&document.to_string()).await.unwrap_err();
+        assert!(refusal.code() == Code::FailedPrecondition && refusal.message().contains(feature), "{refusal:?}");
+    }
+
+    other.process.take().unwrap().kill().await;
+    other.restart(&[]).await;
+    let documents = manifest::text(&[payments, on_resources, service("wiki", &upstream.url(), json!({}))]);
+    until("the upgrade", async || api.try_apply(&documents).await.ok()).await;
+    let ann = api.with(&token);
+    everywhere(&api, &ann.apply(&[open_service("orders.payments", &upstream.url(), json!({}))]).await).await;
+    for host in ["wiki", "orders.payments"] {
+        assert_eq!(Connection::plain(other.process().http).await.call(&get(host, "/").token(&token)).await.status, 200);
+    }
+    let records = until("the other node's record", async || {
+        let pages = ann.control().read_access_log(ReadAccessLogRequest::default()).await.ok()?.into_inner().pages;
+        Some(Vec::from_iter(pages.into_iter().flat_map(|page| page.records))).filter(|records| !records.is_empty())
+    })
+    .await;
+    assert!(records.len() == 1 && records[0].contains("orders.payments"), "{records:?}");
 }

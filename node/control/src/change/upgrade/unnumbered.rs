@@ -53,9 +53,7 @@ fn adds_shadow(state: &State, object: &Object) -> bool {
 }
 
 fn has_shadow(object: &Object) -> bool {
-    let own = if let Object::Policy(policy) = object { policy.spec.as_ref() } else { None };
-    let mut policies = own.into_iter().chain(object.inline_policies().iter().filter_map(|inline| inline.spec.as_ref()));
-    policies.any(|policy| policy.rules.iter().any(|rule| rule.is_shadow))
+    super::policies_in(object).any(|policy| policy.rules.iter().any(|rule| rule.is_shadow))
         || matches!(object, Object::Service(service) if service.spec.as_ref().is_some_and(has_shadow_plugin))
 }
 
