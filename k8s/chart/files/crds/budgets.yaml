@@ -99,7 +99,7 @@ spec:
                   team:
                     description: >-
                       Name of a team's Namespace. The requests of its Users count, and those to its
-                      Services. Since level 8.
+                      Services. Since level 9.
                     nullable: true
                     type: string
                   user:

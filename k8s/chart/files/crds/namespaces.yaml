@@ -285,7 +285,7 @@ spec:
               team:
                 description: >-
                   Hands the Namespace to a team. The team's resources are those named
-                  `NAME.NAMESPACE`. Since level 8.
+                  `NAME.NAMESPACE`. Since level 9.
                 nullable: true
                 properties:
                   allowAnonymous:
@@ -364,7 +364,7 @@ spec:
                         nullable: true
                         type: integer
                       replicas:
-                        description: "Replicas of managed containers. Each counts once for every core or 512 MiB of its limit. Default: 10."
+                        description: "Replicas of managed containers. Each counts once for every core or 512 MiB of its limit or request. Default: 10."
                         nullable: true
                         type: integer
                       resources:
