@@ -43,7 +43,7 @@ pub async fn list(
         "" => own.clone(),
         user => {
             let is_of_own_team = name::suffix(user).is_some_and(|team| own.teams().any(|own| own == team));
-            if !is_of_own_team && !(names_rules && own.may(CORE, "GetUser")) {
+            if !(is_of_own_team || names_rules && own.may(CORE, "GetUser")) {
                 let message = "to ask about a User outside your teams, you must be allowed GetUser and GetPolicy";
                 return Err(Violation::coded(Code::PermissionDenied, "user", message).into());
             }
