@@ -33,7 +33,8 @@ fn reads_name_what_is_read_and_no_more() {
         ("ctx.groups.exists(g, g.metadata.name == '')", Reads { groups: true, ..none }),
         ("has(ctx.device)", Reads { device: true, ..none }),
         ("ctx.service.spec.port == 1 ? ctx.namespace.kind : ''", Reads { service: true, namespace: true, ..none }),
-        ("json.marshal(ctx)", Reads { now: false, shadows: false, ..Reads::ALL }),
+        ("ctx.api.verb", Reads { api: true, ..none }),
+        ("json.marshal(ctx)", Reads { now: false, shadows: false, api: false, ..Reads::ALL }),
     ] {
         let expression = Expression::compile(text, "at").unwrap_or_else(|errors| panic!("{text}: {errors:?}"));
         assert_eq!(expression.reads(), reads, "{text}");
