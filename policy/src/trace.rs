@@ -5,7 +5,7 @@ use std::sync::Arc;
 use octelium_api::core;
 
 use crate::{
-    Budget, Condition, Context, Effect, EvalError, Policy, RuleId, Unknown,
+    Budget, Condition, Context, Effect, EvalError, Policy, RuleError, RuleId, Unknown, approvals,
     evaluate::AllowingTeams,
     policy::{EnforcedRules, SLOTS},
 };
@@ -40,7 +40,8 @@ pub struct Step<'p> {
     pub(crate) source: &'p core::Condition,
 }
 
-/// Decides as [`decide`](crate::decide) does. Of several readings, it traces the first that is denied, or else one that may be.
+/// Decides as [`decide`](crate::decide) does before it looks for approvals. Of several readings, it traces the first that is denied, or
+/// else one that may be.
 pub fn trace<'p>(policies: &[&'p Policy], ctx: &Context<'_>) -> Trace<'p> {
     let policies: Vec<_> = policies.iter().map(|policy| policy.for_context(ctx)).collect();
     let mut budget = Budget::new();
@@ -57,6 +58,39 @@ pub fn trace<'p>(policies: &[&'p Policy], ctx: &Context<'_>) -> Trace<'p> {
     trace
 }
 
+/// Traces [`approvals`], which [`trace`] knows nothing of. With `Allow`, the steps are the rules that ask, and there may be none.
+/// Otherwise they are those that fail, or may ask.
+pub fn trace_approvals<'p>(policies: &[&'p Policy], ctx: &Context<'_>) -> Trace<'p> {
+    let policies: Vec<_> = policies.iter().map(|policy| policy.for_context(ctx)).collect();
+    let met = || ctx.unknown.map(Unknown::take_met).unwrap_or_default();
+    met();
+    let (found, mut unknown) = (approvals(&policies, ctx), met());
+    let (effect, rules, result) = match found {
+        Err(RuleError { rule, error }) => {
+            ((error != EvalError::Unknown).then_some(Effect::Deny), vec![rule], Err(error))
+        }
+        Ok(rules) if unknown.is_empty() => (Some(Effect::Allow), rules, Ok(true)),
+        Ok(rules) => {
+            // A policy that may be switched off must make no difference.
+            let is_sure = |policy: &&Policy| Tracer::new(ctx, &mut Budget::new()).enforced(policy) != Ok(None);
+            let sure: Vec<_> = policies.iter().copied().filter(is_sure).collect();
+            let is_same = approvals(&sure, ctx).is_ok_and(|others| others == rules);
+            met();
+            (is_same.then_some(Effect::Allow), rules, Ok(true))
+        }
+    };
+    let step = |id: &Arc<RuleId>| {
+        let mut all = policies.iter().copied().flat_map(|policy: &'p Policy| {
+            (0..SLOTS).flat_map(move |slot| policy.slot(slot)).map(move |rule| (policy, rule))
+        });
+        let (policy, rule) = all.find(|(_, rule)| Arc::ptr_eq(&rule.id, id))?;
+        let (is_deciding, condition, source) = (effect.is_some(), &rule.condition, &*rule.source);
+        Some(Step { policy, rule: Some(&rule.id), effect: "ALLOW", result, is_deciding, condition, source })
+    };
+    unknown.retain(|_| effect.is_none());
+    Trace { effect, steps: rules.iter().filter_map(step).collect(), unknown, reading: None }
+}
+
 struct Tracer<'p, 'c> {
     ctx: &'c Context<'c>,
     budget: &'c mut Budget,
@@ -71,9 +105,13 @@ struct Tracer<'p, 'c> {
 }
 
 impl<'p, 'c> Tracer<'p, 'c> {
-    fn run(policies: &[&'p Policy], ctx: &'c Context<'c>, budget: &'c mut Budget) -> Trace<'p> {
+    fn new(ctx: &'c Context<'c>, budget: &'c mut Budget) -> Self {
         let (steps, unknown, possible, teams, allowing_step, unsure_teams) = Default::default();
-        let mut tracer = Self { ctx, budget, steps, unknown, possible, teams, allowing_step, unsure_teams };
+        Self { ctx, budget, steps, unknown, possible, teams, allowing_step, unsure_teams }
+    }
+
+    fn run(policies: &[&'p Policy], ctx: &'c Context<'c>, budget: &'c mut Budget) -> Trace<'p> {
+        let mut tracer = Self::new(ctx, budget);
         let last = tracer.last_effect(policies);
         let effect = tracer.possible.iter().all(|effect| *effect == last).then_some(last);
         Trace { effect, steps: tracer.steps, unknown: tracer.unknown, reading: None }
