@@ -1,6 +1,7 @@
 //! `octeliumctl why`, about requests that were sent.
 
 mod alike;
+mod apis;
 mod samples;
 
 use octelium_api::control::{ExplainDecisionRequest, Explanation, explanation::Verdict};

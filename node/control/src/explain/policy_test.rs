@@ -16,7 +16,7 @@ use octelium_api::{
     },
     validate::policy_test::{Expectation, REQUESTS_MAX, check},
 };
-use octelium_policy::Origin;
+use octelium_policy::{Origin, RuleId};
 use tonic::Code;
 
 use self::samples::Callers;
@@ -119,34 +119,38 @@ fn validate(tests: &[PolicyTest]) -> Result<(), Rejection> {
 /// How the decision differs from what is expected; `None` if it doesn't.
 fn failure(expectation: &Expectation<'_>, decided: &Decided) -> Option<String> {
     let Request { rule, policy, reason, .. } = expectation.request;
-    let by = decided
-        .rule
-        .as_deref()
-        .map_or_else(|| format!("with {}", decided.reason), |rule| format!("by {}", of_rule(rule)));
-    let outcome = match decided.verdict {
-        Verdict::Allowed => "allowed",
-        Verdict::Denied => "denied",
+    let by = match decided.rules().map(|rule| of_rule(rule)).collect::<Vec<_>>().join(" and ") {
+        rules if rules.is_empty() => format!("with {}", decided.reason),
+        rules => format!("by {rules}"),
+    };
+    let (outcome, verdict) = match decided.verdict {
+        Verdict::Allowed => ("is allowed", Verdict::Allowed),
+        Verdict::NeedsApproval => ("needs approval", Verdict::NeedsApproval),
+        Verdict::Denied => ("is denied", Verdict::Denied),
         Verdict::Unknown => {
             return Some(format!("the decision depends on what the test leaves out: {}", decided.unknown.join(", ")));
         }
         // Otherwise a misspelt Service would pass for a denial.
         _ if reason != decided.reason => return Some(format!("it is refused {by} before any rule is asked")),
-        _ => "refused",
+        _ => ("is refused", Verdict::Denied),
     };
-    if expectation.is_allowed != (decided.verdict == Verdict::Allowed) {
-        return Some(format!("it is {outcome} {by}"));
+    if expectation.verdict != verdict {
+        return Some(format!("it {outcome} {by}"));
     }
-    let deciding_policy = decided.rule.as_ref().and_then(|rule| match &*rule.origin {
-        Origin::Named(policy) => Some(policy.name.as_str()),
-        Origin::Inline { name, .. } => Some(name.as_str()),
-        Origin::BuiltIn(_) => None,
-    });
+    let named = || decided.rules().filter(|one| rule.is_empty() || one.name == *rule);
     let expected = [
-        ("by the rule", rule, decided.rule.as_ref().map(|rule| rule.name.as_str())),
-        ("by the policy", policy, deciding_policy),
-        ("with", reason, Some(decided.reason)),
+        ("by the rule", rule, named().next().is_some()),
+        ("by the policy", policy, named().any(|one| policy_of(one) == Some(policy.as_str()))),
+        ("with", reason, reason == decided.reason),
     ];
-    let (what, name, _) =
-        expected.into_iter().find(|(_, name, found)| !name.is_empty() && Some(name.as_str()) != *found)?;
-    Some(format!("it is {outcome} {by}, not {what} `{name}`"))
+    let (what, name, _) = expected.into_iter().find(|(_, name, is_met)| !name.is_empty() && !is_met)?;
+    Some(format!("it {outcome} {by}, not {what} `{name}`"))
+}
+
+fn policy_of(rule: &RuleId) -> Option<&str> {
+    match &*rule.origin {
+        Origin::Named(policy) => Some(&policy.name),
+        Origin::Inline { name, .. } => Some(name),
+        Origin::BuiltIn(_) => None,
+    }
 }

@@ -1,14 +1,18 @@
 //! Explains decisions: that of a recorded request, and that of one which is never sent (`docs/src/why.md`).
 //!
 //! A [`World`] makes a [`Case`] of a [sample](sample) or a [record](recorded). A case is decided by the request path's own
-//! code, and [explained](explanation) with its [rules], in [words], as far as the caller's [`Rights`] reach.
+//! code, and [explained](explanation) with its [rules], in [words], as far as the caller's [`Rights`] reach. The call of a
+//! [tool] from an API is two cases.
 
+mod approval;
 mod case;
+mod changes;
 mod explanation;
 mod recorded;
 mod rights;
 mod rules;
 mod sample;
+mod tool;
 mod words;
 mod world;
 
@@ -27,7 +31,9 @@ use octelium_policy::OwnedRequest;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request};
 
+pub(crate) use self::changes::document_of;
 pub use self::{
+    approval::approvers,
     case::{Case, Decided},
     recorded::Recorded,
     rights::Rights,

@@ -18,6 +18,7 @@ use octelium_api::control::{
 use prost::Message;
 
 use self::record::Selection;
+pub(crate) use self::record::refused_request;
 pub use self::ring::Ring;
 use super::scope::{self, Scope};
 use crate::{Inner, change::rejection::Rejection};

@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     iter::successors,
     sync::Arc,
     time::SystemTime,
@@ -23,7 +23,7 @@ use octelium_http::Code;
 
 use crate::{
     change::lockout::{attached, of_rule},
-    explain::why::{Decided, Recorded, Rights, World},
+    explain::why::{Decided, Recorded, Rights, World, approvers, document_of},
     resources::apply::planned::Planned,
 };
 
@@ -82,12 +82,7 @@ impl Tally {
         // The planned state can't tell a Session that the change ends, as by deleting a key, from one that ended long ago.
         let has_session = |state: &State| state.get(Kind::Session, recorded.session()).is_some();
         if after.unknown == ["session"] && has_session(&self.planned.before) && !has_session(&self.planned.after) {
-            after = Decided {
-                verdict: Verdict::Denied,
-                reason: Code::Unauthenticated.text(),
-                rule: None,
-                unknown: Vec::new(),
-            };
+            after = Decided::plain(Verdict::Denied, Code::Unauthenticated.text());
         }
         let Some((effect, unknown)) = self.effect(recorded, &before, &after) else { return };
         *self.sums.entry(effect).or_default() += 1;
@@ -125,8 +120,12 @@ impl Tally {
             (_, Verdict::Unknown) => Some((Effect::Unknown, after.unknown.clone())),
             (Verdict::Unknown, _) => Some((Effect::Unknown, before.unknown.clone())),
             (Verdict::Allowed, Verdict::Allowed) => None,
-            (Verdict::Allowed, _) => Some((Effect::Denied, Vec::new())),
+            (Verdict::NeedsApproval, Verdict::NeedsApproval) if is_open || who_agrees(before) == who_agrees(after) => {
+                None
+            }
+            (_, Verdict::NeedsApproval) => Some((Effect::NeedsApproval, Vec::new())),
             (_, Verdict::Allowed) => Some((Effect::Allowed, Vec::new())),
+            (Verdict::Allowed | Verdict::NeedsApproval, _) => Some((Effect::Denied, Vec::new())),
             _ => None,
         }
     }
@@ -140,7 +139,9 @@ impl Tally {
             || has_ended && self.changes_sessions
             || [&self.planned.before, &self.planned.after].into_iter().any(|state| {
                 let user = state.by_name(Kind::User, recorded.user()).map_or("", |user| user.object.uid());
-                !attached(state, recorded.service(), user, recorded.session()).is_disjoint(&self.planned.changed)
+                let mut read = attached(state, recorded.service(), user, recorded.session());
+                read.extend(document_of(state, recorded.service()).map(|name| (Kind::Config, name.to_owned())));
+                !read.is_disjoint(&self.planned.changed)
             })
     }
 
@@ -148,7 +149,7 @@ impl Tally {
         let mut all: Vec<_> = self.impacts.into_values().collect();
         all.sort_by_key(|impact| Reverse(impact.requests));
         let mut impacts = Vec::new();
-        for effect in [Effect::Denied, Effect::Allowed, Effect::Unknown] {
+        for effect in [Effect::Denied, Effect::NeedsApproval, Effect::Allowed, Effect::Unknown] {
             let listed: Vec<_> =
                 all.iter().filter(|impact| impact.effect() == effect).take(LISTED_MAX).cloned().collect();
             let rest = self.sums.get(&effect).unwrap_or(&0) - listed.iter().map(|impact| impact.requests).sum::<u64>();
@@ -166,10 +167,17 @@ impl Tally {
     }
 }
 
+fn who_agrees(decided: &Decided) -> BTreeSet<String> {
+    decided.rules().filter_map(|rule| rule.approval.as_ref()).map(approvers).collect()
+}
+
 /// What would decide a request, and what has allowed it if nothing would any more.
 fn summary(effect: Effect, before: &Decided, after: &Decided) -> String {
     match (effect, after.rule.as_deref(), before.rule.as_deref()) {
         (Effect::Unknown, ..) => String::new(),
+        (Effect::NeedsApproval, Some(rule), _) => {
+            format!("of {}, by {}", Vec::from_iter(who_agrees(after)).join(" and of "), of_rule(rule))
+        }
         (_, Some(rule), _) => format!("by {}", of_rule(rule)),
         (Effect::Denied, None, Some(rule)) => format!("with {}; so far {} allows it", after.reason, of_rule(rule)),
         _ => format!("with {}", after.reason),

@@ -7,8 +7,9 @@ use octelium_api::{
     Kind, Object, config,
     control::{Change, PolicyTest, TestPoliciesResponse},
     core::{self, Config, Secret},
+    mcp,
     meta::Metadata,
-    validate,
+    openapi, validate,
 };
 use octelium_consensus::{SealingKey, State};
 use prost::Message;
@@ -93,6 +94,15 @@ fn without_data(objects: &[&Object]) -> BTreeSet<(Kind, String)> {
             Object::Secret(Secret { data: None, .. }) | Object::Config(Config { data: None, .. }) => missing.insert(id),
             _ => missing.remove(&id),
         };
+    }
+    // Operations and tools come from these, so a stand-in would let tests pass that the real one fails.
+    let specs =
+        objects.iter().filter_map(|object| if let Object::Service(it) = object { it.spec.as_ref() } else { None });
+    for spec in specs {
+        let document = openapi::block(spec).map(|block| block.from_config.as_str());
+        for name in document.into_iter().chain(mcp::pins_config(spec)) {
+            missing.remove(&(Kind::Config, name.to_owned()));
+        }
     }
     missing
 }

@@ -10,11 +10,16 @@ use octelium_actors::{
     router::{Route, Routes},
     sessions::SessionEntry,
 };
-use octelium_api::control::explanation::Verdict;
+use octelium_api::{
+    control::explanation::Verdict,
+    core::{policy::spec::rule::Approval, user},
+    name::API_SERVICE,
+};
 use octelium_consensus::State;
 use octelium_http::{Code, Rejection};
 use octelium_policy::{
-    Context, Decision, Effect, EvalError, LlmField, Origin, Policy, RuleId, Unknown, Value, decide, trace,
+    Context, Decision, Effect, EvalError, LlmField, Origin, Policy, Request, RuleId, Unknown, Value, decide, trace,
+    trace_approvals,
 };
 
 use super::Recorded;
@@ -34,6 +39,8 @@ pub struct Case {
     pub(super) now_unix_nanos: i64,
     pub(super) seen: Seen,
     pub(super) record: Option<Recorded>,
+    /// For a sample of a tool from an API: the request that it makes.
+    pub(super) next: Option<Box<Self>>,
 }
 
 /// What gates and rules decide.
@@ -45,13 +52,20 @@ pub struct Decided {
     pub reason: &'static str,
     /// The rule that decides.
     pub rule: Option<Arc<RuleId>>,
+    /// Those that decide with it: further ones that ask for approval, or the one that allows a tool at its other Service.
+    pub other_rules: Vec<Arc<RuleId>>,
     /// With `Unknown`: the parts on which it depends.
     pub unknown: Vec<&'static str>,
 }
 
 impl Decided {
-    fn plain(verdict: Verdict, reason: &'static str) -> Self {
-        Self { verdict, reason, rule: None, unknown: Vec::new() }
+    pub(crate) fn plain(verdict: Verdict, reason: &'static str) -> Self {
+        Self { verdict, reason, rule: None, other_rules: Vec::new(), unknown: Vec::new() }
+    }
+
+    /// All rules that decide.
+    pub fn rules(&self) -> impl Iterator<Item = &Arc<RuleId>> {
+        self.rule.iter().chain(&self.other_rules)
     }
 
     fn unknown(unknown: Vec<&'static str>) -> Self {
@@ -65,6 +79,10 @@ impl From<AccessDecision> for Decided {
         match reason {
             Reason::PolicyMatch { rule, .. } => Self { rule: Some(rule), ..plain },
             Reason::PolicyBudget { rule, .. } => Self { rule, ..plain },
+            Reason::Approval { rules } => {
+                let mut rules = rules.iter().cloned();
+                Self { verdict: Verdict::NeedsApproval, rule: rules.next(), other_rules: rules.collect(), ..plain }
+            }
             _ => plain,
         }
     }
@@ -86,11 +104,13 @@ impl Case {
             now_unix_nanos,
             seen,
             record: None,
+            next: None,
         }
     }
 
-    pub fn decide(&self) -> Decided {
-        match (&self.seen.refusal, self.lost) {
+    /// What the gates and rules of its own Service decide.
+    pub(super) fn decide_here(&self) -> Decided {
+        let decided = match (&self.seen.refusal, self.lost) {
             (Some(Rejection { code: code @ (Code::Unauthenticated | Code::StepUpRequired), .. }), _) => {
                 Decided::plain(Verdict::Denied, code.text())
             }
@@ -100,7 +120,28 @@ impl Case {
             (None, None) => self
                 .with_context(|route, policies, context| self.by_rules(route, policies, context))
                 .unwrap_or_else(|| Decided::plain(Verdict::Refused, Code::HostUnknown.text())),
+        };
+        match decided.verdict {
+            Verdict::NeedsApproval if !self.can_be_approved(&decided) => {
+                Decided { verdict: Verdict::Denied, ..decided }
+            }
+            _ => decided,
         }
+    }
+
+    /// Whether the request path would ask anybody.
+    fn can_be_approved(&self, decided: &Decided) -> bool {
+        let (Some(session), Some(route), request) = (&self.session, &self.route, &self.seen.request) else {
+            return false;
+        };
+        let has_person =
+            |approval: &Approval| session.user.kind == user::spec::Type::Human || !approval.group.is_empty();
+        let is_batch = match request.llm(LlmField::Operation) {
+            Ok(Value::String(name)) => matches!(&*name, "MANAGE_FILES" | "MANAGE_BATCHES"),
+            _ => false,
+        };
+        decided.rules().filter_map(|rule| rule.approval.as_ref()).all(has_person)
+            && !(is_batch || request.grpc().is_some() || route.reference.name == API_SERVICE)
     }
 
     fn by_rules(&self, route: &Route, policies: &[&Policy], context: &Context<'_>) -> Decided {
@@ -119,11 +160,18 @@ impl Case {
                 trace.steps.iter().any(|step| step.effect == "DENY" && step.result == Err(EvalError::Unknown));
             return if may_deny && !unknown.is_empty() { Decided::unknown(unknown) } else { decision.into() };
         }
-        let deciding = trace.steps.last().filter(|step| step.is_deciding);
+        let deciding = trace.steps.iter().find(|step| step.is_deciding);
         let no_match =
             || Decision { effect: Effect::Deny, reason: octelium_policy::Reason::NoPolicyMatch, failure: None };
         match (trace.effect, deciding) {
             (None, _) => Decided::unknown(trace.unknown),
+            (Some(Effect::Allow), _) => match trace_approvals(policies, context) {
+                asked if asked.effect.is_none() => Decided::unknown(asked.unknown),
+                asked if asked.steps.is_empty() => {
+                    Decided { rule: deciding.and_then(|step| step.rule.cloned()), ..decision.into() }
+                }
+                _ => decision.into(),
+            },
             (Some(_), Some(step)) => Decided { rule: step.rule.cloned(), ..decision.into() },
             // Some requests need no rule, unless one denies them.
             (Some(_), None) => match access::gates_then(route, session, context, no_match) {

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use octelium_actors::{
     router::{Access, Choice, EffectiveConfig, Route, Scheme},
     sessions::{gate, table::key_of},
-    versions,
 };
 use octelium_api::{
     Kind,
     control::{ExplainedRule, Explanation, explanation::Verdict},
 };
-use octelium_policy::{LlmField, McpField, Request, Value};
+use octelium_policy::{LlmField, McpField, OpenApiField, Request, Value};
 use prost_types::Timestamp;
 use serde_json::Value as Json;
 
 use super::{
     Case, Decided, Recorded, Rights,
+    approval::{APPROVED, REQUIRED},
     recorded::text,
     rights::Censor,
     rules::{self, Rules},
@@ -26,9 +26,9 @@ use super::{
 use crate::{change::rights::Scope, identity::auth::scope};
 
 impl Case {
-    /// Explains it to a caller with these rights. Whoever gets that of a record must be allowed to read records.
-    pub fn explain(&self, rights: &Rights) -> Explanation {
-        let (decided, mut censor) = (self.decide(), Censor { rights, case: self, withheld: Vec::new() });
+    /// Explains what its own Service makes of it.
+    pub(super) fn explain_here(&self, rights: &Rights) -> Explanation {
+        let (decided, mut censor) = (self.decide_here(), Censor { rights, case: self, withheld: Vec::new() });
         let mut all = Explanation { present: decided.verdict.into(), ..self.request() };
         self.add_caller(&mut all, &mut censor);
         let rule = match &self.record {
@@ -37,7 +37,8 @@ impl Case {
         };
         let is_asked = self.record.is_none() || words::is_of_rules(&all.reason);
         if is_asked && self.is_ruled() {
-            let recorded = rule.as_ref().filter(|_| all.is_unchanged && all.reason == "POLICY_MATCH");
+            let has_matched = matches!(all.reason.as_str(), "POLICY_MATCH" | REQUIRED | APPROVED);
+            let recorded = rule.as_ref().filter(|_| all.is_unchanged && has_matched);
             let explain =
                 self.with_context(|_, policies, context| rules::explain(policies, context, recorded, &mut censor));
             let Rules { shown, unknown, notes } = explain.unwrap_or_default();
@@ -50,9 +51,10 @@ impl Case {
             all.set_present(Verdict::Unknown);
         }
         words::conclude(&mut all, rule.as_ref(), self.record.as_ref());
-        if rights.scope != Scope::All {
+        if rights.scope != Scope::All && self.record.as_ref().and_then(Recorded::refused_request).is_none() {
             let has_service = censor.shows("Service");
-            words::advise_team(&mut all, rule.as_ref().filter(|rule| !rights.scope.has(&rule.resource)), has_service);
+            let foreign = rule.as_ref().filter(|rule| rule.effect != "ALLOW" && !rights.scope.has(&rule.resource));
+            words::advise_team(&mut all, foreign, has_service);
         }
         all.withheld = censor.withheld;
         all
@@ -117,8 +119,8 @@ impl Case {
 
     /// Returns the rule that decides, if it may be named.
     fn add_sample(&self, decided: &Decided, all: &mut Explanation, censor: &mut Censor<'_>) -> Option<ExplainedRule> {
-        let seen = &self.seen;
-        let ending = seen.refusal.as_ref().or(seen.obstacle.as_ref().filter(|_| decided.verdict == Verdict::Allowed));
+        let (seen, goes_on) = (&self.seen, matches!(decided.verdict, Verdict::Allowed | Verdict::NeedsApproval));
+        let ending = seen.refusal.as_ref().or(seen.obstacle.as_ref().filter(|_| goes_on));
         all.set_verdict(decided.verdict);
         all.service = self.route.as_ref().map(|route| route.reference.name.clone()).unwrap_or_default();
         if seen.refusal.is_none() {
@@ -131,9 +133,12 @@ impl Case {
                 all.detail.clone_from(&ending.cause);
             }
         }
-        if let Some(config) =
-            seen.config.as_ref().filter(|_| decided.verdict == Verdict::Allowed && censor.shows("Service"))
+        if let Ok(Value::String(operation)) = seen.request.openapi(OpenApiField::Operation)
+            && censor.shows("Service")
         {
+            all.operation = operation.to_string();
+        }
+        if let Some(config) = seen.config.as_ref().filter(|_| goes_on && censor.shows("Service")) {
             (all.config, all.upstreams) = (config.name.to_string(), self.upstreams(config, &all.model));
             all.notes.extend(self.route.as_ref().and_then(|route| not_run(route, config)));
             all.notes.extend(self.budgets(&all.model, censor));
@@ -167,6 +172,8 @@ impl Case {
             (&mut all.reason, "/entry/common/reason/type"),
             (&mut all.code, "/error/code"),
             (&mut all.config, "/config"),
+            (&mut all.operation, "/entry/info/http/operation"),
+            (&mut all.approval_id, "/approval/id"),
         ] {
             record.text(pointer).clone_into(field);
         }
@@ -176,7 +183,8 @@ impl Case {
         all.status = record.http()["response"]["code"].as_u64().unwrap_or_default() as u32;
         all.plugin = plugin(record).to_owned();
         all.gates = if all.reason.is_empty() { String::new() } else { words::gates(&all.reason, !all.user.is_empty()) };
-        all.set_verdict(record.verdict().unwrap_or(Verdict::Denied));
+        let verdict = if record.is_approved() { Some(Verdict::Allowed) } else { record.verdict() };
+        all.set_verdict(verdict.unwrap_or(Verdict::Denied));
         let is_same_service = self.add_changes(record, all, censor);
         let attempts = items(record.at("/entry/info/llm/attempts"));
         all.upstreams =
@@ -188,62 +196,11 @@ impl Case {
             all.upstreams = self.upstreams(config, "");
         }
         all.notes.extend(items(record.at("/shadow")).map(shadow));
-        let effect = if all.verdict() == Verdict::Allowed { "ALLOW" } else { "DENY" };
+        let tools = Some(record.mcp_service()).filter(|name| !name.is_empty());
+        all.notes.extend(tools.map(|name| format!("A tool of Service `{name}` has made this request.")));
+        let effect = if all.verdict() == Verdict::Allowed || all.reason == REQUIRED { "ALLOW" } else { "DENY" };
         rules::of_reason(record.at("/entry/common/reason"))
             .map(|rule| ExplainedRule { effect: effect.to_owned(), ..rule })
-    }
-
-    /// Returns whether the Service is known to be as it was.
-    fn add_changes(&self, record: &Recorded, all: &mut Explanation, censor: &mut Censor<'_>) -> bool {
-        let Some(route) = &self.route else {
-            all.changes.extend((!all.service.is_empty()).then(|| "the Service is gone".to_owned()));
-            return false;
-        };
-        let Some(then) = record.versions() else {
-            all.notes.extend(
-                (!all.service.is_empty())
-                    .then(|| "The record doesn't tell whether rules have changed since.".to_owned()),
-            );
-            return false;
-        };
-        let [mut rules, service, mut user, mut session] =
-            versions::differences(then, versions::of(route, self.session.as_deref()));
-        if !all.user.is_empty() && self.session.is_none() {
-            // Without a caller, only the Service can be compared.
-            (rules, user, session) = (None, (route.access == Access::Session).then_some("the User is gone"), None);
-        } else if !all.user.is_empty() && self.lost.is_some() {
-            // Its policies are in the digest of the rules, and can't be compared any more.
-            session = Some("the Session is gone, with any Policies and scopes of its own");
-        }
-        let changed = if rules.is_some() { self.changed_policies(record, censor) } else { Vec::new() };
-        let rules =
-            rules.map(
-                |rules| if changed.is_empty() { rules.to_owned() } else { format!("{rules} ({})", changed.join(", ")) },
-            );
-        all.changes =
-            rules.into_iter().chain([service, user, session].into_iter().flatten().map(str::to_owned)).collect();
-        all.is_unchanged = all.changes.is_empty();
-        service.is_none()
-    }
-
-    /// The Policies that apply now, and were written after the request began.
-    fn changed_policies(&self, record: &Recorded, censor: &mut Censor<'_>) -> Vec<String> {
-        let began = Timestamp::from(record.time());
-        let is_newer = |name: &&str| {
-            let metadata = self.state.by_name(Kind::Policy, name).and_then(|stored| stored.object.metadata());
-            let written = metadata.and_then(|metadata| metadata.updated_at.or(metadata.created_at));
-            written.is_some_and(|at| (at.seconds, at.nanos) > (began.seconds, began.nanos))
-        };
-        let names = self.with_context(|_, policies, _| {
-            let owners = policies.iter().filter_map(|policy| rules::owner(policy.origin()));
-            let names = owners.filter(|(kind, _)| *kind == "Policy").map(|(_, name)| name).filter(is_newer);
-            names
-                .filter(|name| censor.shows_named("Policy", name))
-                .take(10)
-                .map(|name| format!("Policy `{name}`"))
-                .collect::<Vec<_>>()
-        });
-        names.unwrap_or_default()
     }
 
     fn upstreams(&self, config: &EffectiveConfig, model: &str) -> Vec<String> {
@@ -294,14 +251,19 @@ fn plugin(record: &Recorded) -> &str {
 fn shadow(item: &Json) -> String {
     let (kind, name) = (text(&item["type"]).to_ascii_lowercase().replace('_', " "), text(&item["name"]));
     let what = match text(&item["result"]) {
+        _ if item["reason"]["type"] == REQUIRED => "would have asked for approval",
         "DENIED" => "would have refused it",
         "ALLOWED" => "would have allowed it",
         "MODIFIED" => "would have changed it",
         _ => "couldn't judge it",
     };
-    let name = if name.is_empty() { String::new() } else { format!(" `{name}`") };
+    let subject = match (kind.as_str(), name) {
+        ("openapi", _) => "check against the OpenAPI document".to_owned(),
+        (_, "") => kind,
+        _ => format!("{kind} `{name}`"),
+    };
     let cause = item["cause"].as_str().map(|cause| format!(": {}", cause.trim_end_matches('.'))).unwrap_or_default();
-    format!("The shadow {kind}{name} {what}{cause}.")
+    format!("The shadow {subject} {what}{cause}.")
 }
 
 /// A sentence about what could still refuse a request that is never sent.

@@ -6,14 +6,18 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use chrono::{DateTime, FixedOffset};
 use octelium_actors::{
     rehearsal::Seen,
-    router::{Access, Route},
+    router::{Access, Route, openapi},
 };
 use octelium_api::{control::explanation::Verdict, name::API_SERVICE};
 use octelium_http::{Code, Rejection};
-use octelium_policy::{LlmField, McpField, OwnedRequest, Value};
+use octelium_policy::{LlmField, McpField, OpenApiField, OwnedRequest, Value};
 use serde_json::Value as Json;
 
-use super::{Case, World};
+use super::{
+    Case, World,
+    approval::{APPROVED, REQUIRED},
+};
+use crate::reports::access_log;
 
 /// Texts of a record that are this long may have been cut, at a character's end.
 const CUT_BYTES: usize = 2048 - 3;
@@ -35,10 +39,32 @@ impl Recorded {
         Some(Self { json: Arc::new(json), started })
     }
 
-    /// What gates and rules said. `None` if the request didn't get to them.
+    /// What gates and rules said, whatever people have made of it. `None` if the request didn't get to them.
     pub fn verdict(&self) -> Option<Verdict> {
-        let is_allowed = self.text("/entry/common/status") == "ALLOWED";
-        (!self.reason().is_empty()).then_some(if is_allowed { Verdict::Allowed } else { Verdict::Denied })
+        // Both codes say that nobody was asked.
+        let is_barred = [Code::Denied, Code::ApprovalUnavailable].map(Code::text).contains(&self.text("/error/code"));
+        Some(match self.reason() {
+            "" => return None,
+            APPROVED => Verdict::NeedsApproval,
+            REQUIRED if !is_barred || self.refused_request().is_some() => Verdict::NeedsApproval,
+            _ if self.text("/entry/common/status") == "ALLOWED" => Verdict::Allowed,
+            _ => Verdict::Denied,
+        })
+    }
+
+    /// Whether it has used an approval.
+    pub(super) fn is_approved(&self) -> bool {
+        self.text("/approval/state") == "USED"
+    }
+
+    /// The Service whose tool has made the request; empty if the caller has sent it.
+    pub(super) fn mcp_service(&self) -> &str {
+        self.text("/entry/info/http/mcpService")
+    }
+
+    /// See [`access_log::refused_request`].
+    pub(super) fn refused_request(&self) -> Option<(&str, &str)> {
+        access_log::refused_request(&self.json)
     }
 
     /// The name of its User; empty without one.
@@ -173,6 +199,16 @@ fn mcp_member(mcp: &Json, name: &str, field: McpField) -> Option<Value> {
     }
 }
 
+/// Gives a request the operation that the Service's document has for it in this state. All its readings have the same.
+fn add_operation(Seen { request, unknown, .. }: &mut Seen, route: &Route, mcp_service: &str) {
+    let Some((api, method)) = route.openapi.as_deref().zip(request.method.parse().ok()) else { return };
+    let Ok(number) = api.find(&method, &request.uri) else { return };
+    let operation = &api.document.operations()[number];
+    let member = |(_, field): &(_, OpenApiField)| (*field, openapi::member(operation, mcp_service, *field));
+    request.openapi = OpenApiField::ALL.iter().map(member).collect();
+    unknown.push("parameters");
+}
+
 impl World {
     /// The recorded request at its own time, with the Service and the caller of this state.
     pub fn replay(&self, record: &Recorded) -> Case {
@@ -200,6 +236,7 @@ impl World {
         if record.text("/entry/common/mode") != route.mode.as_str_name() {
             case.seen.unknown.push("request");
         }
+        add_operation(&mut case.seen, route, record.mcp_service());
         self.reader.reread(&mut case.seen.request, route);
         if route.access == Access::Session && !case.seen.is_preflight {
             self.recall_caller(record, route, &mut case);

@@ -1,13 +1,15 @@
 //! The rules of an explanation, each with its parts.
 
-use std::fmt::Write;
+use std::{fmt::Write, sync::Arc};
 
 use octelium_api::control::{ExplainedPart, ExplainedRule, explained_rule::Outcome};
-use octelium_policy::{Context, EvalError, Origin, Part, Policy, Reads, Step, Trace, Value, trace};
+use octelium_policy::{
+    Context, Effect, EvalError, Origin, Part, Policy, Reads, Step, Trace, Value, trace, trace_approvals,
+};
 
-use super::{recorded::text, rights::Censor};
+use super::{approvers, recorded::text, rights::Censor, tool::add_new};
 
-const RULES_MAX: usize = 50;
+pub(super) const RULES_MAX: usize = 50;
 /// The most parts of one rule, and of all but the one that decides.
 const PARTS_MAX: [usize; 2] = [40, 400];
 const VALUE_BYTES_MAX: usize = 200;
@@ -30,7 +32,7 @@ pub(super) fn explain(
     recorded: Option<&ExplainedRule>,
     censor: &mut Censor<'_>,
 ) -> Rules {
-    let Trace { mut steps, unknown, reading, .. } = trace(policies, context);
+    let Trace { mut steps, unknown, reading, .. } = with_approvals(policies, context);
     let mut rules = Rules { unknown, ..Rules::default() };
     let other = reading.and_then(|number| context.request?.other_reading(number));
     rules.notes.extend(other.map(|other| {
@@ -43,7 +45,7 @@ pub(super) fn explain(
     if let Some(recorded) = recorded {
         confirm(&mut steps, recorded);
     }
-    let shadowed = trace(policies, &Context { with_shadows: true, ..context });
+    let shadowed = with_approvals(policies, &Context { with_shadows: true, ..context });
     // Parts are evaluated for this reading alone.
     let shadows = shadowed.steps.into_iter().filter(|_| shadowed.reading.is_none());
     steps.extend(shadows.filter(|step| step.rule.is_some_and(|rule| rule.is_shadow)).map(|mut step| {
@@ -52,7 +54,8 @@ pub(super) fn explain(
     }));
     steps.retain(|step| owner(step.policy.origin()).is_none_or(|(kind, name)| censor.shows_named(kind, name)));
     let (mut parts_left, count) = (PARTS_MAX[1], steps.len());
-    for (_, step) in steps.iter().enumerate().filter(|(at, step)| *at < RULES_MAX - 1 || step.is_deciding) {
+    let fitting = steps.iter().enumerate().filter(|(at, step)| *at < RULES_MAX - 1 || step.is_deciding);
+    for (_, step) in fitting.take(RULES_MAX) {
         let parts = step.parts(&context, if step.is_deciding { PARTS_MAX[0] } else { PARTS_MAX[0].min(parts_left) });
         parts_left = parts_left.saturating_sub(parts.len());
         rules.shown.push(ExplainedRule { parts: parts.iter().map(|one| part(one, censor)).collect(), ..rule(step) });
@@ -60,6 +63,24 @@ pub(super) fn explain(
     let left_out = count - rules.shown.len();
     rules.notes.extend((left_out > 0).then(|| format!("{left_out} more rules were asked.")));
     rules
+}
+
+/// The rules that are asked, followed by those that ask for approval. These decide in place of a rule that allows.
+fn with_approvals<'p>(policies: &[&'p Policy], context: &Context<'_>) -> Trace<'p> {
+    let mut all = trace(policies, context);
+    if all.effect == Some(Effect::Deny) {
+        return all;
+    }
+    let Trace { steps, unknown, .. } = trace_approvals(policies, context);
+    let is_same = |one: &Step<'_>, other: &Step<'_>| one.rule.map(Arc::as_ptr) == other.rule.map(Arc::as_ptr);
+    all.steps.retain(|step| !steps.iter().any(|asking| is_same(step, asking)));
+    all.steps.iter_mut().for_each(|step| step.is_deciding &= steps.is_empty());
+    for mut step in steps {
+        step.is_deciding &= all.effect.is_some();
+        all.steps.push(step);
+    }
+    add_new(&mut all.unknown, unknown);
+    all
 }
 
 /// A record tells which of the rules that may match has done so, if no other has its name.
@@ -71,7 +92,10 @@ fn confirm(steps: &mut Vec<Step<'_>>, recorded: &ExplainedRule) {
     let places: Vec<_> =
         (0..steps.len()).filter(|at| steps[*at].result != Ok(false) && is_it(rule(&steps[*at]))).collect();
     if let [at] = places[..] {
-        steps.truncate(at + 1);
+        // Of several rules that ask for approval, it names the first.
+        if steps[at].rule.is_none_or(|rule| rule.approval.is_none()) {
+            steps.truncate(at + 1);
+        }
         steps[at].is_deciding = true;
         if steps[at].result == Err(EvalError::Unknown) && recorded.error.is_empty() {
             steps[at].result = Ok(true);
@@ -134,6 +158,7 @@ fn rule(step: &Step<'_>) -> ExplainedRule {
         error,
         is_deciding: step.is_deciding,
         is_shadow,
+        approval: step.rule.and_then(|rule| rule.approval.as_ref()).map(approvers).unwrap_or_default(),
         ..named(step.policy.origin(), name, priority)
     }
 }

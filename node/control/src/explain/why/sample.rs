@@ -94,8 +94,22 @@ impl World {
             host: url.host,
             headers,
             sample: sample.clone(),
+            mcp_service: String::new(),
         });
+        case.next = case.seen.next.take().map(|question| Box::new(self.request_of_tool(&question)));
         Ok(case)
+    }
+
+    fn request_of_tool(&self, question: &Question) -> Case {
+        let Question { routes, route, session, is_assumed, claims, now_unix_nanos, .. } = question;
+        Case {
+            routes: Some(routes.clone()),
+            session: session.clone().filter(|_| route.access == Access::Session),
+            is_assumed: *is_assumed,
+            claims: claims.clone(),
+            seen: self.reader.read(question),
+            ..Case::new(&self.state, Some(route), *now_unix_nanos)
+        }
     }
 
     /// # Errors

@@ -6,7 +6,10 @@ use octelium_api::control::{
 };
 use octelium_http::Code;
 
-use super::Recorded;
+use super::{
+    Recorded,
+    approval::{self, APPROVED, REQUIRED},
+};
 
 /// Each gate's reason, what it means, and what opens it. `USER` and `SESSION` stand for names.
 const GATES: [(&str, &str, &str); 10] = [
@@ -61,18 +64,23 @@ pub(super) fn is_of_rules(reason: &str) -> bool {
     matches!(
         reason,
         "POLICY_MATCH" | "NO_POLICY_MATCH" | "POLICY_BUDGET" | "MODEL_LIST" | "MODEL_DATA" | "MCP_HANDSHAKE"
-    )
+    ) || matches!(reason, REQUIRED | APPROVED)
 }
 
-type Words = (Verdict, Cause, String, String);
+/// A verdict, its cause, the summary and the advice.
+pub(super) type Words = (Verdict, Cause, String, String);
 
 /// Sets the verdict, its cause, the summary and the advice. So far, the verdict is that of gates and rules.
 pub(super) fn conclude(all: &mut Explanation, rule: Option<&ExplainedRule>, record: Option<&Recorded>) {
     let code = Code::ALL.iter().copied().find(|code| code.text() == all.code);
     let is_decided = !all.reason.is_empty() && all.verdict() == Verdict::Denied;
-    let (verdict, cause, summary, advice) = match code {
+    let (verdict, cause, mut summary, advice) = match code {
+        Some(code) if let Some(request) = record.and_then(Recorded::refused_request) => of_tool(all, code, request),
+        Some(code) if let Some(words) = approval::ending(all, code, rule) => words,
+        _ if all.reason == REQUIRED && (is_decided || code == Some(Code::Denied)) => approval::impossible(rule),
         _ if is_decided => denial(all, rule),
         Some(code) => ending(all, code, record),
+        None if all.verdict() == Verdict::NeedsApproval => approval::waiting(all, rule),
         None if all.verdict() == Verdict::Unknown => {
             let summary = format!("It depends on what the question leaves out: {}.", all.unknown.join(", "));
             (Verdict::Unknown, Cause::Policy, summary, "Ask again with that.".to_owned())
@@ -82,6 +90,10 @@ pub(super) fn conclude(all: &mut Explanation, rule: Option<&ExplainedRule>, reco
         }
         None => passing(all, rule),
     };
+    match record.filter(|record| record.is_approved()).map(|record| approval::given(all, record, rule)) {
+        Some(given) if verdict == Verdict::Allowed => summary = given,
+        given => all.notes.extend(given),
+    }
     all.set_verdict(verdict);
     all.set_cause(cause);
     (all.summary, all.advice) = (summary, advice);
@@ -109,7 +121,7 @@ fn is_of_sharing(rule: &ExplainedRule) -> bool {
 }
 
 /// "The rule `x` of Policy `y`", or as much of that as may be told.
-fn the_rule(rule: Option<&ExplainedRule>) -> String {
+pub(super) fn the_rule(rule: Option<&ExplainedRule>) -> String {
     match rule {
         Some(rule) if !rule.name.is_empty() => format!("The rule `{}` of {}", rule.name, rule.policy),
         Some(rule) => format!("A rule of {}", rule.policy),
@@ -212,6 +224,13 @@ fn passing(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
     (Verdict::Allowed, Cause::None, summary, String::new())
 }
 
+/// A recorded call of a tool whose request the Service of its API has refused.
+fn of_tool(all: &Explanation, code: Code, (service, id): (&str, &str)) -> Words {
+    let (verdict, cause, ..) = ending(all, code, None);
+    let summary = format!("The tool's request to Service `{service}` has ended with `{}`.", code.text());
+    (verdict, cause, summary, format!("Ask about that request: `octeliumctl why {id}`."))
+}
+
 /// A request that something other than gates and rules has ended.
 fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
     let Explanation { plugin, service, .. } = all;
@@ -220,6 +239,10 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
     let (sentence, edit) =
         (code.sentence().replace("SERVICE", service), format!("`octeliumctl edit service {service}`"));
     let see = || format!("The manual explains `{}` on its page of errors.", code.text());
+    let mismatch = |what: &str| {
+        let advice = "Correct the field that the detail names. If the request is right, correct the document.";
+        (Cause::Schema, format!("{what} doesn't match the Service's OpenAPI document."), advice.to_owned())
+    };
     let step = record.map_or("", |record| record.text("/login/reason"));
     let (cause, summary, advice) = match code {
         _ if !step.is_empty() => {
@@ -264,6 +287,23 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
             format!("If it should pass, change the guard: {edit}."),
         ),
         Code::GuardFailed => (Cause::Guard, sentence, see()),
+        Code::OperationUnknown => (
+            Cause::Schema,
+            sentence,
+            format!("Correct the path or the document, or check `http.openapi.basePath` and `allowUnknown`: {edit}."),
+        ),
+        Code::ParameterMismatch => mismatch("A parameter"),
+        Code::MediaTypeMismatch => (
+            Cause::Schema,
+            sentence,
+            "Send a `Content-Type` that the operation lists, or add this one to the document.".to_owned(),
+        ),
+        Code::McpToolUnpinned => (
+            Cause::Gateway,
+            sentence,
+            format!("Review the difference with `octeliumctl mcp pin {service}`, and apply what it prints."),
+        ),
+        Code::BodyMismatch if plugin.is_empty() => mismatch("The body"),
         Code::BodyMismatch => (
             Cause::Schema,
             format!("The body doesn't match the schema of `{plugin}`."),

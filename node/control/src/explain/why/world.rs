@@ -54,7 +54,7 @@ impl World {
     pub(super) fn route(&self, service: &str) -> Option<&Arc<Route>> {
         match name::canonical_service(service) {
             full if full == API_SERVICE => self.routes.api.as_ref(),
-            full => self.routes.route(&format!("{full}.local.{}", self.routes.domain)),
+            full => self.routes.service(&full),
         }
     }
 

@@ -3,6 +3,8 @@
 
 use serde_json::{Map, Value};
 
+use super::refused_request;
+
 /// Where HTTP's members stand, by protocol.
 const HTTP: [&str; 4] = ["/entry/info/http", "/entry/info/grpc/http", "/entry/info/llm/http", "/entry/info/mcp/http"];
 
@@ -11,13 +13,14 @@ type Kept = (&'static str, &'static str);
 
 /// Header rules may have changed `userAgent`, `origin` and `referer`.
 const OF_HTTP: [Kept; 3] = [
-    ("", "httpVersion"),
+    ("", "httpVersion mcpService"),
     ("/request", "method scheme hasQuery path uri bodyBytes"),
     ("/response", "code contentType bodyBytes"),
 ];
-const OF_RECORD: [Kept; 8] = [
+const OF_RECORD: [Kept; 9] = [
     ("", "apiVersion kind metadata grpcStatus isAborted clientAddress host plugin versions requestId traceId"),
     ("/error", "code"),
+    ("/approval", "id state"),
     (
         "/entry/common",
         "startedAt endedAt status reason sessionRef userRef serviceRef namespaceRef mode connectionID sequence",
@@ -53,5 +56,42 @@ pub fn abridged(line: &[u8]) -> Vec<u8> {
     if whole["entry"]["common"]["reason"]["type"] == "PER_RESOURCE" && whole["error"]["code"] == "DENIED" {
         keep("/error", "code cause");
     }
+    // A caller that the rules deny learns nothing of the Service's document.
+    let (common, operation) = (&whole["entry"]["common"], &whole["entry"]["info"]["http"]["operation"]);
+    if operation.is_string() && (common["status"] == "ALLOWED" || whole["approval"].is_object()) {
+        kept["entry"]["info"]["http"]["operation"] = operation.clone();
+    }
+    // That request is the same User's, so the team can read its record too.
+    if let Some((service, id)) = refused_request(&whole) {
+        kept["error"]["cause"] = format!("Service `{service}` has refused its request {id}").into();
+    }
     kept.to_string().into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn shown(record: Value) -> Value {
+        serde_json::from_slice(&abridged(record.to_string().as_bytes())).unwrap()
+    }
+
+    #[test]
+    fn only_a_caller_that_rules_let_in_learns_its_operation() {
+        let entry = json!({ "common": { "status": "DENIED" }, "info": { "http": { "operation": "refund" } } });
+        assert_eq!(shown(json!({ "entry": entry }))["entry"]["info"]["http"], json!({}));
+        let waiting =
+            shown(json!({ "entry": entry, "approval": { "id": "a", "state": "PENDING", "approvers": "ann" } }));
+        assert_eq!(waiting["entry"]["info"]["http"]["operation"], "refund");
+        assert_eq!(waiting["approval"], json!({ "id": "a", "state": "PENDING" }));
+    }
+
+    #[test]
+    fn a_refused_tool_keeps_the_id_of_its_request_but_not_the_cause() {
+        let told = format!("Service `orders.default` has refused its request {}", "0a".repeat(16));
+        let error = json!({ "code": "UPSTREAM_UNREACHABLE", "cause": format!("{told}: 10.0.0.5 is down") });
+        assert_eq!(shown(json!({ "entry": { "info": { "mcp": {} } }, "error": error }))["error"]["cause"], told);
+    }
 }

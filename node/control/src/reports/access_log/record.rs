@@ -115,6 +115,14 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
     })
 }
 
+/// Of the record of a tool from an API: the Service that has refused the tool's request, and that request's decision ID.
+pub(crate) fn refused_request(record: &serde_json::Value) -> Option<(&str, &str)> {
+    let cause = record["entry"]["info"].get("mcp").and(record["error"]["cause"].as_str())?;
+    let (service, rest) = cause.strip_prefix("Service `")?.split_once('`')?;
+    let id = rest.strip_prefix(" has refused its request ")?.get(..32)?;
+    id.bytes().all(|byte| byte.is_ascii_hexdigit()).then_some((service, id))
+}
+
 // The borrowed texts are names, codes and times, which have no escapes.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
