@@ -18,7 +18,7 @@ const EXIT_CODES: &str = "Exit codes: 0 if nothing differs, 1 if something diffe
 pub struct Arguments {
     #[command(flatten)]
     pub selection: Selection,
-    /// Also show which recent requests would be denied or allowed after the change
+    /// Also show which recent requests would be denied, be allowed or need approval after the change
     #[arg(long)]
     impact: bool,
     /// With --impact: replay only requests of this last span, such as 10m. Default: all that the nodes keep

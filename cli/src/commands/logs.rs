@@ -69,7 +69,7 @@ pub struct Filter {
     /// Only allowed requests that a limit or plugin rejected, or whose upstream failed
     #[arg(long)]
     failed: bool,
-    /// Only requests that a shadow rule, limit, budget or guard would have changed
+    /// Only requests that a shadow rule, limit, budget, guard or OpenAPI document would have changed
     #[arg(long)]
     shadow: bool,
     /// Only requests that finished within this time, such as `30s` or `5m`
@@ -217,6 +217,8 @@ fn line(record: &Value) -> String {
         text(&common["userRef"]["name"]),
         format!("{} {}", text(&http["request"]["method"]), text(&http["request"]["uri"])),
     ];
+    cells.extend(http.get("operation").map(text));
+    cells.extend(http.get("mcpService").map(|service| format!("by a tool of {}", text(service))));
     cells.extend(["method", "name"].into_iter().filter_map(|member| info["mcp"].get(member)).map(text));
     let (llm, usage) = (&info["llm"], &info["llm"]["usage"]);
     cells.extend(llm["model"].get("requested").map(text));
@@ -224,6 +226,9 @@ fn line(record: &Value) -> String {
     cells.extend(llm["cost"].as_u64().map(|cost| format!("${}", usage::dollars(cost))));
     cells.extend(record.get("grpcStatus").map(|status| format!("grpc-status {status}")));
     cells.extend(record.get("error").map(|error| format!("{}: {}", text(&error["code"]), text(&error["cause"]))));
+    if common["reason"]["type"] == "APPROVED" {
+        cells.push(format!("approved by {}", text(&record["approval"]["approvers"])));
+    }
     if let Some(rule) = common["reason"]["details"].get("policyMatch").filter(|_| common["status"] == "DENIED") {
         let names = [&rule["policy"]["policyRef"]["name"], &rule["inlinePolicy"]["name"], &rule["ruleName"]];
         cells.push(
@@ -237,5 +242,6 @@ fn line(record: &Value) -> String {
 /// What a shadow would have done, as in `[shadow RULE no-deletes: DENIED]`.
 fn shadow(finding: &Value) -> String {
     let [kind, name, result] = ["type", "name", "result"].map(|member| finding[member].as_str().unwrap_or("-"));
+    let result = finding["reason"]["type"].as_str().filter(|reason| *reason == "APPROVAL_REQUIRED").unwrap_or(result);
     format!("[shadow {kind} {name}: {result}]")
 }

@@ -47,7 +47,7 @@ pub fn read(arguments: &Arguments) -> anyhow::Result<Manifests> {
 /// Services of the same names that the change doesn't touch.
 fn qualify(test: &mut PolicyTest, namespace: &str) {
     let tests = test.spec.iter_mut().flat_map(|spec| &mut spec.tests);
-    for request in tests.flat_map(|test| test.allow.iter_mut().chain(&mut test.deny)) {
+    for request in tests.flat_map(|test| test.allow.iter_mut().chain(&mut test.needs_approval).chain(&mut test.deny)) {
         let Some((method, url)) = request.method_and_url() else { continue };
         let (host, rest) = url.split_at(url.find(['/', '?', '#', ':']).unwrap_or(url.len()));
         if !host.contains('.') && !rest.starts_with("://") {

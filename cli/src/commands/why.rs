@@ -144,11 +144,12 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         None => {
             let colour = match verdict {
                 Verdict::Allowed => Colour::Green,
-                Verdict::Unknown => Colour::Yellow,
+                Verdict::Unknown | Verdict::NeedsApproval => Colour::Yellow,
                 _ => Colour::Red,
             };
-            let word = verdict.as_str_name();
-            why::text(&explanation).replacen(word, &output::paint(word, colour, output::coloured()), 1)
+            let text = why::text(&explanation);
+            let word = text.split(' ').next().unwrap_or_default();
+            text.replacen(word, &output::paint(word, colour, output::coloured()), 1)
         }
     })?)
 }

@@ -27,6 +27,7 @@ pub fn text(replay: &ReplayAccessLogResponse, coloured: bool) -> String {
     let mut sums = Vec::new();
     for (effect, sign, colour, outcome) in [
         (Effect::Denied, '-', Colour::Red, "would now be denied"),
+        (Effect::NeedsApproval, '!', Colour::Yellow, "would now need approval"),
         (Effect::Allowed, '+', Colour::Green, "would now be allowed"),
         (Effect::Unknown, '?', Colour::Yellow, "can't be judged"),
     ] {
@@ -52,7 +53,8 @@ pub fn text(replay: &ReplayAccessLogResponse, coloured: bool) -> String {
                 );
             }
         }
-        sums.push(format!("{} {outcome}", impacts().map(|impact| impact.requests).sum::<u64>()));
+        let sum: u64 = impacts().map(|impact| impact.requests).sum();
+        sums.extend((sum > 0 || effect != Effect::NeedsApproval).then(|| format!("{sum} {outcome}")));
     }
     text + &format!("{}, {} unchanged\n", sums.join(", "), replay.unchanged)
 }
