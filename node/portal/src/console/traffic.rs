@@ -42,7 +42,7 @@ struct Row {
     status: String,
     method: String,
     path: String,
-    /// The error code, and the model or tool.
+    /// The error code, whether it was approved, and the operation, model or tool.
     detail: String,
     shadow: &'static str,
     service: String,
@@ -104,8 +104,15 @@ impl Row {
             1..400 if record["grpcStatus"].is_null() => "good",
             _ => "",
         };
-        let asked =
-            [code, text(&info["llm"]["model"]["requested"]), text(&info["mcp"]["method"]), text(&info["mcp"]["name"])];
+        let approved = if common["reason"]["type"] == "APPROVED" { "approved" } else { "" };
+        let asked = [
+            code,
+            approved,
+            text(&http["operation"]),
+            text(&info["llm"]["model"]["requested"]),
+            text(&info["mcp"]["method"]),
+            text(&info["mcp"]["name"]),
+        ];
         let agent = text(&http["request"]["userAgent"]);
         let program = if agent.is_empty() { String::new() } else { words::program(agent) };
         let service = Some(text(&common["serviceRef"]["name"])).filter(|name| !name.is_empty());
@@ -121,6 +128,7 @@ impl Row {
             detail: joined(&asked),
             shadow: match text(&record["shadow"][0]["result"]) {
                 "" => "",
+                _ if record["shadow"][0]["reason"]["type"] == "APPROVAL_REQUIRED" => "would need approval",
                 "DENIED" => "would be denied",
                 "ALLOWED" => "would be allowed",
                 "MODIFIED" => "would be changed",

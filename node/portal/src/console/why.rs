@@ -42,6 +42,8 @@ struct Rule {
     name: String,
     policy: Prose,
     priority: i32,
+    /// Who must agree, if anybody.
+    approval: Prose,
     outcome: String,
     is_deciding: bool,
     parts: Vec<Part>,
@@ -75,6 +77,7 @@ impl Answer {
     fn of(console: &Console, of: &Explanation) -> Self {
         let (tone, verdict) = match of.verdict() {
             Verdict::Allowed => ("good", "Allowed"),
+            Verdict::NeedsApproval => ("warn", "Needs approval"),
             Verdict::Denied => ("warn", "Denied"),
             Verdict::Refused => ("warn", "Refused"),
             Verdict::Failed => ("bad", "Failed"),
@@ -118,6 +121,7 @@ impl Rule {
             name: rule.name.clone(),
             policy: text::prose(&rule.policy),
             priority: rule.priority,
+            approval: text::prose(&rule.approval),
             outcome: text::cut(&why::outcome(rule), 200),
             is_deciding: rule.is_deciding,
             parts: rule

@@ -11,10 +11,11 @@ use octelium_api::{
     meta::GetOptions,
     name,
 };
+use octelium_control::why::approvers;
 
 use crate::console::{
     Console, api,
-    text::{self, Room},
+    text::{self, Prose, Room},
 };
 
 /// Each is a call.
@@ -36,6 +37,8 @@ pub struct Rule {
     pub name: String,
     pub source: String,
     pub priority: i32,
+    /// Who must agree, if anybody.
+    pub approval: Option<Prose>,
     pub condition: String,
 }
 
@@ -59,7 +62,8 @@ impl Rules {
         // The order in which they are asked.
         rules.rows.sort_by_key(|rule| (rule.priority, !rule.is_deny));
         let (mut room, count) = (Room(RULES_BYTES_MAX), rules.rows.len());
-        rules.rows.retain(|rule| room.takes(300, &[&rule.name, &rule.source, &rule.condition]));
+        let markup_bytes = |rule: &Rule| if rule.approval.is_some() { 550 } else { 300 };
+        rules.rows.retain(|rule| room.takes(markup_bytes(rule), &[&rule.name, &rule.source, &rule.condition]));
         rules.is_cut = rules.rows.len() < count;
         rules.unread.truncate(POLICIES_MAX);
         rules
@@ -78,6 +82,7 @@ impl Rules {
             name: rule.name.clone(),
             source: format!("{source}{limited}"),
             priority: rule.priority,
+            approval: rule.approval.as_ref().map(|approval| text::prose(&approvers(approval))),
             condition: text::cut(&rule.condition.as_ref().map(outline).unwrap_or_default(), CONDITION_BYTES_MAX),
         }));
     }
