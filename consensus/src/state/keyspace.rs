@@ -86,6 +86,12 @@ keyspace! {
         bound: "2 MiB for each User, and 64 MiB in all",
         expiry: "by the leader: when the batch ends, or after twice its completion window",
     };
+    /// Requests that wait for a person's approval, or have had it. A restored one might be used twice.
+    APPROVALS = "approval/", Cluster, Added {
+        level: Level::APPROVALS,
+        bound: "20 open ones and 2 MiB for each User, 8 MiB for each team, and 64 MiB in all",
+        expiry: "by the sweeper, or by the User's next one, within 48 hours",
+    };
     /// Keys by which concurrent SCIM changes conflict.
     SCIM_TURNS = "scim/turn/", Cluster;
     /// Responses to changes, by request ID.

@@ -1,5 +1,6 @@
 //! Who calls: provisioning, log-ins, Sessions, and the tokens and tunnels that belong to a User.
 
+pub mod approvals;
 pub(crate) mod auth;
 pub(crate) mod caller_view;
 pub mod connect;

@@ -4,8 +4,14 @@ use std::{pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, StatusCode, Version, header};
-use octelium_actors::{access::ANONYMOUS, router::Routes};
-use octelium_control::{ClientInfo, Control, PrivateCause, login::Asserted, oauth2};
+use octelium_actors::{access::ANONYMOUS, approval::Wanted, router::Routes};
+use octelium_api::user::{Approval, approval};
+use octelium_control::{
+    ClientInfo, Control, PrivateCause,
+    approvals::{Found, RequestError},
+    login::Asserted,
+    oauth2,
+};
 use octelium_http::{Body, CollectError, Response};
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Now, Proxy, authorize,
@@ -100,6 +106,19 @@ impl ControlEndpoints {
         let detached_changes = is_change.then(|| self.detached_changes.clone());
         let _guard = TaskGuard { task: task.abort_handle(), detached_changes, detached_permit };
         task.await
+    }
+
+    async fn find_approval(&self, wanted: &Arc<Wanted>) -> Result<Found, Rejection> {
+        let (control, wanted) = (self.control.clone(), wanted.clone());
+        let found = self.run(true, async move { control.approval(&wanted).await }).await;
+        found.map_err(|error| Rejection::new(Code::ControlUnavailable, error.to_string()))?.map_err(|error| {
+            let code = match error {
+                RequestError::UserLimit | RequestError::SharedLimit(_) => Code::ApprovalLimit,
+                RequestError::NoPerson | RequestError::NoPasskeys => Code::ApprovalUnavailable,
+                RequestError::Unavailable(_) => Code::ControlUnavailable,
+            };
+            Rejection::new(code, error.to_string())
+        })
     }
 
     async fn respond(
@@ -198,6 +217,22 @@ impl BuiltInEndpoints for ControlEndpoints {
     fn ask_nodes(&self, question: Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<Bytes>> + '_>> {
         let control = self.control.clone();
         Box::pin(async { self.run(false, async move { control.ask_nodes(&question).await }).await.unwrap_or_default() })
+    }
+
+    fn approval(&self, wanted: Wanted) -> Pin<Box<dyn Future<Output = Result<Approval, Rejection>> + '_>> {
+        Box::pin(async {
+            let wanted = Arc::new(wanted);
+            let Found { approval, is_new } = self.find_approval(&wanted).await?;
+            if is_new || approval.state() != approval::State::Pending || wanted.patience.is_zero() {
+                return Ok(approval);
+            }
+            // The wait is a task of its own, which ends if the caller leaves: it must not go on to use the approval up.
+            let (control, waiting) = (self.control.clone(), wanted.clone());
+            match self.run(false, async move { control.is_approval_decided(&waiting).await }).await {
+                Ok(true) => Ok(self.find_approval(&wanted).await?.approval),
+                _ => Ok(approval),
+            }
+        })
     }
 
     fn page(&self, notice: Notice<'_>, decision: &str) -> Response {

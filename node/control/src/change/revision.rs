@@ -6,7 +6,10 @@ pub mod rings;
 
 use octelium_api::control::{RevisionChange, result::Operation};
 
-/// What an administrator can act on apart from resources.
+/// The note of an approval that a program has taken back.
+pub const CANCELLED: &str = "cancelled";
+
+/// What somebody can act on apart from resources.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Subject {
     Node,
@@ -14,10 +17,11 @@ pub(crate) enum Subject {
     Connection,
     Key,
     Price,
+    Approval,
 }
 
 impl Subject {
-    pub const ALL: [Self; 5] = [Self::Node, Self::RateLimit, Self::Connection, Self::Key, Self::Price];
+    pub const ALL: [Self; 6] = [Self::Node, Self::RateLimit, Self::Connection, Self::Key, Self::Price, Self::Approval];
 
     /// Its `kind` in a revision, and the method of the `ControlService` that shows it.
     pub fn names(self) -> (&'static str, &'static str) {
@@ -27,6 +31,7 @@ impl Subject {
             Self::Connection => ("Connection", "ListConnections"),
             Self::Key => ("Key", "GetRotation"),
             Self::Price => ("Price", "ListPrices"),
+            Self::Approval => ("Approval", "ReadAccessLog"),
         }
     }
 

@@ -14,6 +14,7 @@ use crate::{
     },
     cluster::rotation,
     identity::{
+        approvals,
         auth::{credential, session},
         login,
     },
@@ -31,6 +32,10 @@ impl Control {
         let store = &self.inner.store;
         store.measure_skews().await;
         login::sweep(&self.inner).await.map_err(|rejection| Error::Rejected(rejection.to_string()))?;
+        // Approvals change often, and a conflict about one must not hold up the rest.
+        if let Err(rejection) = approvals::sweep(&self.inner).await {
+            tracing::warn!(%rejection, "expired approvals are left for the next sweep");
+        }
         store.renew_time_record().await.map_err(|rejection| Error::Rejected(rejection.to_string()))?;
         let now = store.now().confirmed();
         let state = store.state();

@@ -9,9 +9,10 @@ use octelium_api::{
     meta::{GetOptions, Metadata, ObjectReference},
     name,
     user::{
-        ConnectRequest, ConnectResponse, DisconnectRequest, DisconnectResponse, GetStatusRequest, GetStatusResponse,
+        Approval, ApprovalList, ConnectRequest, ConnectResponse, DecideApprovalRequest, DisconnectRequest,
+        DisconnectResponse, GetApprovalRequest, GetStatusRequest, GetStatusResponse, ListApprovalRequest,
         ListNamespaceOptions, ListServiceOptions, Namespace, NamespaceList, Service, ServiceList,
-        SetServiceConfigsRequest, SetServiceConfigsResponse, get_status_response as of_status,
+        SetServiceConfigsRequest, SetServiceConfigsResponse, decide_approval_request, get_status_response as of_status,
         main_service_server::MainService, namespace, service, set_service_configs_response,
     },
 };
@@ -25,8 +26,10 @@ use crate::{
     Caller, Inner,
     change::rejection::Rejection,
     identity::{
+        approvals::Decision,
         caller_view::{CallerView, route},
         connect,
+        login::Logins,
     },
     resources::paging::Query,
     rpc::serve::serve,
@@ -207,6 +210,28 @@ serve!(impl MainService for UserApi {
             items: items.collect(),
             list_response_meta: Some(page.meta),
         }))
+    }
+
+    async fn list_approval(&self, request: Request<ListApprovalRequest>) -> Result<Response<ApprovalList>, Status> {
+        let session = self.view(&request)?.session;
+        Ok(Response::new(Logins(self.0.clone()).approvals(&session, request.get_ref().all).await?))
+    }
+
+    async fn get_approval(&self, request: Request<GetApprovalRequest>) -> Result<Response<Approval>, Status> {
+        let session = self.view(&request)?.session;
+        Ok(Response::new(Logins(self.0.clone()).review(&session, &request.get_ref().id).await?.approval))
+    }
+
+    async fn decide_approval(&self, request: Request<DecideApprovalRequest>) -> Result<Response<Approval>, Status> {
+        use decide_approval_request::Decision as Asked;
+        let (session, request) = (self.view(&request)?.session, request.into_inner());
+        let decision = match request.decision() {
+            Asked::Approve if request.reason.is_empty() => Decision::Approve(None),
+            Asked::Approve => return Err(Rejection::at("reason", "goes only with REJECT").into()),
+            Asked::Reject => Decision::Reject(&request.reason),
+            Asked::Unset => return Err(Rejection::at("decision", "must be APPROVE or REJECT").into()),
+        };
+        Ok(Response::new(Logins(self.0.clone()).decide(&session, &request.id, decision).await?))
     }
 
     async fn connect(

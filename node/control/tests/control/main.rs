@@ -7,6 +7,7 @@
 )]
 
 mod apply;
+mod approvals;
 mod backup;
 mod bootstrap;
 mod clocks;

@@ -11,6 +11,8 @@ use octelium_tokens::seal;
 use prost::Message;
 use uuid::Uuid;
 
+use super::{CANCELLED, Subject};
+
 /// With a position, it marks a revision that no collector has taken yet.
 const UNSENT_PREFIX: &str = "history/unsent/";
 /// Marks that such a revision had to make room. It sorts before all positions.
@@ -31,7 +33,10 @@ const ADMINISTRATORS: Ring = Ring::of_cluster("history/api/", 16 << 20);
 const KUBERNETES: Ring = Ring::of_cluster("history/kubernetes/", 8 << 20);
 const DIRECTORIES: Ring = Ring::of_cluster("history/scim/", 2 << 20);
 const PEOPLE: Ring = Ring::of_cluster("history/people/", 2 << 20);
-static RINGS: [Ring; 4] = [ADMINISTRATORS, KUBERNETES, DIRECTORIES, PEOPLE];
+const DECISIONS: Ring = Ring::of_cluster("history/approvals/", 2 << 20);
+/// A program can ask and cancel all day, without any person.
+const CANCELLATIONS: Ring = Ring::of_cluster("history/cancelled/", 128 << 10);
+static RINGS: [Ring; 6] = [ADMINISTRATORS, KUBERNETES, DIRECTORIES, PEOPLE, DECISIONS, CANCELLATIONS];
 
 /// A revision that isn't opened yet.
 #[derive(Clone, Copy)]
@@ -61,8 +66,11 @@ impl Ring {
         Self { prefix: format!("{TEAMS_PREFIX}{team}/").into(), revisions_max: 200, bytes_max: 2 << 20 }
     }
 
-    fn of(source: Source) -> Self {
-        match source {
+    fn of(revision: &Revision) -> Self {
+        if let Some(act) = revision.changes.first().filter(|act| act.kind == Subject::Approval.names().0) {
+            return if act.note == CANCELLED { CANCELLATIONS } else { DECISIONS };
+        }
+        match revision.source() {
             Source::Api | Source::Rescue | Source::Unset => ADMINISTRATORS,
             Source::Kubernetes => KUBERNETES,
             Source::Scim => DIRECTORIES,
@@ -139,7 +147,7 @@ pub fn keep(state: &State, sealing: &SealingKey, revision: &mut Revision, team: 
             break id;
         }
     };
-    let ring = team.map_or_else(|| Ring::of(revision.source()), Ring::of_team);
+    let ring = team.map_or_else(|| Ring::of(revision), Ring::of_team);
     let position = format!("{:016x}-{}", state.index(), revision.id);
     let name = format!("{}{position}", ring.prefix);
     let sealed = seal::seal_key(sealing, &name, &revision.encode_to_vec());
@@ -186,6 +194,22 @@ mod tests {
         let index = state.index() + 1;
         state::apply(state, index, &command);
         revision.id
+    }
+
+    #[test]
+    fn approvals_push_out_no_change_and_cancellations_no_approval() {
+        let (mut state, sealing) = (State::default(), SealingKey::generate());
+        let change = add(&mut state, &sealing, Source::Api, 1);
+        let mut decide = |done: &str| {
+            let (author, changes) = ("x".repeat(600 << 10), vec![Subject::Approval.act(&["id"], done)]);
+            let mut revision = Revision { source: Source::Api.into(), author, changes, ..Revision::default() };
+            let (command, index) = (Command::new(0, keep(&state, &sealing, &mut revision, None)), state.index() + 1);
+            state::apply(&mut state, index, &command);
+            revision.id
+        };
+        let ids = ["approved", "rejected", "approved", "approved", CANCELLED, CANCELLED].map(&mut decide);
+        assert_eq!(ids.map(|id| find(&state, &id).is_some()), [false, true, true, true, false, true]);
+        assert_eq!(ADMINISTRATORS.list(&state).iter().map(Kept::id).collect::<Vec<_>>(), [change]);
     }
 
     #[test]

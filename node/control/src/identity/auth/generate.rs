@@ -10,6 +10,7 @@ use octelium_api::{
         credential_token::{self, AccessToken, AuthenticationToken, OAuth2Credentials},
     },
     meta::ObjectReference,
+    name,
 };
 use octelium_tokens::{Token, TokenKeys, TokenKind};
 use tonic::{Code, Status};
@@ -28,6 +29,8 @@ use crate::{
 
 /// The most replaced tokens of one key that still work.
 const REPLACED_MAX: usize = 8;
+/// The system label of a team's Credential with the uid of the User who has made its token. They don't approve its requests.
+pub const TOKEN_MAKER: &str = "token-maker";
 
 /// Replaces the Credential's token; the old one stops working at once. `end_sessions`: so do the Sessions that it made.
 /// `overlap`: how long the old token of an API key still works.
@@ -88,7 +91,11 @@ pub async fn credential_token(
             let latest = sessions.max_by_key(|session| session.created_index);
             latest.map_or(new.as_str(), |session| session.object.uid()).clone_into(&mut status.counted_session_uid);
         }
-        plan.edit(&stored, credential.clone());
+        if let Some(id) = plan.edit(&stored, credential.clone()).filter(|_| name::suffix(&spec.user).is_some()) {
+            // A team's User may itself act for any of the team's owners.
+            let is_known = !actor.user_uid.is_empty() && name::suffix(&actor.author.name).is_none();
+            plan.set_system_label(&id, TOKEN_MAKER, is_known.then_some(&actor.user_uid));
+        }
         Ok((credential, made))
     });
     let done = done.await?;

@@ -52,6 +52,8 @@ enum Purpose<'a> {
     Invitation(&'a Browser, &'a str),
     Show(&'a SessionEntry),
     Add(&'a SessionEntry),
+    /// With the ID of the request's approval.
+    Approve(&'a SessionEntry, &'a str),
 }
 
 impl Purpose<'_> {
@@ -61,6 +63,7 @@ impl Purpose<'_> {
             Self::Invitation(browser, token) => format!("passkey invitation {} {token}", browser.id),
             Self::Show(session) => format!("passkey show {}", session.reference.uid),
             Self::Add(session) => format!("passkey add {}", session.reference.uid),
+            Self::Approve(session, id) => format!("passkey approve {} {id}", session.reference.uid),
         }
     }
 }
@@ -206,12 +209,41 @@ impl Logins {
         self.delay_failures(browser, attempt.await).await
     }
 
+    /// Whether people can reach a page on which they show one.
+    pub(crate) fn takes_passkeys(&self) -> bool {
+        self.routes().offers_login && self.relying_party().is_ok()
+    }
+
     /// `None` if the User has no passkey.
     pub fn begin_showing_passkey(&self, session: &SessionEntry) -> Option<Challenge> {
+        self.begin_assertion(&Purpose::Show(session), session)
+    }
+
+    /// The same for a challenge that is good only for the approval with this ID.
+    pub(crate) fn begin_approving(&self, session: &SessionEntry, id: &str) -> Option<Challenge> {
+        self.begin_assertion(&Purpose::Approve(session, id), session)
+    }
+
+    /// Verifies the response to it, and spends it.
+    pub(crate) fn verify_approving(
+        &self,
+        plan: &mut Plan,
+        (holder, session): (&Holder, &SessionEntry),
+        id: &str,
+        state: &str,
+        response: &str,
+    ) -> Result<(), Refusal> {
+        let (begun, assertion) = (self.begun(&Purpose::Approve(session, id), state)?, Assertion::parse(response)?);
+        let shown = self.verify(plan, &holder.factors, &begun, &assertion)?;
+        let info = factors::info_of(&shown, Mode::Mfa);
+        factors::check_rules(&self.0, plan, (&holder.user, Some(&holder.session)), &shown, &info)
+    }
+
+    fn begin_assertion(&self, purpose: &Purpose<'_>, session: &SessionEntry) -> Option<Challenge> {
         let ids: Vec<_> =
             self.factors(session).iter().filter(|factor| factor.is_usable()).filter_map(key_id).cloned().collect();
         let ceremony = self.relying_party().ok().filter(|_| !ids.is_empty())?.begin_authentication(&ids).ok()?;
-        Some(self.challenge(&Purpose::Show(session), ceremony))
+        Some(self.challenge(purpose, ceremony))
     }
 
     pub async fn show_passkey(&self, session: &SessionEntry, state: &str, response: &str) -> Result<(), Refusal> {

@@ -1,0 +1,290 @@
+//! The request path's side: finds the approval of a request, asks for one, or uses it up.
+
+use std::cmp::Reverse;
+
+use octelium_actors::approval::Wanted;
+use octelium_api::{
+    Kind,
+    core::user::spec::Type,
+    duration, kubernetes,
+    user::{
+        Approval,
+        approval::{State as Stage, Step},
+    },
+};
+use octelium_consensus::{State, Write};
+use octelium_tokens::browser::derive;
+use prost::Message;
+use prost_types::Timestamp;
+use tokio::time::timeout;
+
+use super::{
+    TURN_WITHIN, actor, catch_up,
+    record::{self, Asker, Kept, Record},
+    too_slow, with_url,
+};
+use crate::{
+    Control, Inner,
+    change::{clock::Now, lockout::of_policy, random, rejection::Rejection},
+    identity::{auth::generate::TOKEN_MAKER, login::Logins},
+};
+
+const LIFE_DEFAULT_SECONDS: i64 = 15 * 60;
+const ID_CHARACTERS: usize = 15;
+/// A User's approvals that are neither used nor rejected.
+const OPEN_MAX: usize = 20;
+/// Rejections can't make room, or a caller could undo one by asking for more.
+const OPEN_AND_REJECTED_MAX: usize = 100;
+/// Used approvals are kept only to tell people of a duplicate, and the oldest make room.
+const USED_MAX: usize = 20;
+const USER_BYTES_MAX: usize = 2 << 20;
+const TEAM_BYTES_MAX: usize = 8 << 20;
+const ALL_BYTES_MAX: usize = 64 << 20;
+
+/// Why a request has no approval. Callers read these.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    #[error(
+        "your User has too many requests that wait for approval or were rejected; have some decided (`octeliumctl approval` lists them), \
+         or wait until they expire"
+    )]
+    UserLimit,
+    #[error("too many requests of {0} wait for approval; try again when some are decided or have expired")]
+    SharedLimit(&'static str),
+    #[error(
+        "a rule asks the caller's own person, but a WORKLOAD User has none; ask an administrator to give the rule an `approval.group`"
+    )]
+    NoPerson,
+    #[error(
+        "a rule asks for a passkey, but nobody can show one here; ask an administrator to set up the portal's log-in with passkeys"
+    )]
+    NoPasskeys,
+    #[error("the approval can't be read or stored now: {0}")]
+    Unavailable(String),
+}
+
+impl From<Rejection> for RequestError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Unavailable(rejection.to_string())
+    }
+}
+
+/// The approval of a request. It is USED only for the one call that has used it up.
+pub struct Found {
+    pub approval: Approval,
+    /// Whether this call has asked for it.
+    pub is_new: bool,
+}
+
+/// A request, with what its rules ask for.
+struct Request<'a> {
+    inner: &'a Inner,
+    wanted: &'a Wanted,
+    steps: Vec<Step>,
+    life_seconds: i64,
+    /// That of its record.
+    name: String,
+}
+
+/// What a request has to do, by one state.
+enum Next {
+    /// Nothing: its approval is pending or rejected.
+    Tell(Approval),
+    Use(Kept),
+    /// With the record that it replaces.
+    Ask(Option<Kept>),
+}
+
+impl<'a> Request<'a> {
+    fn new(inner: &'a Inner, wanted: &'a Wanted) -> Self {
+        let requirement = |step: &Step| (step.group.clone(), step.allow_self, step.require_passkey);
+        let blocks = || wanted.rules.iter().filter_map(|rule| Some((rule, rule.approval.as_ref()?)));
+        let steps = blocks().map(|(rule, block)| Step {
+            rule: rule.name.clone(),
+            policy: of_policy(&rule.origin),
+            group: block.group.clone(),
+            allow_self: block.allow_self,
+            require_passkey: block.require_passkey,
+            ..Step::default()
+        });
+        let mut steps: Vec<_> = steps.collect();
+        steps.sort_by_key(requirement);
+        steps.dedup_by_key(|step| requirement(step));
+        let lives = blocks().map(|(_, block)| block.expires_in.as_ref().and_then(duration::to_std));
+        let lives = lives.map(|life| life.map_or(LIFE_DEFAULT_SECONDS, |life| life.as_secs().cast_signed()));
+        let life_seconds = lives.min().unwrap_or(LIFE_DEFAULT_SECONDS);
+        // All bearer JWTs of one issuer and subject have the same Session uid.
+        let mut bound = [&wanted.session.uid.to_be_bytes()[..], &wanted.digest, &life_seconds.to_be_bytes()].concat();
+        for Step { group, allow_self, require_passkey, .. } in &steps {
+            bound.extend(format!("{group} {allow_self} {require_passkey}\n").bytes());
+        }
+        let name = record::user_prefix(&wanted.session.user) + &derive("approval", &bound);
+        Self { inner, wanted, steps, life_seconds, name }
+    }
+
+    fn next(&self, state: &State, now: Now) -> Next {
+        match Kept::open(state, &self.inner.store.sealing, &self.name) {
+            Some(kept) if !kept.record.is_over(state, now) => match kept.record.present(state) {
+                present if present.state() == Stage::Approved => Next::Use(kept),
+                present if present.state() == Stage::Used => Next::Ask(Some(kept)),
+                present => Next::Tell(present),
+            },
+            earlier => Next::Ask(earlier),
+        }
+    }
+
+    /// The answer by this state, and the writes that must be committed before it holds.
+    fn plan(&self, state: &State, now: Now) -> Result<(Found, Vec<Write>), RequestError> {
+        let sealing = &self.inner.store.sealing;
+        match self.next(state, now) {
+            Next::Tell(approval) => Ok((Found { approval, is_new: false }, Vec::new())),
+            Next::Use(mut kept) => {
+                kept.record.approval.set_state(Stage::Used);
+                kept.record.approval.last_used_at = Some(now.timestamp());
+                let writes = vec![kept.put(sealing), kept.put_call(sealing, None)];
+                Ok((Found { approval: kept.record.approval, is_new: false }, writes))
+            }
+            Next::Ask(earlier) => {
+                let last_used_at = earlier.and_then(|kept| kept.record.approval.last_used_at);
+                let kept =
+                    Kept { name: self.name.clone(), version: None, record: self.record(state, now, last_used_at) };
+                let mut writes = self.make_room(state, now, &kept.record)?;
+                writes.extend([kept.put(sealing), kept.put_call(sealing, Some(&self.wanted.call))]);
+                Ok((Found { approval: kept.record.approval, is_new: true }, writes))
+            }
+        }
+    }
+
+    fn record(&self, state: &State, now: Now, last_used_at: Option<Timestamp>) -> Record {
+        let Wanted { session, address, call, digest, .. } = self.wanted;
+        let credential = session.status().and_then(|status| status.credential_ref.as_ref());
+        let stored = credential.and_then(|by| state.get(Kind::Credential, &by.uid));
+        let maker = stored.and_then(|stored| kubernetes::system_label(&stored.object, TOKEN_MAKER));
+        let client = session.status().and_then(|status| status.oauth_client.as_ref());
+        let approval = Approval {
+            id: random::alphanumeric(ID_CHARACTERS),
+            state: Stage::Pending.into(),
+            user: session.user.reference.name.clone(),
+            session: session.reference.name.clone(),
+            key: credential.filter(|_| session.key.is_some()).map(|key| key.name.clone()).unwrap_or_default(),
+            client: client.map(|client| client.name.clone()).unwrap_or_default(),
+            address: address.clone(),
+            call: Some(record::abridged(call)),
+            steps: self.steps.clone(),
+            created_at: Some(now.timestamp()),
+            expires_at: Some(Timestamp { seconds: now.unix() + self.life_seconds, nanos: 0 }),
+            last_used_at,
+            ..Approval::default()
+        };
+        let asker = Asker {
+            user: session.user.reference.uid.clone(),
+            session: if session.bearer.is_some() { String::new() } else { session.reference.uid.clone() },
+            credential: credential.map(|by| by.uid.clone()).unwrap_or_default(),
+            maker: maker.unwrap_or_default().to_owned(),
+            browser_since_unix: session.status().filter(|status| status.is_browser).map(|_| session.began_unix()),
+        };
+        let approvers = vec![String::new(); self.steps.len()];
+        Record { approval, approvers, asker, life_seconds: self.life_seconds, digest: digest.to_vec() }
+    }
+
+    /// The writes that delete what the User no longer needs, with the record that `new` replaces. Requests at several nodes at once
+    /// exceed the limits by one each.
+    fn make_room(&self, state: &State, now: Now, new: &Record) -> Result<Vec<Write>, RequestError> {
+        let (sealing, user) = (&self.inner.store.sealing, &self.wanted.session.user);
+        let prefix = record::user_prefix(user);
+        let (mut open, mut rejected, mut used, mut gone) = (0, 0, Vec::new(), Vec::new());
+        for kept in record::names(state, &prefix).filter_map(|name| Kept::open(state, sealing, name)) {
+            match kept.record.approval.state() {
+                _ if kept.name == self.name || kept.record.is_over(state, now) => gone.push(kept),
+                Stage::Used => used.push(kept),
+                Stage::Rejected => rejected += 1,
+                _ => open += 1,
+            }
+        }
+        used.sort_by_key(|kept| Reverse(kept.record.approval.last_used_at.map(|at| (at.seconds, at.nanos))));
+        gone.extend(used.into_iter().skip(USED_MAX));
+        let freed: usize = gone.iter().map(|kept| record::bytes(state, &kept.name)).sum();
+        let added = record::charged(new.encoded_len()) + record::charged(self.wanted.call.encoded_len());
+        let exceeds = |prefix: &str, bytes_max: usize| record::bytes(state, prefix) + added > bytes_max + freed;
+        if open >= OPEN_MAX || open + rejected >= OPEN_AND_REJECTED_MAX || exceeds(&prefix, USER_BYTES_MAX) {
+            Err(RequestError::UserLimit)
+        } else if user.team().is_some_and(|team| exceeds(&record::team_prefix(team), TEAM_BYTES_MAX)) {
+            Err(RequestError::SharedLimit("your team"))
+        } else if exceeds(record::PREFIX, ALL_BYTES_MAX) {
+            Err(RequestError::SharedLimit("all callers"))
+        } else {
+            Ok(gone.iter().flat_map(|kept| kept.delete(state, sealing)).collect())
+        }
+    }
+
+    fn check_possible(&self, logins: &Logins) -> Result<(), RequestError> {
+        if self.wanted.session.user.kind != Type::Human && self.steps.iter().any(|step| step.group.is_empty()) {
+            Err(RequestError::NoPerson)
+        } else if self.steps.iter().any(|step| step.require_passkey) && !logins.takes_passkeys() {
+            Err(RequestError::NoPasskeys)
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn settle(&self) -> Result<Found, RequestError> {
+        let store = &self.inner.store;
+        // A rejection is final, and a first request meets any other in the log. All else may be outdated here.
+        match self.next(&store.state(), store.now()) {
+            Next::Tell(approval) if approval.state() == Stage::Rejected => {}
+            Next::Ask(_) => {}
+            Next::Tell(_) | Next::Use(_) => catch_up(self.inner).await?,
+        }
+        let answer = || {
+            let (found, writes) = self.plan(&store.state(), store.now())?;
+            Ok::<_, RequestError>(writes.is_empty().then_some(found))
+        };
+        if let Some(found) = answer()? {
+            return Ok(found);
+        }
+        let _turn = timeout(TURN_WITHIN, self.inner.approvals.writing.lock()).await.map_err(|_| too_slow())?;
+        if let Some(found) = answer()? {
+            return Ok(found);
+        }
+        // A write that loses is planned again, and one whose outcome is unknown fails.
+        let actor = actor();
+        let done = store.change(&actor, |plan| {
+            let (found, writes) = self.plan(plan.state(), plan.now())?;
+            writes.into_iter().for_each(|write| plan.key(write));
+            Ok::<_, RequestError>(found)
+        });
+        Ok(done.await?.value)
+    }
+}
+
+impl Control {
+    /// Uses up the approval of a request. Otherwise it returns the one that is pending or rejected, and makes it if there is none.
+    ///
+    /// # Errors
+    /// See [`RequestError`]. After `Unavailable` the approval may be used up, and the request must not pass.
+    pub async fn approval(&self, wanted: &Wanted) -> Result<Found, RequestError> {
+        let request = Request::new(&self.inner, wanted);
+        request.check_possible(&self.logins())?;
+        let found = request.settle().await?;
+        Ok(Found { approval: with_url(&self.inner, found.approval), ..found })
+    }
+
+    /// Waits for at most the request's `patience` until its approval is no longer pending. Returns whether it is so.
+    pub async fn is_approval_decided(&self, wanted: &Wanted) -> bool {
+        let (request, mut feed) = (Request::new(&self.inner, wanted), self.watch());
+        let deciding = async {
+            loop {
+                let state = feed.borrow_and_update().clone();
+                if !matches!(request.next(&state, self.inner.store.now()), Next::Tell(it) if it.state() == Stage::Pending)
+                {
+                    return true;
+                }
+                drop(state);
+                if feed.changed().await.is_err() {
+                    return false;
+                }
+            }
+        };
+        timeout(wanted.patience, deciding).await.unwrap_or(false)
+    }
+}
