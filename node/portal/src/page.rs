@@ -23,6 +23,7 @@ pub struct Frame {
     pub tab: &'static str,
     pub has_keys: bool,
     pub has_connections: bool,
+    pub has_approvals: bool,
     pub has_console: bool,
 }
 
@@ -39,6 +40,7 @@ impl Frame {
             tab: "",
             has_keys: false,
             has_connections: false,
+            has_approvals: false,
             has_console: false,
         }
     }
@@ -60,6 +62,8 @@ impl Frame {
         Self {
             tab,
             has_connections,
+            has_approvals: tab == "/approvals"
+                || visit.browser.session.as_ref().is_some_and(|session| visit.logins.has_approvals(session)),
             has_console: visit.has_console,
             has_keys: visit.logins.personal_key_life().is_some() || has_any(),
             ..Self::of(visit, title)
@@ -70,6 +74,7 @@ impl Frame {
     pub fn tabs(&self) -> Vec<(&'static str, &'static str)> {
         let all = [
             ("/", "Services"),
+            ("/approvals", "Approvals"),
             ("/sessions", "Sessions"),
             ("/authenticators", "Security"),
             ("/keys", "Keys"),
@@ -77,6 +82,7 @@ impl Frame {
             ("/usage", "Usage"),
         ];
         all.into_iter()
+            .filter(|(path, _)| self.has_approvals || *path != "/approvals")
             .filter(|(path, _)| {
                 (self.has_keys || *path != "/keys") && (self.has_connections || *path != "/connections")
             })

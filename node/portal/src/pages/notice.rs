@@ -72,6 +72,14 @@ pub(crate) fn done(visit: &Visit, title: &str, text: &str, link: (&'static str, 
     page::show(visit, &Notice { frame: Frame::of(visit, title), text, links: vec![link], refusal: None })
 }
 
+/// The page for something that is gone, or was never this person's.
+pub(crate) fn missing(visit: &mut Visit, title: &str, text: &str, link: (&'static str, String)) -> Response {
+    let frame = Frame::of(visit, title);
+    visit.refusal = Some(Reason::NotFound.because(title));
+    let refusal = Some((Reason::NotFound.text(), visit.request.decision.as_str()));
+    page::show(visit, &Notice { frame, text, links: vec![link], refusal })
+}
+
 /// The page for a handshake that has failed at a Service's host.
 pub fn refused(logins: &Logins, reason: Reason, decision: &str) -> Response {
     let (frame, links) = (Frame::plain(logins, title(reason)), vec![("Try again", "/".to_owned())]);
