@@ -10,7 +10,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use octelium_api::user::DisconnectRequest;
 
 use crate::{
-    commands::{ClusterOptions, login, logout, whoami},
+    commands::{ClusterOptions, approval, login, logout, whoami},
     config::Settings,
     exit, output,
     session::Cluster,
@@ -37,6 +37,8 @@ enum Command {
     Disconnect,
     /// Show the current User and whether the Session is connected
     Status(whoami::Arguments),
+    /// List, approve or reject the requests that wait for a person
+    Approval(approval::Arguments),
     /// Log in to a cluster
     Login(login::Arguments),
     /// Log out and close the tunnel
@@ -55,6 +57,7 @@ pub async fn run() -> anyhow::Result<()> {
         Command::Connect(arguments) => Box::pin(connect::run(&mut cluster, arguments)).await,
         Command::Disconnect => disconnect(&mut cluster).await,
         Command::Status(arguments) => whoami::run(&mut cluster, &arguments).await,
+        Command::Approval(arguments) => Box::pin(approval::run(&mut cluster, &arguments)).await,
         Command::Login(of_login) => login::run(&mut cluster, &of_login, &arguments.cluster.given(&matches)).await,
         Command::Logout => logout::run(&mut cluster).await,
     };

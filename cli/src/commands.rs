@@ -1,6 +1,7 @@
 //! The commands, one file for each verb.
 
 pub mod apply;
+pub mod approval;
 mod auth;
 mod backup;
 mod batch;
@@ -196,6 +197,9 @@ enum Command {
     Price(price::Arguments),
     /// Show how the providers of a Service's models are doing
     Upstream(upstream::Arguments),
+    /// List, approve or reject the requests that wait for a person
+    #[command(alias = "approvals")]
+    Approval(approval::Arguments),
     /// List or end the tokens that people have given the gateway for upstreams
     Connection(connection::Arguments),
     /// List the tools of an MCP Service, or serve an MCP server that speaks stdio over HTTP
@@ -349,6 +353,7 @@ async fn command(
         Command::RateLimit(arguments) => Box::pin(rate_limit::run(cluster, arguments)).await?,
         Command::Price(arguments) => Box::pin(price::run(cluster, arguments)).await?,
         Command::Upstream(arguments) => Box::pin(upstream::run(cluster, arguments)).await?,
+        Command::Approval(arguments) => Box::pin(approval::run(cluster, arguments)).await?,
         Command::Connection(arguments) => Box::pin(connection::run(cluster, arguments)).await?,
         Command::Usage(arguments) => Box::pin(usage::run(cluster, arguments)).await?,
         Command::Batch(arguments) => Box::pin(batch::run(cluster, arguments)).await?,

@@ -8,6 +8,7 @@ use clap::{
 
 /// The commands and flags that are never suggested.
 const DESTRUCTIVE: &[&str] = &[
+    "approve",
     "del",
     "delete",
     "delete-cluster",
@@ -16,6 +17,7 @@ const DESTRUCTIVE: &[&str] = &[
     "lock",
     "logout",
     "purge",
+    "reject",
     "remove",
     "reset",
     "restore",

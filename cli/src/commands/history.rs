@@ -91,6 +91,9 @@ pub fn parse_id(text: &str) -> Result<String, String> {
 pub fn selection(kind: Option<&str>, name: Option<&str>) -> Result<(String, String), UsageError> {
     let Some(kind) = kind else { return Ok(Default::default()) };
     let (kind, name) = name.map_or_else(|| kind.split_once('/').unwrap_or((kind, "")), |name| (kind, name));
+    if ["approval", "approvals"].contains(&kind.to_ascii_lowercase().as_str()) {
+        return Ok(("Approval".to_owned(), name.to_owned()));
+    }
     let parsed = kinds::parse(kind).map_err(|why| UsageError(format!("`{}`: {why}", plain(kind))))?;
     Ok((parsed.name().to_owned(), name.to_owned()))
 }
