@@ -14,6 +14,7 @@ mod mcp;
 mod mcp_peers;
 mod model;
 mod openapi;
+mod published;
 mod recorded;
 mod sdk;
 mod transparency;
