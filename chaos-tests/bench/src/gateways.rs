@@ -76,6 +76,7 @@ pub struct Node {
 /// Runs octeliumctl against a node, as root.
 #[derive(Clone)]
 pub struct Administrator {
+    program: String,
     home: String,
     tls_address: SocketAddr,
     data: PathBuf,
@@ -90,7 +91,7 @@ impl Administrator {
 
     /// What it prints.
     pub fn ctl(&self, arguments: &[&str]) -> Result<String> {
-        let output = Command::new(program("octeliumctl")?)
+        let output = Command::new(&self.program)
             .args(["--homedir", &self.home])
             .args(self.cluster())
             .args(arguments)
@@ -122,6 +123,17 @@ impl Node {
         has_log: bool,
         flags: &[&str],
     ) -> Result<Self> {
+        Self::start_programs([file, &program("octeliumctl")?], directory, upstream, has_log, flags).await
+    }
+
+    /// The same with another build of octeliumctl too.
+    pub async fn start_programs(
+        [file, cli]: [&str; 2],
+        directory: &Path,
+        upstream: SocketAddr,
+        has_log: bool,
+        flags: &[&str],
+    ) -> Result<Self> {
         fs::create_dir_all(directory)?;
         let (address, tls_address) = (free()?, free()?);
         let log = if has_log { directory.join("access.log").display().to_string() } else { "off".into() };
@@ -135,7 +147,8 @@ impl Node {
         reachable(address).await?;
         let home = directory.join("home");
         fs::create_dir_all(&home)?;
-        let administrator = Administrator { home: home.display().to_string(), tls_address, data };
+        let administrator =
+            Administrator { program: cli.to_owned(), home: home.display().to_string(), tls_address, data };
         let file = directory.join("resources.yaml");
         fs::write(&file, include_str!("resources.yaml").replace("UPSTREAM", &upstream.to_string()))?;
         administrator.ctl(&["apply", &file.display().to_string()])?;

@@ -15,6 +15,7 @@ mod load;
 mod login;
 mod mcp;
 mod names;
+mod openapi;
 mod process;
 mod scim;
 mod soak;
@@ -39,7 +40,7 @@ struct Options {
     #[arg(long, group = "mode", value_delimiter = ',', value_parser = table::row_names())]
     rows: Vec<String>,
     /// Compare with the octelium-node and octeliumctl in this directory instead of the peers; of --llm, only `responses` does
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "mcp", "guards", "login", "scim", "names", "console"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "mcp", "guards", "login", "scim", "names", "console", "openapi"])]
     baseline: Option<PathBuf>,
     /// Rounds; each has one window for each gateway
     #[arg(long, default_value_t = 12, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
@@ -65,6 +66,15 @@ struct Options {
     /// Instead of the table: mode MCP beside a plain Service and LiteLLM
     #[arg(long, group = "mode")]
     mcp: bool,
+    /// Instead of the table: validation against OpenAPI documents beside a plain Service, and their tools beside FastMCP
+    #[arg(long, group = "mode")]
+    openapi: bool,
+    /// The octelium-node for --openapi
+    #[arg(long, value_name = "FILE", requires = "openapi")]
+    node_binary: Option<String>,
+    /// The octeliumctl for --openapi
+    #[arg(long, value_name = "FILE", requires = "openapi")]
+    cli_binary: Option<String>,
     /// Instead of the table: how fast the built-in guards read prompts of up to 30 MiB
     #[arg(long, group = "mode")]
     guards: bool,
@@ -85,7 +95,7 @@ struct Options {
     /// Instead of the table: be the peer of the row `floor`, which copies bytes between callers and an upstream
     #[arg(long, group = "mode", num_args = 2, value_names = ["ADDRESS", "UPSTREAM"])]
     floor: Vec<SocketAddr>,
-    /// Connections of the load generator, for --telemetry, --tunnel, --login and --names
+    /// Connections of the load generator, for --telemetry, --tunnel, --login, --names and --openapi
     #[arg(long, default_value_t = 32)]
     connections: usize,
     /// Length of each flood, and how long --llm holds its streams open
@@ -102,7 +112,7 @@ fn main() -> Result<()> {
         return table::floor::run(address, upstream);
     }
     if !options.pinned {
-        return pin(options.llm.is_some() || options.mcp || options.login);
+        return pin(options.llm.is_some() || options.mcp || options.login || options.openapi);
     }
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
@@ -133,6 +143,7 @@ async fn run(options: &Options) -> Result<()> {
         (_, Some(minutes), _) => soak::run(Duration::from_secs_f64(minutes * 60.0)).await,
         (.., Some(parts)) => llm::run(parts, options).await,
         _ if options.mcp => mcp::run(options).await,
+        _ if options.openapi => openapi::run(options).await,
         _ if options.guards => guards::run(),
         _ if options.login => login::run(options).await,
         _ if let Some(names) = options.names => names::run(names, options).await,
