@@ -27,7 +27,7 @@ use octelium_control::{
 pub use pages::notice::{denied, form_not_sent, refused};
 
 use self::{
-    pages::{account, approve, connect, consent, factors, invite, keys, login, logout, notice},
+    pages::{account, apis, approvals, approve, connect, consent, factors, invite, keys, login, logout, notice},
     visit::Visit,
 };
 
@@ -81,7 +81,8 @@ async fn route(visit: &mut Visit) -> Outcome {
     let path = match visit.request.path.strip_prefix(connect::PATH) {
         Some(_) if visit.request.path.starts_with(CALLBACK_PREFIX) => "/connect/callback/HOST".to_owned(),
         Some(service) if octelium_api::name::is_service(service) => "/connect/SERVICE".to_owned(),
-        _ => visit.request.path.clone(),
+        _ if visit.request.path.starts_with(octelium_control::approvals::PATH) => "/approvals/ID".to_owned(),
+        _ => apis::route(&visit.request.path).unwrap_or_else(|| visit.request.path.clone()),
     };
     macro_rules! routes {
         ($($method:ident $path:literal => $step:literal $page:path,)*) => {
@@ -97,12 +98,18 @@ async fn route(visit: &mut Visit) -> Outcome {
     }
     routes! {
         GET "/" => "portal" account::services,
+        GET "/apis/SERVICE" => "portal" apis::list,
+        GET "/apis/SERVICE/operation" => "portal" apis::show,
+        GET "/apis/SERVICE/openapi.json" => "portal" apis::download,
         GET "/sessions" => "portal" account::sessions,
         POST "/sessions" => "logout" account::end_sessions,
         GET "/connections" => "portal" connect::list,
         POST "/connections" => "connection" connect::end,
         GET "/connect/callback/HOST" => "connection" connect::callback,
         GET "/connect/SERVICE" => "connection" connect::show,
+        GET "/approvals" => "portal" approvals::list,
+        GET "/approvals/ID" => "portal" approvals::show,
+        POST "/approvals/ID" => "approval" approvals::decide,
         GET "/usage" => "portal" account::usage,
         GET "/keys" => "portal" keys::list,
         POST "/keys" => "key" keys::create,

@@ -1,6 +1,8 @@
 //! One function for each path and method. Each template has a struct of just what it shows.
 
 pub mod account;
+pub mod apis;
+pub mod approvals;
 pub mod approve;
 pub mod connect;
 pub mod consent;

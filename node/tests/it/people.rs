@@ -5,6 +5,7 @@ mod accounts;
 mod chromium;
 mod command_line;
 mod connections;
+mod documentation;
 mod factors;
 mod handshake;
 mod identity_token;

@@ -10,6 +10,7 @@ mod check;
 mod codes;
 mod console;
 mod device_code;
+mod documentation;
 mod factors;
 pub(crate) mod issuers;
 mod overview;
@@ -40,6 +41,7 @@ pub use self::{
     codes::TotpOffer,
     console::{Borrowed, CallingToken},
     device_code::DeviceRequest,
+    documentation::{Documentation, Place},
     factors::{Factor, Registered},
     issuers::{Asserted, KubernetesApi, TokenRefusal},
     overview::Usage,
@@ -76,6 +78,7 @@ pub(crate) struct Memory {
     providers: providers::Providers,
     rules: rules::Rules,
     polls: device_code::Polls,
+    documentation: documentation::Queue,
     /// Whether this node begins no more rechecks. Those under way hold it for reading.
     has_stopped_rechecks: tokio::sync::RwLock<bool>,
     /// The JWKS, with the keys and the minute for which it was made. Anyone may ask for it, and deriving it takes time.

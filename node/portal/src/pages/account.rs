@@ -5,9 +5,10 @@ use octelium_actors::login::last_used_unix;
 use octelium_api::{
     control::{self, RateLimit, rate_limit::Unit},
     core::{Service, Session, service::spec::Mode, session::status::authentication::info::Aal},
-    name,
+    name, openapi,
 };
 
+use super::apis;
 use crate::{
     Outcome,
     flow::Flow,
@@ -28,10 +29,14 @@ struct Services {
     others: Vec<Card>,
 }
 
+#[derive(Clone)]
 struct Card {
     label: String,
     initial: String,
     description: String,
+    is_application: bool,
+    /// The path of its API's page, if it has an OpenAPI document.
+    documentation: Option<String>,
     kind: &'static str,
     icon: &'static str,
     url: String,
@@ -102,7 +107,6 @@ fn card(visit: &Visit, domain: &str, service: Service) -> Card {
         metadata.display_name
     };
     let (kind, icon) = match spec.mode() {
-        Mode::Web => ("", ""),
         Mode::Grpc => ("gRPC", "braces"),
         Mode::Llm => ("Models", "spark"),
         Mode::Mcp => ("MCP", "plug"),
@@ -112,6 +116,8 @@ fn card(visit: &Visit, domain: &str, service: Service) -> Card {
         initial: label.chars().take(1).flat_map(char::to_uppercase).collect(),
         hue: metadata.name.bytes().fold(0, |hue, byte| (hue * 3 + usize::from(byte)) % HUES),
         description: metadata.description,
+        is_application: spec.mode() == Mode::Web,
+        documentation: openapi::block(&spec).map(|_| apis::path(&metadata.name)),
         kind,
         icon,
         url: visit.logins.origin_of(&host),
@@ -131,7 +137,8 @@ pub async fn services(visit: &mut Visit) -> Outcome {
         .filter(|it| it.spec.as_ref().is_some_and(|spec| spec.is_public));
     let mut cards: Vec<Card> = public.map(|service| card(visit, &domain, service)).collect();
     cards.sort_by_cached_key(|card| card.label.to_lowercase());
-    let (mut applications, others): (Vec<_>, _) = cards.into_iter().partition(|card| card.kind.is_empty());
+    let mut applications: Vec<_> = cards.iter().filter(|card| card.is_application).cloned().collect();
+    let others = cards.into_iter().filter(|card| !card.is_application || card.documentation.is_some()).collect();
     // Neighbours often have the same initial.
     let mut before = HUES;
     for card in &mut applications {
