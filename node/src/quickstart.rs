@@ -4,6 +4,7 @@ mod ai;
 mod console;
 mod demo_model;
 mod demo_page;
+mod demo_shop;
 mod demo_tools;
 mod login;
 mod upstream;
@@ -26,7 +27,7 @@ use octelium_api::{
         control::v1::control_service_client::ControlServiceClient,
     },
     control::{ApplyRequest, Change, change},
-    core::{GenerateCredentialTokenRequest, credential, credential_token},
+    core::{GenerateCredentialTokenRequest, config::data as config_data, credential, credential_token, secret},
     manifest,
     meta::{GetOptions, ObjectReference},
 };
@@ -58,10 +59,14 @@ const CLIENT: &str = "build-bot.json";
 /// A manifest in the client's home that sends all telemetry to a local collector.
 const TELEMETRY: (&str, &str) = ("telemetry.yaml", include_str!("../../docs/observability/telemetry.yaml"));
 
-const FILES: [(&str, &str); 3] = [
+/// A file in the client's home with the demo shop's OpenAPI document.
+const SHOP_DOCUMENT: &str = "shop.openapi.yaml";
+
+const FILES: [(&str, &str); 4] = [
     ("docs/quickstart/1-people.yaml", include_str!("../../docs/quickstart/1-people.yaml")),
     ("docs/quickstart/2-policy.yaml", include_str!("../../docs/quickstart/2-policy.yaml")),
     ("docs/quickstart/3-service.yaml", include_str!("../../docs/quickstart/3-service.yaml")),
+    ("docs/quickstart/5-shop.yaml", include_str!("../../docs/quickstart/5-shop.yaml")),
 ];
 
 /// Like `println!`, but a closed pipe doesn't stop the node.
@@ -210,7 +215,7 @@ fn config(options: &Options, upstream: SocketAddr, number: u16) -> Result<Config
         cluster_listen: (options.nodes > 1).then(|| format!("127.0.0.1:{cluster}")),
         drain_timeout: Some("5s".to_owned()),
         resolve: Some(
-            [UPSTREAM_HOST, demo_model::HOST, demo_page::HOST, demo_tools::HOST]
+            [UPSTREAM_HOST, demo_model::HOST, demo_page::HOST, demo_shop::HOST, demo_tools::HOST]
                 .map(|host| format!("{host}={upstream}"))
                 .into(),
         ),
@@ -242,18 +247,32 @@ The cluster has {} nodes, on {}. Each serves all of this.
 
 /// The demo upstream's own token, as the file gives it to the gateway.
 fn token() -> Result<String> {
-    for (name, text) in FILES {
-        for document in parse(name, text)? {
-            if let Object::Secret(secret) = document.object
-                && let Some(octelium_api::core::secret::Data {
-                    r#type: Some(octelium_api::core::secret::data::Type::Value(value)),
-                }) = secret.data
-            {
-                return Ok(value);
-            }
+    let token = objects()?.into_iter().find_map(|object| match &object {
+        Object::Secret(secret) if let secret::data::Type::Value(value) = secret.data.as_ref()?.r#type.as_ref()? => {
+            Some(value.clone())
         }
+        _ => None,
+    });
+    token.context("docs/quickstart has no Secret")
+}
+
+fn shop_document() -> Result<String> {
+    let document = objects()?.into_iter().find_map(|object| match &object {
+        Object::Config(config) if let config_data::Type::Value(value) = config.data.as_ref()?.r#type.as_ref()? => {
+            Some(value.clone())
+        }
+        _ => None,
+    });
+    document.context("docs/quickstart has no Config")
+}
+
+/// Those of the files.
+fn objects() -> Result<Vec<Object>> {
+    let mut objects = Vec::new();
+    for (name, text) in FILES {
+        objects.extend(parse(name, text)?.into_iter().map(|document| document.object));
     }
-    bail!("docs/quickstart has no Secret")
+    Ok(objects)
 }
 
 fn parse(name: &str, text: &str) -> Result<Vec<manifest::Document>> {
@@ -279,11 +298,7 @@ fn stored(node: &Node, kind: Kind, name: &str) -> Option<Arc<Stored>> {
 
 /// Applies the files as one change; returns how many resources that made.
 async fn apply_files(node: &Node) -> Result<usize> {
-    let mut objects = Vec::new();
-    for (name, text) in FILES {
-        objects.extend(parse(name, text)?.into_iter().map(|document| document.object));
-    }
-    apply(node, &objects).await.context("applying docs/quickstart")
+    apply(node, &objects()?).await.context("applying docs/quickstart")
 }
 
 /// Returns how many resources it made or changed.
@@ -350,9 +365,13 @@ fn make_home(home: &Path, data_dir: &Path, node: &Node, port: u16) -> Result<()>
     });
     // JSON is YAML.
     write(&home.join("config.yaml"), serde_json::to_string_pretty(&config)?.as_bytes(), 0o600)?;
-    // The user may have changed it.
-    let file = home.join(TELEMETRY.0);
-    if file.exists() { Ok(()) } else { write_private(&file, &[TELEMETRY.1, login::SETTING].concat()) }
+    for (name, text) in [(TELEMETRY.0, [TELEMETRY.1, login::SETTING].concat()), (SHOP_DOCUMENT, shop_document()?)] {
+        // The user may have changed it.
+        if !home.join(name).exists() {
+            write_private(&home.join(name), &text)?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes a secret that only the owner may read.

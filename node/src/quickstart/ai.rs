@@ -18,12 +18,13 @@ use octelium_api::{
     core::{Credential, GenerateCredentialTokenRequest, credential, credential_token},
     llm::catalog,
     meta::{Metadata, ObjectReference},
+    openapi,
 };
 use serde::{Deserialize, Serialize};
 
 pub use self::screen::Screen;
 use self::{local::Local, providers::Account};
-use super::{apply, as_root, parse, stored, write_private};
+use super::{apply, as_root, demo_shop, parse, stored, write_private};
 use crate::{config::Config, node::Node, outbound::SharedClient};
 
 /// The Service that has the models.
@@ -132,7 +133,7 @@ pub async fn start(node: &Node, config: &Config, home: &Path, url: Option<&str>)
         ));
     }
     if stored(node, Kind::Service, TOOLS).is_none() && memory.is_untouched(node, Kind::Service, TOOLS) {
-        let text = include_str!("ai/mcp.yaml");
+        let text = &tools_manifest(node);
         let objects: Vec<_> = parse(TOOLS_MANIFEST, text)?.into_iter().map(|document| document.object).collect();
         memory.apply(node, &objects).await.context("applying the manifest of the MCP gateway")?;
         write_private(&home.join(TOOLS_MANIFEST), text)?;
@@ -159,6 +160,15 @@ pub async fn start(node: &Node, config: &Config, home: &Path, url: Option<&str>)
     let tools_url = stored(node, Kind::Service, TOOLS).map(|_| format!("{tools_base}/mcp"));
     let has_first_budget = memory.is_untouched(node, Kind::Budget, "daily-budget");
     Ok(Screen::new(&screen::Facts { has_first_budget, base, tools_url, manifest_file, notes, models, call, key }))
+}
+
+/// It has the demo shop, unless the data is older than that, or the user has taken it away.
+fn tools_manifest(node: &Node) -> String {
+    let has_shop = stored(node, Kind::Service, demo_shop::SERVICE).is_some_and(
+        |stored| matches!(&stored.object, Object::Service(shop) if shop.spec.as_ref().and_then(openapi::block).is_some()),
+    );
+    let lines = include_str!("ai/mcp.yaml").split_inclusive('\n');
+    lines.filter(|line| has_shop || !line.contains("service: demo-shop")).collect()
 }
 
 /// The providers for which there is a key, and the Secrets to write.

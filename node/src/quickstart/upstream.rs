@@ -1,5 +1,5 @@
-//! The demo upstream: answers whoever shows its token, and tells what it saw. The demo model, page and MCP server
-//! share its port.
+//! The demo upstream: answers whoever shows its token, and tells what it saw. The demo model, page, shop and MCP
+//! server share its port.
 
 use std::{io, net::SocketAddr, rc::Rc};
 
@@ -9,7 +9,7 @@ use octelium_http1::{Drain, Handler, Limits, MalformedRequest, serve};
 use serde_json::json;
 use tokio::{net::TcpListener, runtime::Builder, task::LocalSet};
 
-use super::{demo_model, demo_page, demo_tools};
+use super::{demo_model, demo_page, demo_shop, demo_tools};
 
 /// Starts on a free port of 127.0.0.1, on a thread of its own that ends with the process.
 ///
@@ -35,7 +35,7 @@ async fn accept(listener: std::net::TcpListener, expected: String) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "the demo upstream can't start"),
     };
-    let demo = Rc::new(Demo { expected });
+    let demo = Rc::new(Demo { expected, shop: demo_shop::Shop::default() });
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
@@ -53,6 +53,7 @@ async fn accept(listener: std::net::TcpListener, expected: String) {
 
 struct Demo {
     expected: String,
+    shop: demo_shop::Shop,
 }
 
 impl Handler for Demo {
@@ -62,6 +63,9 @@ impl Handler for Demo {
         }
         if request.host == demo_tools::HOST {
             return demo_tools::respond(request).await;
+        }
+        if request.host == demo_shop::HOST {
+            return self.shop.respond(request).await;
         }
         if request.host == demo_page::HOST {
             return demo_page::respond(&request);

@@ -238,7 +238,11 @@ async fn the_printed_url_and_header_reach_the_demo_tools_until_the_user_deletes_
     for version in [MODERN, LEGACY] {
         let mut client =
             Client::connect_to("localhost:1", address.parse().unwrap(), version, rest.split('"').next()).await;
-        assert_eq!(client.names("tools").await, ["demo_add", "demo_delete_file", "demo_echo"]);
+        let shop = ["shop_getOrder", "shop_listOrders", "shop_refundOrder"];
+        let mut names = client.names("tools").await;
+        names.sort();
+        assert_eq!(names, [["demo_add", "demo_delete_file", "demo_echo"], shop].concat());
+        assert!(client.text("shop_getOrder", json!({ "id": 2 })).await.contains("Teapot"));
         assert_eq!(client.text("demo_add", json!({ "a": 1, "b": 2.5 })).await, "3.5");
         assert_eq!(result(&client.call("demo_echo", json!({})).await)["isError"], true);
         client.token = None;
@@ -247,6 +251,20 @@ async fn the_printed_url_and_header_reach_the_demo_tools_until_the_user_deletes_
     gateway.quickstart.api(&data).await.core().delete_service(deletion("tools.default")).await.unwrap();
     gateway.quickstart.stop().await;
     assert!(!Gateway::start(&data, &[], &[]).await.quickstart.text.contains("MCP"));
+}
+
+#[tokio::test]
+async fn data_without_the_demo_shop_gets_the_other_tools() {
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let plain = Quickstart::start_in(&[], &data, Some(reserve(1)), &[]).await;
+    plain.api(&data).await.core().delete_service(deletion("demo-shop")).await.unwrap();
+    plain.stop().await;
+
+    Gateway::start(&data, &[], &[]).await.says("The MCP gateway listens");
+    let tools = fs::read_to_string(data.join("client/mcp.yaml")).unwrap();
+    assert!(tools.contains("{config: demo}") && !tools.contains("shop"), "{tools}");
 }
 
 #[tokio::test]

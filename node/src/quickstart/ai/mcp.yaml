@@ -10,6 +10,7 @@ spec:
       # Each server's tools get its name as a prefix.
       servers:
       - {config: demo}
+      - {service: demo-shop, prefix: shop_}
   dynamicConfig:
     configs:
     - {name: demo, upstream: {url: "http://demo-tools.internal/mcp"}}
