@@ -857,6 +857,9 @@ pub mod service {
             /// At most 3.
             #[prost(string, repeated, tag = "6")]
             pub also_log_in_to: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// A header in which callers may send their key or token alone, such as `X-Api-Key`. Since level 10.
+            #[prost(string, tag = "7")]
+            pub key_header: ::prost::alloc::string::String,
         }
         impl ::prost::Name for Authentication {
             const NAME: &'static str = "Authentication";
@@ -979,6 +982,9 @@ pub mod service {
                 /// Serves the Agent2Agent protocol.
                 #[prost(message, optional, tag = "10005")]
                 pub a2a: ::core::option::Option<::prost_types::Struct>,
+                /// The API's description. `spec.config` only. Since level 10.
+                #[prost(message, optional, tag = "10006")]
+                pub openapi: ::core::option::Option<http::OpenApi>,
             }
             /// Nested message and enum types in `HTTP`.
             pub mod http {
@@ -3091,6 +3097,34 @@ pub mod service {
                             .into()
                     }
                 }
+                /// An OpenAPI document, against which requests are checked. Rules and records see their operations.
+                #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                pub struct OpenApi {
+                    /// The Config whose `data.value` has the document: OpenAPI 3.0 or 3.1, in YAML or JSON. Required.
+                    #[prost(string, tag = "1")]
+                    pub from_config: ::prost::alloc::string::String,
+                    /// What callers put before the document's paths; `/` for nothing. Default: the path of its first `servers` entry.
+                    #[prost(string, tag = "2")]
+                    pub base_path: ::prost::alloc::string::String,
+                    /// Refuses nothing. Access records say what would have been refused. Default: false.
+                    #[prost(bool, tag = "3")]
+                    pub is_shadow: bool,
+                    /// Passes on requests for which the document has no operation. Default: false, they get 404 or 405.
+                    #[prost(bool, tag = "4")]
+                    pub allow_unknown: bool,
+                }
+                impl ::prost::Name for OpenApi {
+                    const NAME: &'static str = "OpenAPI";
+                    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                    fn full_name() -> ::prost::alloc::string::String {
+                        "octelium.api.main.core.v1.Service.Spec.Config.HTTP.OpenAPI"
+                            .into()
+                    }
+                    fn type_url() -> ::prost::alloc::string::String {
+                        "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.OpenAPI"
+                            .into()
+                    }
+                }
                 /// The order of the plugins of a phase.
                 #[derive(
                     Clone,
@@ -3195,6 +3229,13 @@ pub mod service {
                 /// Time limits. Servers inherit those that they don't set.
                 #[prost(message, optional, tag = "10010")]
                 pub timeouts: ::core::option::Option<http::Timeouts>,
+                /// Lists only two tools: one finds among those that the caller may use, and one calls. `spec.config` only.
+                /// Default: false. Since level 10.
+                #[prost(bool, tag = "10011")]
+                pub enable_tool_search: bool,
+                /// Hides and refuses each tool whose definition isn't among these. `spec.config` only. Since level 10.
+                #[prost(message, optional, tag = "10012")]
+                pub pins: ::core::option::Option<mcp::Pins>,
             }
             /// Nested message and enum types in `MCP`.
             pub mod mcp {
@@ -3506,11 +3547,11 @@ pub mod service {
                 /// A server whose tools, prompts and resources appear at the endpoint.
                 #[derive(Clone, PartialEq, ::prost::Message)]
                 pub struct Server {
-                    /// The named configuration that has its `upstream`, `tls`, `auth`, `header` and `path`. Required.
+                    /// The named configuration that has its `upstream`, `tls`, `auth`, `header` and `path`. Required without `service`.
                     #[prost(string, tag = "1")]
                     pub config: ::prost::alloc::string::String,
                     /// What the names of its tools and prompts begin with: at most 32 letters, digits, `_` and `-`; `""` for
-                    /// nothing. Default: the configuration's name and `_`.
+                    /// nothing. Default: the name of the configuration or Service, and `_`.
                     #[prost(string, optional, tag = "2")]
                     pub prefix: ::core::option::Option<::prost::alloc::string::String>,
                     /// The tools that are served, without the prefix: exact names, or beginnings with a `*` after them. At most
@@ -3523,6 +3564,10 @@ pub mod service {
                     pub forward_headers: ::core::option::Option<
                         ::prost_types::ListValue,
                     >,
+                    /// In place of `config`: a Service with `http.openapi`, whose operations become tools. A call is a request of
+                    /// the same caller to that Service. Since level 10.
+                    #[prost(string, tag = "11")]
+                    pub service: ::prost::alloc::string::String,
                 }
                 impl ::prost::Name for Server {
                     const NAME: &'static str = "Server";
@@ -3533,6 +3578,23 @@ pub mod service {
                     fn type_url() -> ::prost::alloc::string::String {
                         "/octelium.api.main.core.v1.Service.Spec.Config.MCP.Server"
                             .into()
+                    }
+                }
+                /// The definitions of tools that somebody has accepted.
+                #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                pub struct Pins {
+                    /// The Config that `octeliumctl mcp pin` has printed. Required.
+                    #[prost(string, tag = "1")]
+                    pub from_config: ::prost::alloc::string::String,
+                }
+                impl ::prost::Name for Pins {
+                    const NAME: &'static str = "Pins";
+                    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                    fn full_name() -> ::prost::alloc::string::String {
+                        "octelium.api.main.core.v1.Service.Spec.Config.MCP.Pins".into()
+                    }
+                    fn type_url() -> ::prost::alloc::string::String {
+                        "/octelium.api.main.core.v1.Service.Spec.Config.MCP.Pins".into()
                     }
                 }
                 /// How a caller is told that a tool call is denied.
@@ -11645,9 +11707,42 @@ pub mod policy {
             /// It decides nothing. Access records say where it would have. Default: false.
             #[prost(bool, tag = "10001")]
             pub is_shadow: bool,
+            /// With ALLOW: the request passes once, after a person has agreed to it. Only an ALLOW rule with a lower `priority`
+            /// exempts from that. Since level 10.
+            #[prost(message, optional, tag = "10002")]
+            pub approval: ::core::option::Option<rule::Approval>,
         }
         /// Nested message and enum types in `Rule`.
         pub mod rule {
+            /// Who must agree to a request.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Approval {
+                /// The Group of which one person must agree. Default: the caller's own person.
+                #[prost(string, tag = "1")]
+                pub group: ::prost::alloc::string::String,
+                /// With `group`: the caller's own person counts too, as a member. Default: false, it must be somebody else.
+                #[prost(bool, tag = "2")]
+                pub allow_self: bool,
+                /// The person confirms with a passkey. Default: false.
+                #[prost(bool, tag = "3")]
+                pub require_passkey: bool,
+                /// How long the person has to answer, and then the caller to repeat the request: from 1 minute to 24 hours.
+                /// Default: 15 minutes.
+                #[prost(message, optional, tag = "4")]
+                pub expires_in: ::core::option::Option<
+                    super::super::super::super::super::meta::v1::Duration,
+                >,
+            }
+            impl ::prost::Name for Approval {
+                const NAME: &'static str = "Approval";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Policy.Spec.Rule.Approval".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Policy.Spec.Rule.Approval".into()
+                }
+            }
             /// What happens to a request when the rule decides.
             #[derive(
                 Clone,
@@ -11876,6 +11971,12 @@ pub mod access_log {
                 pub response: ::core::option::Option<http::Response>,
                 #[prost(enumeration = "http::HttpVersion", tag = "3")]
                 pub http_version: i32,
+                /// The operation of the Service's OpenAPI document.
+                #[prost(string, tag = "10001")]
+                pub operation: ::prost::alloc::string::String,
+                /// The Service whose tool has made the request.
+                #[prost(string, tag = "10002")]
+                pub mcp_service: ::prost::alloc::string::String,
             }
             /// Nested message and enum types in `HTTP`.
             pub mod http {
@@ -17659,6 +17760,9 @@ pub mod request_context {
         /// The caller's address.
         #[prost(string, tag = "7")]
         pub ip: ::prost::alloc::string::String,
+        /// Absent without a document, and for a request that is none of its operations.
+        #[prost(message, optional, tag = "10001")]
+        pub openapi: ::core::option::Option<request::OpenApi>,
         #[prost(oneof = "request::Type", tags = "1, 2, 3, 4, 5, 6, 8, 9, 10")]
         pub r#type: ::core::option::Option<request::Type>,
     }
@@ -18326,6 +18430,34 @@ pub mod request_context {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.RequestContext.Request.LLM".into()
+            }
+        }
+        /// The operation of the Service's OpenAPI document that a request is for.
+        #[derive(Clone, PartialEq, ::prost::Message)]
+        pub struct OpenApi {
+            /// Its `operationId`, or without one its method and route, such as `GET /orders/{id}`.
+            #[prost(string, tag = "1")]
+            pub operation: ::prost::alloc::string::String,
+            #[prost(string, repeated, tag = "2")]
+            pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Its path in the document, such as `/orders/{id}`.
+            #[prost(string, tag = "3")]
+            pub route: ::prost::alloc::string::String,
+            /// The declared parameters of the path, query, headers and cookies, decoded to their types.
+            #[prost(message, optional, tag = "4")]
+            pub parameters: ::core::option::Option<::prost_types::Struct>,
+            /// The Service whose tool has made the request, as `NAME.NAMESPACE`; empty if the caller has sent it directly.
+            #[prost(string, tag = "5")]
+            pub mcp_service: ::prost::alloc::string::String,
+        }
+        impl ::prost::Name for OpenApi {
+            const NAME: &'static str = "OpenAPI";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.RequestContext.Request.OpenAPI".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.RequestContext.Request.OpenAPI".into()
             }
         }
         #[derive(Clone, PartialEq, ::prost::Oneof)]

@@ -1447,6 +1447,291 @@ impl ::prost::Name for NamespaceList {
         "/octelium.api.main.user.v1.NamespaceList".into()
     }
 }
+/// A request that a rule lets through once, after a person has agreed to it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Approval {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(enumeration = "approval::State", tag = "2")]
+    pub state: i32,
+    /// The names of the caller's User and Session, and of its API key or OAuth client if it has one.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub session: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub client: ::prost::alloc::string::String,
+    /// The caller's address.
+    #[prost(string, tag = "7")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "8")]
+    pub call: ::core::option::Option<approval::Call>,
+    #[prost(message, repeated, tag = "9")]
+    pub steps: ::prost::alloc::vec::Vec<approval::Step>,
+    #[prost(message, optional, tag = "10")]
+    pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "11")]
+    pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// The User who has rejected it, and what they tell the caller.
+    #[prost(string, tag = "12")]
+    pub rejected_by: ::prost::alloc::string::String,
+    #[prost(string, tag = "13")]
+    pub reason: ::prost::alloc::string::String,
+    /// When the same request was last let through, if that is still known.
+    #[prost(message, optional, tag = "14")]
+    pub last_used_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Its page in the portal.
+    #[prost(string, tag = "15")]
+    pub url: ::prost::alloc::string::String,
+    /// Why the Session that asks can't approve it; empty if it can.
+    #[prost(string, tag = "16")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Approval`.
+pub mod approval {
+    /// What the caller asks for.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Call {
+        /// The Service that gets it, as `NAME.NAMESPACE`.
+        #[prost(string, tag = "1")]
+        pub service: ::prost::alloc::string::String,
+        /// For MCP: the Service that the client has called, the method, and the tool, prompt or resource.
+        #[prost(string, tag = "2")]
+        pub mcp_service: ::prost::alloc::string::String,
+        #[prost(string, tag = "3")]
+        pub mcp_method: ::prost::alloc::string::String,
+        #[prost(string, tag = "4")]
+        pub mcp_name: ::prost::alloc::string::String,
+        /// The operation of the Service's OpenAPI document, and its summary.
+        #[prost(string, tag = "5")]
+        pub operation: ::prost::alloc::string::String,
+        #[prost(string, tag = "6")]
+        pub summary: ::prost::alloc::string::String,
+        /// For HTTP, also that of a tool from an API: the method, and the path with the query.
+        #[prost(string, tag = "7")]
+        pub method: ::prost::alloc::string::String,
+        #[prost(string, tag = "8")]
+        pub target: ::prost::alloc::string::String,
+        /// The headers that the approval is good for, each as `name: value`. The values of credentials are left out.
+        #[prost(string, repeated, tag = "9")]
+        pub headers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// The body, or the arguments of an MCP request. At most 64 KiB.
+        #[prost(bytes = "vec", tag = "10")]
+        pub content: ::prost::alloc::vec::Vec<u8>,
+    }
+    impl ::prost::Name for Call {
+        const NAME: &'static str = "Call";
+        const PACKAGE: &'static str = "octelium.api.main.user.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.api.main.user.v1.Approval.Call".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.api.main.user.v1.Approval.Call".into()
+        }
+    }
+    /// The agreement that one rule asks for.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Step {
+        /// The rule's name, if it has one, and where it stands, such as "Policy `refunds`".
+        #[prost(string, tag = "1")]
+        pub rule: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub policy: ::prost::alloc::string::String,
+        /// As in the rule's `approval`.
+        #[prost(string, tag = "3")]
+        pub group: ::prost::alloc::string::String,
+        #[prost(bool, tag = "4")]
+        pub allow_self: bool,
+        #[prost(bool, tag = "5")]
+        pub require_passkey: bool,
+        /// The User who has agreed, and when.
+        #[prost(string, tag = "6")]
+        pub approved_by: ::prost::alloc::string::String,
+        #[prost(message, optional, tag = "7")]
+        pub approved_at: ::core::option::Option<::prost_types::Timestamp>,
+    }
+    impl ::prost::Name for Step {
+        const NAME: &'static str = "Step";
+        const PACKAGE: &'static str = "octelium.api.main.user.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.api.main.user.v1.Approval.Step".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.api.main.user.v1.Approval.Step".into()
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unset = 0,
+        /// Somebody has yet to agree.
+        Pending = 1,
+        /// The caller can repeat the request.
+        Approved = 2,
+        Rejected = 3,
+        /// The request was let through.
+        Used = 4,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "STATE_UNSET",
+                Self::Pending => "PENDING",
+                Self::Approved => "APPROVED",
+                Self::Rejected => "REJECTED",
+                Self::Used => "USED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSET" => Some(Self::Unset),
+                "PENDING" => Some(Self::Pending),
+                "APPROVED" => Some(Self::Approved),
+                "REJECTED" => Some(Self::Rejected),
+                "USED" => Some(Self::Used),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for Approval {
+    const NAME: &'static str = "Approval";
+    const PACKAGE: &'static str = "octelium.api.main.user.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.user.v1.Approval".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.user.v1.Approval".into()
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListApprovalRequest {
+    /// Also those that are decided, until they expire.
+    #[prost(bool, tag = "1")]
+    pub all: bool,
+}
+impl ::prost::Name for ListApprovalRequest {
+    const NAME: &'static str = "ListApprovalRequest";
+    const PACKAGE: &'static str = "octelium.api.main.user.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.user.v1.ListApprovalRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.user.v1.ListApprovalRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ApprovalList {
+    /// The caller's own, and those that the caller may decide; the newest first, at most 200, and without `call.content`.
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<Approval>,
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+impl ::prost::Name for ApprovalList {
+    const NAME: &'static str = "ApprovalList";
+    const PACKAGE: &'static str = "octelium.api.main.user.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.user.v1.ApprovalList".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.user.v1.ApprovalList".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetApprovalRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+impl ::prost::Name for GetApprovalRequest {
+    const NAME: &'static str = "GetApprovalRequest";
+    const PACKAGE: &'static str = "octelium.api.main.user.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.user.v1.GetApprovalRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.user.v1.GetApprovalRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DecideApprovalRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(enumeration = "decide_approval_request::Decision", tag = "2")]
+    pub decision: i32,
+    /// With REJECT: what the caller is told. At most 500 bytes.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `DecideApprovalRequest`.
+pub mod decide_approval_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Decision {
+        Unset = 0,
+        Approve = 1,
+        Reject = 2,
+    }
+    impl Decision {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "DECISION_UNSET",
+                Self::Approve => "APPROVE",
+                Self::Reject => "REJECT",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "DECISION_UNSET" => Some(Self::Unset),
+                "APPROVE" => Some(Self::Approve),
+                "REJECT" => Some(Self::Reject),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for DecideApprovalRequest {
+    const NAME: &'static str = "DecideApprovalRequest";
+    const PACKAGE: &'static str = "octelium.api.main.user.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.user.v1.DecideApprovalRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.user.v1.DecideApprovalRequest".into()
+    }
+}
 /// Generated server implementations.
 pub mod main_service_server {
     #![allow(
@@ -1512,6 +1797,24 @@ pub mod main_service_server {
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn list_approval(
+            &self,
+            request: tonic::Request<super::ListApprovalRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApprovalList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn get_approval(
+            &self,
+            request: tonic::Request<super::GetApprovalRequest>,
+        ) -> std::result::Result<tonic::Response<super::Approval>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn decide_approval(
+            &self,
+            request: tonic::Request<super::DecideApprovalRequest>,
+        ) -> std::result::Result<tonic::Response<super::Approval>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
@@ -1898,6 +2201,141 @@ pub mod main_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetServiceSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.api.main.user.v1.MainService/ListApproval" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListApprovalSvc<T: MainService>(pub Arc<T>);
+                    impl<
+                        T: MainService,
+                    > tonic::server::UnaryService<super::ListApprovalRequest>
+                    for ListApprovalSvc<T> {
+                        type Response = super::ApprovalList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListApprovalRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MainService>::list_approval(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListApprovalSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.api.main.user.v1.MainService/GetApproval" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetApprovalSvc<T: MainService>(pub Arc<T>);
+                    impl<
+                        T: MainService,
+                    > tonic::server::UnaryService<super::GetApprovalRequest>
+                    for GetApprovalSvc<T> {
+                        type Response = super::Approval;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetApprovalRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MainService>::get_approval(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetApprovalSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.api.main.user.v1.MainService/DecideApproval" => {
+                    #[allow(non_camel_case_types)]
+                    struct DecideApprovalSvc<T: MainService>(pub Arc<T>);
+                    impl<
+                        T: MainService,
+                    > tonic::server::UnaryService<super::DecideApprovalRequest>
+                    for DecideApprovalSvc<T> {
+                        type Response = super::Approval;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DecideApprovalRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MainService>::decide_approval(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DecideApprovalSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

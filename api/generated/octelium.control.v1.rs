@@ -170,7 +170,7 @@ pub struct Explanation {
     /// `open`, or the gate that is closed, such as `USER_LOCKED`; empty if it didn't get to the gates.
     #[prost(string, tag = "27")]
     pub gates: ::prost::alloc::string::String,
-    /// What gates and rules decide by the present state: ALLOWED, DENIED, UNKNOWN, or REFUSED if it doesn't get to them.
+    /// What gates and rules decide by the present state: ALLOWED, NEEDS_APPROVAL, DENIED, UNKNOWN, or REFUSED if it doesn't get to them.
     #[prost(enumeration = "explanation::Verdict", tag = "28")]
     pub present: i32,
     /// The present rules in the order in which they are asked, up to the one that decides. At most 50.
@@ -190,6 +190,12 @@ pub struct Explanation {
     /// Further sentences, such as what a shadow limit would have done.
     #[prost(string, repeated, tag = "34")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The operation of the Service's OpenAPI document.
+    #[prost(string, tag = "35")]
+    pub operation: ::prost::alloc::string::String,
+    /// The ID of the approval that it has asked for or used.
+    #[prost(string, tag = "36")]
+    pub approval_id: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Explanation`.
 pub mod explanation {
@@ -215,6 +221,8 @@ pub mod explanation {
         Refused = 3,
         /// The upstream, a plugin or the gateway has failed.
         Failed = 4,
+        /// Policies allow it once a person has agreed.
+        NeedsApproval = 5,
     }
     impl Verdict {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -228,6 +236,7 @@ pub mod explanation {
                 Self::Denied => "DENIED",
                 Self::Refused => "REFUSED",
                 Self::Failed => "FAILED",
+                Self::NeedsApproval => "NEEDS_APPROVAL",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -238,6 +247,7 @@ pub mod explanation {
                 "DENIED" => Some(Self::Denied),
                 "REFUSED" => Some(Self::Refused),
                 "FAILED" => Some(Self::Failed),
+                "NEEDS_APPROVAL" => Some(Self::NeedsApproval),
                 _ => None,
             }
         }
@@ -272,6 +282,8 @@ pub mod explanation {
         Request = 11,
         /// The gateway or the Service's configuration.
         Gateway = 12,
+        /// Nobody has agreed to it, or somebody has rejected it.
+        Approval = 13,
     }
     impl Cause {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -293,6 +305,7 @@ pub mod explanation {
                 Self::Login => "LOGIN",
                 Self::Request => "REQUEST",
                 Self::Gateway => "GATEWAY",
+                Self::Approval => "APPROVAL",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -311,6 +324,7 @@ pub mod explanation {
                 "LOGIN" => Some(Self::Login),
                 "REQUEST" => Some(Self::Request),
                 "GATEWAY" => Some(Self::Gateway),
+                "APPROVAL" => Some(Self::Approval),
                 _ => None,
             }
         }
@@ -354,6 +368,9 @@ pub struct ExplainedRule {
     /// Its condition as an outline.
     #[prost(message, repeated, tag = "11")]
     pub parts: ::prost::alloc::vec::Vec<ExplainedPart>,
+    /// Who must agree, in words; empty for a rule without `approval`.
+    #[prost(string, tag = "12")]
+    pub approval: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `ExplainedRule`.
 pub mod explained_rule {
@@ -499,12 +516,15 @@ pub mod policy_test {
         /// Who sends the requests. Required.
         #[prost(message, optional, tag = "2")]
         pub caller: ::core::option::Option<Caller>,
-        /// Requests that gates and policies must allow.
+        /// Requests that gates and policies must allow, without anybody's approval.
         #[prost(message, repeated, tag = "3")]
         pub allow: ::prost::alloc::vec::Vec<Request>,
         /// Requests that gates or policies must deny.
         #[prost(message, repeated, tag = "4")]
         pub deny: ::prost::alloc::vec::Vec<Request>,
+        /// Requests that policies must allow only after a person has agreed.
+        #[prost(message, repeated, tag = "5")]
+        pub needs_approval: ::prost::alloc::vec::Vec<Request>,
     }
     impl ::prost::Name for Test {
         const NAME: &'static str = "Test";
@@ -639,7 +659,7 @@ impl ::prost::Name for PolicyTest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TestPoliciesResponse {
-    /// One for each request, in the order of the tests, and `allow` before `deny`.
+    /// One for each request, in the order of the tests, each with `allow`, `needsApproval` and `deny`.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<PolicyTestResult>,
     /// About the changes, each after its resource's kind and name.
@@ -768,6 +788,7 @@ pub mod impact {
         Unknown = 0,
         Denied = 1,
         Allowed = 2,
+        NeedsApproval = 3,
     }
     impl Effect {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -779,6 +800,7 @@ pub mod impact {
                 Self::Unknown => "UNKNOWN",
                 Self::Denied => "DENIED",
                 Self::Allowed => "ALLOWED",
+                Self::NeedsApproval => "NEEDS_APPROVAL",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -787,6 +809,7 @@ pub mod impact {
                 "UNKNOWN" => Some(Self::Unknown),
                 "DENIED" => Some(Self::Denied),
                 "ALLOWED" => Some(Self::Allowed),
+                "NEEDS_APPROVAL" => Some(Self::NeedsApproval),
                 _ => None,
             }
         }
@@ -3019,6 +3042,9 @@ pub struct PreviewToolsRequest {
     /// The name of a User, for whom a Session without Policies of its own is assumed. Default: the calling Session.
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
+    /// Asks for `definitions` and `pinned` in place of `tools`.
+    #[prost(bool, tag = "3")]
+    pub with_definitions: bool,
 }
 impl ::prost::Name for PreviewToolsRequest {
     const NAME: &'static str = "PreviewToolsRequest";
@@ -3037,6 +3063,15 @@ pub struct PreviewToolsResponse {
     /// Why servers, or parts of their lists, are left out.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As JSON, each tool of the servers that the User may use, whatever rules and pins say of it. A tool that differs
+    /// between versions of the protocol is there in each form.
+    #[prost(string, repeated, tag = "3")]
+    pub definitions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The Service's `pins.fromConfig`, and the definitions in it.
+    #[prost(string, tag = "4")]
+    pub pins_config: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "5")]
+    pub pinned: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 impl ::prost::Name for PreviewToolsResponse {
     const NAME: &'static str = "PreviewToolsResponse";

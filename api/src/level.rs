@@ -27,8 +27,10 @@ impl Level {
     pub const OWNERS: Self = Self(8);
     /// Teams, and the resources that are named after their Namespace.
     pub const TEAMS: Self = Self(9);
+    /// OpenAPI documents, tools from APIs, pins and approvals.
+    pub const APPROVALS: Self = Self(10);
     /// This program's level.
-    pub const CURRENT: Self = Self::TEAMS;
+    pub const CURRENT: Self = Self::APPROVALS;
 }
 
 impl fmt::Display for Level {

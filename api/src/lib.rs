@@ -23,6 +23,7 @@ pub mod manifest;
 pub mod mcp;
 pub mod name;
 pub mod network;
+pub mod openapi;
 pub mod origin;
 #[allow(clippy::allow_attributes_without_reason, reason = "generated code")]
 pub mod pb;

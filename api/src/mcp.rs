@@ -31,14 +31,29 @@ pub fn has_query(spec: &Spec) -> bool {
 }
 
 /// The members that only `spec.config` can set, each with whether this block does.
-pub fn of_service(block: &Mcp) -> [(&'static str, bool); 5] {
+pub fn of_service(block: &Mcp) -> [(&'static str, bool); 7] {
     [
         ("endpoint", !block.endpoint.is_empty()),
         ("protocol", block.protocol.is_some()),
         ("limits", block.limits.is_some()),
         ("disableOriginCheck", block.disable_origin_check),
         ("deniedAs", block.denied_as != 0),
+        ("enableToolSearch", block.enable_tool_search),
+        ("pins", block.pins.is_some()),
     ]
+}
+
+/// What rules and records call a server: its configuration, or its Service as that is written.
+pub fn server_name(server: &mcp::Server) -> &str {
+    if server.service.is_empty() { &server.config } else { &server.service }
+}
+
+/// The Config with the pins of a Service, in either form.
+pub fn pins_config(spec: &Spec) -> Option<&str> {
+    match &spec.config.as_ref()?.r#type {
+        Some(Type::Mcp(block) | Type::Http(Http { mcp: Some(block), .. })) => Some(&block.pins.as_ref()?.from_config),
+        _ => None,
+    }
 }
 
 /// Whether an expression may make this block.

@@ -8,7 +8,12 @@ const LABEL_CHARS: usize = 10;
 /// The whole text, with a line end. Callers choose parts of it, so it has no other control characters.
 pub fn text(explanation: &Explanation) -> String {
     let Explanation { summary, advice, rules, .. } = explanation;
-    let head = rows([(explanation.verdict().as_str_name(), summary.clone()), ("To do", advice.clone())]);
+    // Its name is wider than the column.
+    let verdict = Some(explanation.verdict()).filter(|verdict| *verdict != Verdict::NeedsApproval);
+    let head = rows([
+        (verdict.map_or("APPROVAL", |verdict| verdict.as_str_name()), summary.clone()),
+        ("To do", advice.clone()),
+    ]);
     let rules = rules.iter().flat_map(rule).collect();
     let notes = explanation.notes.iter().map(|note| ("Note", note.clone()));
     let blocks = [head, rows(facts(explanation)), rules, rows(caveats(explanation).into_iter().chain(notes))];
@@ -17,7 +22,7 @@ pub fn text(explanation: &Explanation) -> String {
 }
 
 /// What is known of the request, as labels and texts. A text may be empty.
-pub fn facts(of: &Explanation) -> [(&'static str, String); 10] {
+pub fn facts(of: &Explanation) -> [(&'static str, String); 12] {
     let status = if of.status > 0 { of.status.to_string() } else { String::new() };
     let time = of.time.filter(|_| !of.decision_id.is_empty()).map(|time| prost_types::Timestamp { nanos: 0, ..time });
     let sent = [time.map(|time| time.to_string()).unwrap_or_default(), after("from", &of.address)];
@@ -34,6 +39,8 @@ pub fn facts(of: &Explanation) -> [(&'static str, String); 10] {
         ("Sent", joined(" ", &sent)),
         ("Caller", joined(", ", &caller)),
         ("Service", of.service.clone()),
+        ("Operation", of.operation.clone()),
+        ("Approval", of.approval_id.clone()),
         ("Gates", of.gates.clone()),
         ("Config", of.config.clone()),
         ("Plugin", of.plugin.clone()),
@@ -49,6 +56,7 @@ pub fn caveats(of: &Explanation) -> [(&'static str, String); 3] {
     let now = match of.present() {
         _ if of.rules.is_empty() && of.gates.is_empty() => "",
         Verdict::Allowed => " Rules and values are the present ones, which allow it.",
+        Verdict::NeedsApproval => " Rules and values are the present ones, by which it needs approval.",
         Verdict::Denied => " Rules and values are the present ones, by which it is denied.",
         _ => " Rules and values are the present ones.",
     };
@@ -82,7 +90,8 @@ fn rule(rule: &ExplainedRule) -> Vec<String> {
     let name = if rule.name.is_empty() { "a rule".to_owned() } else { format!("`{}`", rule.name) };
     let priority = if rule.priority == 0 { String::new() } else { format!(", priority {},", rule.priority) };
     let head = format!("{:LABEL_CHARS$}{name} of {}{priority} {}", rule.effect, rule.policy, outcome(rule));
-    [head].into_iter().chain(rule.parts.iter().map(part)).collect()
+    let approval = rows([("", after("with the approval of", &rule.approval))]);
+    [head].into_iter().chain(approval).chain(rule.parts.iter().map(part)).collect()
 }
 
 fn part(ExplainedPart { depth, text, value, is_input }: &ExplainedPart) -> String {

@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use octelium_api::{
+    control::explanation::Verdict,
     control::{PolicyTest, PolicyTestResult, policy_test::Caller},
     manifest::{Document, Position},
     validate::policy_test::Expectation,
@@ -93,13 +94,17 @@ impl Case {
 }
 
 /// Such as `ci may not DELETE orders/items/7`.
-fn name(Expectation { test, request, is_allowed, .. }: &Expectation<'_>) -> String {
+fn name(Expectation { test, request, verdict, .. }: &Expectation<'_>) -> String {
     let mut name = match test.name.as_str() {
         "" => test.caller.as_ref().map(caller).unwrap_or_default(),
         name => format!("{name}:"),
     };
     let has_method = request.method_and_url().is_some_and(|(method, _)| !method.is_empty());
-    name += if *is_allowed { " may " } else { " may not " };
+    name += match verdict {
+        Verdict::Denied => " may not ",
+        Verdict::NeedsApproval => " needs approval to ",
+        _ => " may ",
+    };
     name += if has_method { "" } else { "use " };
     name += &request.request;
     let time = request.time.map(|time| time.to_string()).unwrap_or_default();

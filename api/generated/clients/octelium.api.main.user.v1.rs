@@ -298,5 +298,98 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        pub async fn list_approval(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::api::main::user::v1::ListApprovalRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::api::main::user::v1::ApprovalList>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.api.main.user.v1.MainService/ListApproval",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.api.main.user.v1.MainService",
+                        "ListApproval",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_approval(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::api::main::user::v1::GetApprovalRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::api::main::user::v1::Approval>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.api.main.user.v1.MainService/GetApproval",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.api.main.user.v1.MainService",
+                        "GetApproval",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn decide_approval(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::api::main::user::v1::DecideApprovalRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::api::main::user::v1::Approval>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.api.main.user.v1.MainService/DecideApproval",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.api.main.user.v1.MainService",
+                        "DecideApproval",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }

@@ -18,6 +18,7 @@ use crate::{
 const LIST_MAX: usize = 100;
 const PRIORITIES: std::ops::RangeInclusive<i32> = -4..=4;
 const POLICY_BYTES_MAX: usize = 100_000;
+const APPROVAL_SECONDS: std::ops::RangeInclusive<u64> = 60..=24 * 60 * 60;
 const CONDITION_DEPTH_MAX: usize = 16;
 pub(super) const EXPRESSION_BYTES_MAX: usize = 10_000;
 pub(super) const OPA_BYTES_MAX: usize = 20_000;
@@ -66,6 +67,9 @@ pub(super) fn policy(path: &str, spec: &Spec, report: &mut Report) {
             if !PRIORITIES.contains(&rule.priority) {
                 report.add(&format!("{path}.priority"), format!("{} is out of range; -4 to 4", rule.priority));
             }
+            if let Some(block) = &rule.approval {
+                approval(&format!("{path}.approval"), block, rule.effect(), report);
+            }
         }
     }
     if report.count(&format!("{path}.enforcementRules"), spec.enforcement_rules.len(), LIST_MAX) {
@@ -78,6 +82,21 @@ pub(super) fn policy(path: &str, spec: &Spec, report: &mut Report) {
         }
     }
     values::attrs(&format!("{path}.attrs"), spec.attrs.as_ref(), report);
+}
+
+fn approval(path: &str, block: &rule::Approval, effect: rule::Effect, report: &mut Report) {
+    if effect == rule::Effect::Deny {
+        report.add(path, "belongs to an ALLOW rule: nobody can approve what is denied");
+    }
+    if !block.group.is_empty() {
+        report.plain_name(&format!("{path}.group"), &block.group);
+    } else if block.allow_self {
+        report.add(&format!("{path}.allowSelf"), "needs `group`; without one, the caller's own person approves anyway");
+    }
+    let life = block.expires_in.as_ref().and_then(crate::duration::to_std);
+    if life.is_some_and(|life| !APPROVAL_SECONDS.contains(&life.as_secs())) {
+        report.add(&format!("{path}.expiresIn"), "is out of range; 1 minute to 24 hours");
+    }
 }
 
 /// A condition that must be there and say exactly one thing. Expressions are compiled elsewhere.

@@ -163,6 +163,15 @@ pub(super) fn credential_name(path: &str, name: &str, report: &mut Report) {
     }
 }
 
+/// The name of a header in which callers send their key, and which is then removed.
+pub(super) fn key_name(path: &str, name: &str, report: &mut Report) {
+    credential_name(path, name, report);
+    let name = spelled(name);
+    if ["authorization", "cookie"].contains(&name.as_str()) || name.starts_with("content-") {
+        report.add(path, format!("`{name}` has a meaning of its own; name a header such as `X-Api-Key`"));
+    }
+}
+
 /// The name of a request header whose value is recorded, and which is then removed.
 pub(super) fn recorded_name(path: &str, name: &str, report: &mut Report) {
     check_name(path, name, Operation::RemoveFromRequest, report);

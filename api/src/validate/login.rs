@@ -2,7 +2,7 @@
 
 use std::time::Duration as Time;
 
-use super::{Report, access, hostnames, identity::CREDENTIAL_LIFE_MAX, values};
+use super::{Report, access, headers, hostnames, identity::CREDENTIAL_LIFE_MAX, values};
 use crate::{
     core::{Condition, authenticator, cluster_config, device, identity_provider, service, user},
     duration, login,
@@ -40,6 +40,9 @@ pub(super) fn service(spec: &service::Spec, report: &mut Report) {
             "spec.authentication.bearerProviders",
             "needs `isPublic`: other Services are only for connected clients",
         );
+    }
+    if !block.key_header.is_empty() {
+        headers::key_name("spec.authentication.keyHeader", &block.key_header, report);
     }
     at_least_a_minute("spec.authentication.maxAge", block.max_age.as_ref(), report);
     if report.count("spec.authentication.alsoLogInTo", block.also_log_in_to.len(), ALSO_MAX) {

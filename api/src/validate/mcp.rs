@@ -23,7 +23,7 @@ const REQUEST_BYTES_MAX: u32 = 16 << 20;
 /// The configurations that `servers` name.
 pub(super) fn servers(spec: &Spec) -> HashSet<&str> {
     let blocks = configs(spec).filter_map(|(_, config)| mcp::block(config));
-    blocks.flat_map(|block| &block.servers).map(|server| &*server.config).collect()
+    blocks.flat_map(|block| &block.servers).map(|server| &*server.config).filter(|name| !name.is_empty()).collect()
 }
 
 /// Checks that each configuration, as it is written, has the block of its mode.
@@ -98,8 +98,9 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
             let mut seen = HashSet::new();
             for (index, one) in block.servers.iter().enumerate() {
                 let path = format!("{at}.servers[{index}]");
-                if !seen.insert(&one.config) {
-                    report.add(&format!("{path}.config"), "is given twice");
+                if !seen.insert(mcp::server_name(one)) {
+                    let member = if one.service.is_empty() { "config" } else { "service" };
+                    report.add(&format!("{path}.{member}"), "is given twice");
                 }
                 server(&path, one, spec, report);
             }
@@ -117,6 +118,9 @@ fn settings(path: &str, block: &Mcp, report: &mut Report) {
         report.add(&at, message);
     } else if endpoint.contains(['%', ';']) {
         report.add(&at, "can't have `%` or `;`");
+    }
+    if let Some(pins) = &block.pins {
+        report.owned_name(&format!("{path}.pins.fromConfig"), &pins.from_config);
     }
     let bytes = block.limits.map_or(0, |limits| limits.max_request_bytes);
     if bytes > REQUEST_BYTES_MAX {
@@ -138,7 +142,19 @@ fn settings(path: &str, block: &Mcp, report: &mut Report) {
     }
 }
 
-fn server(path: &str, server: &Server, spec: &Spec, report: &mut Report) {
+fn of_service(path: &str, server: &Server, report: &mut Report) {
+    if !crate::name::is_service(&server.service) {
+        report.add(&format!("{path}.service"), "expected a Service's name, as `NAME` or `NAME.NAMESPACE`");
+    }
+    if !server.config.is_empty() {
+        report.add(&format!("{path}.config"), "a server has either `config` or `service`");
+    }
+    if server.forward_headers.is_some() {
+        report.add(&format!("{path}.forwardHeaders"), "the request of a tool has none of the caller's headers");
+    }
+}
+
+fn of_config(path: &str, server: &Server, spec: &Spec, report: &mut Report) {
     let (at, name) = (format!("{path}.config"), &server.config);
     report.plain_name(&at, name);
     super::headers::forwarded_names(path, server.forward_headers.as_ref(), &["cookie", "origin", "accept"], report);
@@ -151,6 +167,13 @@ fn server(path: &str, server: &Server, spec: &Spec, report: &mut Report) {
             Some(config) if has_upstream(config) || inherits(config) => {}
             Some(_) => report.add(&at, format!("`{name}` has no `upstream`")),
         }
+    }
+}
+
+fn server(path: &str, server: &Server, spec: &Spec, report: &mut Report) {
+    match server.service.is_empty() {
+        true => of_config(path, server, spec, report),
+        false => of_service(path, server, report),
     }
     let prefix = server.prefix();
     report.length(&format!("{path}.prefix"), prefix, 32);

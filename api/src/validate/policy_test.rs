@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use prost::Message;
 
 use super::{Report, Violation, is_email, is_valid_timestamp, values};
+use crate::control::explanation::Verdict;
 use crate::{
     control::{
         PolicyTest,
@@ -29,8 +30,8 @@ pub struct Expectation<'a> {
     pub test: &'a Test,
     /// The request.
     pub request: &'a Request,
-    /// Whether it must be allowed. Otherwise it must be denied.
-    pub is_allowed: bool,
+    /// `Allowed`, `NeedsApproval` or `Denied`.
+    pub verdict: Verdict,
 }
 
 impl PolicyTest {
@@ -47,13 +48,17 @@ impl PolicyTest {
     /// All requests, in the order of their results.
     pub fn expectations(&self) -> impl Iterator<Item = Expectation<'_>> {
         self.tests().iter().enumerate().flat_map(|(index, test)| {
-            let lists = [("allow", &test.allow, true), ("deny", &test.deny, false)];
-            lists.into_iter().flat_map(move |(list, requests, is_allowed)| {
+            let lists = [
+                ("allow", &test.allow, Verdict::Allowed),
+                ("needsApproval", &test.needs_approval, Verdict::NeedsApproval),
+                ("deny", &test.deny, Verdict::Denied),
+            ];
+            lists.into_iter().flat_map(move |(list, requests, verdict)| {
                 requests.iter().enumerate().map(move |(at, request)| Expectation {
                     path: format!("spec.tests[{index}].{list}[{at}]"),
                     test,
                     request,
-                    is_allowed,
+                    verdict,
                 })
             })
         })
@@ -90,7 +95,7 @@ pub fn check(policy_test: &PolicyTest) -> Vec<Violation> {
         let path = format!("spec.tests[{index}]");
         report.length(&format!("{path}.name"), &test.name, NAME_BYTES_MAX);
         caller(&format!("{path}.caller"), test.caller.as_ref().unwrap_or(&Caller::default()), &mut report);
-        if test.allow.is_empty() && test.deny.is_empty() {
+        if test.allow.is_empty() && test.needs_approval.is_empty() && test.deny.is_empty() {
             report.add(&path, "has no request: list some under `allow` or `deny`");
         }
     }

@@ -15,7 +15,7 @@ pub struct Reference {
     pub name: String,
 }
 
-/// The names in `object` that must exist: Policies, Groups, Users, Secrets, Configs, and what its own name says it is part of.
+/// The names in `object` that must exist: Policies, Groups, Users, Secrets, Configs, Services, and what its own name says it is part of.
 ///
 /// Empty names are left to [`super::check`]. A Policy's parent may turn out to be a team's Namespace.
 pub fn references(object: &Object) -> Vec<Reference> {
@@ -100,14 +100,17 @@ fn add(list: &mut Vec<Reference>, path: &str, kind: Kind, name: &str) {
 
 /// Fields whose names mean a reference everywhere.
 fn walk(path: &str, message: &DynamicMessage, list: &mut Vec<Reference>) {
-    let in_upstream =
-        prost_reflect::ReflectMessage::descriptor(message).full_name().contains(".Service.Spec.Config.Upstream");
+    let descriptor = prost_reflect::ReflectMessage::descriptor(message);
+    let in_service = descriptor.full_name().contains(".Service.Spec.Config.");
+    let in_upstream = descriptor.full_name().contains(".Service.Spec.Config.Upstream");
     for (field, value) in message.fields() {
         let path = format!("{path}.{}", field.name());
         match (field.name(), value) {
             ("fromSecret", Value::String(name)) => add(list, &path, Kind::Secret, name),
-            ("fromConfig", Value::String(name)) if path.ends_with(".prices.fromConfig") => {
-                add(list, &path, Kind::Config, name)
+            ("fromConfig", Value::String(name)) if in_service => add(list, &path, Kind::Config, name),
+            ("group", Value::String(name)) if path.ends_with(".approval.group") => add(list, &path, Kind::Group, name),
+            ("service", Value::String(name)) if path.contains("mcp.servers[") => {
+                add(list, &path, Kind::Service, &name::canonical_service(name))
             }
             ("user", Value::String(name)) if in_upstream => add(list, &path, Kind::User, name),
             ("policies", Value::List(names)) => {

@@ -139,6 +139,7 @@ fn of_default(path: &str, http: &Http, report: &mut Report) {
         ("enableRequestBuffering", http.enable_request_buffering, "bodies are read"),
         ("body", http.body.as_ref().is_some_and(config::says_how_to_read), "bodies are read"),
         ("cors", http.cors.is_some(), "browsers' questions are answered"),
+        ("openapi", http.openapi.is_some(), "the operation is found"),
     ] {
         if is_set {
             let message = format!("only `spec.config` can set this: {when} before a configuration is chosen");
@@ -292,6 +293,19 @@ fn trusted_cas(path: &str, bundles: &[String], report: &mut Report) {
     }
 }
 
+fn check_openapi(path: &str, block: &http::OpenApi, spec: &Spec, report: &mut Report) {
+    if spec.mode() == Mode::Grpc {
+        report.add(path, "doesn't fit mode GRPC");
+    }
+    report.owned_name(&format!("{path}.fromConfig"), &block.from_config);
+    let at = format!("{path}.basePath");
+    match block.base_path.trim_end_matches('/') {
+        "" => {}
+        base if base.contains(['%', ';']) => report.add(&at, "can't have `%` or `;`"),
+        base => url::rewrite_path(base).unwrap_or_else(|message| report.add(&at, message)),
+    }
+}
+
 fn check_http(path: &str, http: &Http, spec: &Spec, report: &mut Report) {
     if let Some(auth) = &http.auth {
         upstream_auth::check(&format!("{path}.auth"), auth, report);
@@ -327,6 +341,9 @@ fn check_http(path: &str, http: &Http, spec: &Spec, report: &mut Report) {
     }
     if let Some(cors) = &http.cors {
         cors::check(&format!("{path}.cors"), cors, report);
+    }
+    if let Some(block) = &http.openapi {
+        check_openapi(&format!("{path}.openapi"), block, spec, report);
     }
     plugins::check(&format!("{path}.plugins"), &http.plugins, report);
     if let Some(retry) = &http.retry {
