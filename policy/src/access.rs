@@ -18,6 +18,7 @@ pub(crate) enum CtxNode {
     Grpc,
     Llm,
     Mcp,
+    OpenApi,
 }
 
 impl CtxNode {
@@ -32,6 +33,7 @@ impl CtxNode {
             Self::Mcp => "ctx.request.mcp",
             Self::Grpc => "ctx.request.grpc",
             Self::Llm => "ctx.request.llm",
+            Self::OpenApi => "ctx.request.openapi",
         }
     }
 }
@@ -135,6 +137,14 @@ fields!(pub McpField {
     Annotations = "annotations",
 });
 
+fields!(pub OpenApiField {
+    Operation = "operation",
+    Tags = "tags",
+    Route = "route",
+    Parameters = "parameters",
+    McpService = "mcpService",
+});
+
 /// A path into the input that is known at compile time.
 #[derive(Debug, Clone)]
 pub(crate) enum Access {
@@ -146,6 +156,7 @@ pub(crate) enum Access {
     Grpc(GrpcField),
     Llm(LlmField),
     Mcp(McpField),
+    OpenApi(OpenApiField),
     /// The path below the resource.
     Subject(SubjectKind, Vec<Box<str>>),
     /// The path below `attrs`.
@@ -165,6 +176,10 @@ impl Access {
             Self::Llm(LlmField::Texts) => Reads { texts: true, ..request },
             Self::Mcp(McpField::Arguments) => Reads { arguments: true, ..request },
             Self::Mcp(McpField::Annotations) => Reads { annotations: true, ..request },
+            Self::OpenApi(OpenApiField::Parameters) | Self::Whole(CtxNode::OpenApi) => {
+                Reads { operation: true, headers: true, query: true, ..request }
+            }
+            Self::OpenApi(_) => Reads { operation: true, ..request },
             Self::Ip | Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => request,
             Self::QueryParam(..) => Reads { query: true, ..request },
             Self::Header(..) => Reads { headers: true, ..request },
@@ -191,6 +206,7 @@ impl Access {
             }
             // Without `api`, so that such a rule decides a call of the control API once, as it always has.
             Self::Whole(CtxNode::Ctx) => Reads { now: false, shadows: false, api: false, ..Reads::ALL },
+            Self::Whole(CtxNode::Request) => Reads { operation: true, ..http },
             Self::Whole(_) => http,
             Self::Attrs(_) | Self::Absent => Reads::default(),
         }
@@ -274,6 +290,10 @@ impl<'a> Input<'a> {
         }
     }
 
+    fn has_operation(self) -> Result<bool, EvalError> {
+        Ok(self.request()?.openapi(OpenApiField::Operation).is_ok())
+    }
+
     #[inline]
     fn is_unknown(self, access: &Access) -> bool {
         self.ctx.unknown.is_some_and(|unknown| unknown.hides(access, self.ctx.request))
@@ -348,6 +368,7 @@ impl<'a> Input<'a> {
             Access::Grpc(field) => Val::Str(grpc_field(self.grpc()?, *field)),
             Access::Llm(field) => Val::Own(self.llm(*field)?),
             Access::Mcp(field) => return self.mcp(*field),
+            Access::OpenApi(field) => Val::Own(self.request()?.openapi(*field)?),
             Access::Subject(which, path) => {
                 let subject = self.subject(*which).ok_or(EvalError::Missing)?;
                 Val::Ref(descend(subject.value(), path, budget)?)
@@ -381,6 +402,8 @@ impl<'a> Input<'a> {
             Access::Grpc(field) => !grpc_field(self.grpc()?, *field).is_empty(),
             Access::Llm(field) => is_set(self.llm(*field)?),
             Access::Mcp(field) => is_set(self.mcp(*field)?.into_value()),
+            Access::OpenApi(field) => is_set(self.request()?.openapi(*field)?),
+            Access::Whole(CtxNode::OpenApi) => self.has_operation()?,
             Access::Whole(CtxNode::Mcp) => self.has_mcp()?,
             Access::Whole(CtxNode::Llm) => self.has_llm()?,
             Access::Subject(which, path) if path.is_empty() => self.subject(*which).is_some(),
@@ -435,6 +458,14 @@ impl<'a> Input<'a> {
                 }
                 if self.has_mcp()? {
                     entries.push(("mcp", self.whole(CtxNode::Mcp, budget)?));
+                }
+                if self.has_operation()? {
+                    entries.push(("openapi", self.whole(CtxNode::OpenApi, budget)?));
+                }
+            }
+            CtxNode::OpenApi => {
+                for (name, field) in OpenApiField::ALL {
+                    entries.push((name, self.request()?.openapi(*field)?));
                 }
             }
             CtxNode::Mcp => {

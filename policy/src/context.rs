@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::{EvalError, LlmField, McpField, Unknown, Value};
+use crate::{EvalError, LlmField, McpField, OpenApiField, Unknown, Value};
 
 /// The request, as the proxy holds it. Methods are called only if a rule reads that part, maybe often: each must be cheap or
 /// cache its answer.
@@ -56,6 +56,13 @@ pub trait Request {
     /// # Errors
     /// [`EvalError::Missing`] unless it is an MCP request, and [`EvalError::Unread`] for what isn't known of it.
     fn mcp(&self, _field: McpField) -> Result<Value, EvalError> {
+        Err(EvalError::Missing)
+    }
+    /// A member of `ctx.request.openapi`.
+    ///
+    /// # Errors
+    /// [`EvalError::Missing`] unless it is for an operation, and [`EvalError::Unread`] for parameters that can't be decoded.
+    fn openapi(&self, _field: OpenApiField) -> Result<Value, EvalError> {
         Err(EvalError::Missing)
     }
     /// Another reading of the request: some upstreams take its path or query for a different one. Readings are numbered from 0,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    Budget, Context, EvalError, Origin, Policy, RuleId,
+    Budget, Context, EvalError, Origin, Policy, RuleId, approval,
     policy::{EnforcedRules, Rule, SLOTS},
 };
 
@@ -39,6 +39,11 @@ pub enum Reason {
         /// Why the DENY rule failed, if it did.
         error: Option<EvalError>,
     },
+    /// Rules allow it only after people have agreed: deny, unless they have.
+    Approval {
+        /// Each has an [`approval`](RuleId::approval).
+        rules: Arc<[Arc<RuleId>]>,
+    },
     /// The policies cost too much: deny.
     BudgetExceeded {
         /// Where the policy comes from that was being evaluated.
@@ -66,10 +71,15 @@ pub struct RuleError {
 /// ALLOW only ends that team's turn, and decides if nothing else does.
 ///
 /// A DENY rule that fails denies, an ALLOW rule that fails doesn't match. A missing key is no failure: the expression is false.
+/// What is allowed may still need [`approvals`](crate::approvals).
 /// For several requests of one caller, [`Plan`](crate::Plan) decides the same with less work.
 pub fn decide<'p>(policies: impl Iterator<Item = &'p Policy> + Clone, ctx: &Context<'_>) -> Decision {
     let policies = policies.map(|policy| policy.for_context(ctx));
-    in_every_reading(ctx, |ctx, budget| decide_one(policies.clone(), ctx, budget))
+    let decision = in_every_reading(ctx, |ctx, budget| decide_one(policies.clone(), ctx, budget));
+    match policies.clone().any(|policy| policy.approval_slots() != 0) {
+        true => approval::apply(decision, &policies.collect::<Vec<_>>(), ctx),
+        false => decision,
+    }
 }
 
 /// Decides for each reading of the request, with one budget. The request is allowed only if every reading is, since the upstream

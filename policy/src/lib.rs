@@ -8,6 +8,7 @@
 //! Modules in Rego go another way, see `rego`. They have a timer behind their budget, and may ask for random numbers.
 
 mod access;
+mod approval;
 mod batch;
 mod bounded_map;
 mod budget;
@@ -42,7 +43,8 @@ mod unknown;
 mod value;
 pub mod zones;
 
-pub use access::{LlmField, McpField};
+pub use access::{LlmField, McpField, OpenApiField};
+pub use approval::approvals;
 pub use batch::compile_each;
 pub use bounded_map::BoundedMap;
 pub use budget::Budget;
@@ -61,6 +63,6 @@ pub use owned_request::OwnedRequest;
 pub use plan::Plan;
 pub use policy::{Origin, Policy, RuleId, digest};
 pub use reads::Reads;
-pub use trace::{Step, Trace, trace};
+pub use trace::{Step, Trace, trace, trace_approvals};
 pub use unknown::Unknown;
 pub use value::{Map, Type, Value};

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use crate::{EvalError, Grpc, LlmField, Map, McpField, Request, Value};
+use crate::{EvalError, Grpc, LlmField, Map, McpField, OpenApiField, Request, Value};
 
 /// The fields are what the methods of [`Request`] return.
 #[derive(Debug, Clone)]
@@ -28,13 +28,14 @@ pub struct OwnedRequest {
     /// Members that aren't listed are missing.
     pub llm: Vec<(LlmField, Result<Value, EvalError>)>,
     pub mcp: Vec<(McpField, Result<Value, EvalError>)>,
+    pub openapi: Vec<(OpenApiField, Result<Value, EvalError>)>,
     pub other_readings: Vec<Self>,
 }
 
 impl Default for OwnedRequest {
     fn default() -> Self {
         let (ip, method, path, uri, host, scheme, protocol) = Default::default();
-        let (body, body_map, grpc, llm, mcp, other_readings) = Default::default();
+        let (body, body_map, grpc, llm, mcp, openapi, other_readings) = Default::default();
         let [headers, headers_all, query_params, query_params_all] = [(); 4].map(|()| Value::Map(Arc::default()));
         Self {
             ip,
@@ -55,6 +56,7 @@ impl Default for OwnedRequest {
             grpc,
             llm,
             mcp,
+            openapi,
             other_readings,
         }
     }
@@ -89,11 +91,12 @@ impl OwnedRequest {
             body_map: request.body_map().cloned(),
             llm: LlmField::ALL.iter().map(|(_, field)| (*field, request.llm(*field))).collect(),
             mcp: McpField::ALL.iter().map(|(_, field)| (*field, request.mcp(*field))).collect(),
+            openapi: operation_of(request),
             ..Self::of(request)
         };
         let others = (0..).map_while(|number| request.other_reading(number)).map(|other| {
             let Self { path, uri, query_params, query_params_all, .. } = Self::of(other);
-            Self { path, uri, query_params, query_params_all, ..first.clone() }
+            Self { path, uri, query_params, query_params_all, openapi: operation_of(other), ..first.clone() }
         });
         Self { other_readings: others.collect(), ..first }
     }
@@ -113,6 +116,10 @@ impl OwnedRequest {
             ..self.clone()
         }
     }
+}
+
+fn operation_of(request: &dyn Request) -> Vec<(OpenApiField, Result<Value, EvalError>)> {
+    OpenApiField::ALL.iter().map(|(_, field)| (*field, request.openapi(*field))).collect()
 }
 
 fn member<F: PartialEq>(members: &[(F, Result<Value, EvalError>)], field: F) -> Result<Value, EvalError> {
@@ -211,6 +218,10 @@ impl Request for OwnedRequest {
 
     fn mcp(&self, field: McpField) -> Result<Value, EvalError> {
         member(&self.mcp, field)
+    }
+
+    fn openapi(&self, field: OpenApiField) -> Result<Value, EvalError> {
+        member(&self.openapi, field)
     }
 
     fn other_reading(&self, number: usize) -> Option<&dyn Request> {

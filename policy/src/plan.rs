@@ -7,7 +7,7 @@
 use std::{ops::Range, sync::Arc};
 
 use crate::{
-    Budget, Context, Decision, Effect, EvalError, Policy,
+    Budget, Context, Decision, Effect, EvalError, Policy, approval,
     evaluate::{Evaluation, in_every_reading},
     policy::{EnforcedRules, SLOTS},
 };
@@ -20,6 +20,8 @@ pub struct Plan {
     precomputed: Box<[Precomputed]>,
     /// The cost of what was precomputed after the last step.
     end: PrepaidCost,
+    /// All policies, if one of them has a rule with `approval`.
+    approving: Box<[Arc<Policy>]>,
 }
 
 /// A rule that a decision has to look at.
@@ -61,7 +63,11 @@ impl Plan {
 
     /// Decides about the request in `ctx`, whose other parts must be those the plan was made with. Allocates only if a rule does.
     pub fn decide(&self, ctx: &Context<'_>) -> Decision {
-        in_every_reading(ctx, |ctx, budget| self.decide_one(ctx, budget))
+        let decision = in_every_reading(ctx, |ctx, budget| self.decide_one(ctx, budget));
+        if self.approving.is_empty() {
+            return decision;
+        }
+        approval::apply(decision, &self.approving.iter().map(AsRef::as_ref).collect::<Vec<_>>(), ctx)
     }
 
     fn decide_one(&self, ctx: &Context<'_>, budget: &mut Budget) -> Decision {
@@ -149,7 +155,9 @@ impl Planner {
             }
         }
         let end = self.take_prepaid();
-        Plan { steps: self.steps.into(), precomputed: self.precomputed.into(), end }
+        let asks = policies.iter().any(|policy| policy.approval_slots() != 0);
+        let approving = policies.iter().filter(|_| asks).map(|policy| Arc::clone(policy)).collect();
+        Plan { steps: self.steps.into(), precomputed: self.precomputed.into(), end, approving }
     }
 
     fn enforcement(&mut self, policy: &Arc<Policy>, ctx: &Context<'_>) -> Enforcement {

@@ -50,6 +50,8 @@ pub struct RuleId {
     pub priority: i32,
     /// Whether it counts only [with shadows](Context::with_shadows).
     pub is_shadow: bool,
+    /// Who must agree to what it allows.
+    pub approval: Option<spec::rule::Approval>,
 }
 
 /// A compiled policy.
@@ -65,6 +67,8 @@ pub struct Policy {
     starts: [u8; OWN_SLOTS + 1],
     /// A bit for each slot that has rules.
     used_slots: u64,
+    /// The slots of its rules with `approval`, in the same form.
+    approval_slots: u64,
     /// The team that has written it.
     team: Option<Arc<str>>,
     enforcement: Box<[EnforcementRule]>,
@@ -158,7 +162,9 @@ impl Policy {
             *start = rules.partition_point(|rule| slot(rule) < at) as u8;
         }
         let used = rules.iter().fold(0, |used, rule| used | 1 << (OWN_SLOTS + slot(rule)));
+        let asking = rules.iter().filter(|rule| rule.id.approval.is_some() && !policy.is_disabled);
         Ok(Self {
+            approval_slots: asking.fold(0, |used, rule| used | 1 << (OWN_SLOTS + slot(rule))),
             origin,
             digest: digest([&*policy.encode_to_vec()]),
             disabled: policy.is_disabled,
@@ -181,6 +187,7 @@ impl Policy {
         Self {
             team: Some(team.into()),
             used_slots: self.used_slots >> OWN_SLOTS,
+            approval_slots: self.approval_slots >> OWN_SLOTS,
             shadowed: self.shadowed.map(|all| Box::new(all.of_team(team))),
             ..self
         }
@@ -244,6 +251,10 @@ impl Policy {
     /// A bit for each slot that has rules; none if the policy is disabled.
     pub(crate) fn used_slots(&self) -> u64 {
         self.used_slots
+    }
+
+    pub(crate) fn approval_slots(&self) -> u64 {
+        self.approval_slots
     }
 
     /// The rules of one slot.
@@ -379,9 +390,16 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
     if priority != rule.priority {
         compiler.errors.push(Error::at(format!("{path}.priority"), "the priority must be from -4 to 4"));
     }
-    compiler.allows = effect == Effect::Allow;
+    // A rule that asks for approval also restricts, so its failures must not pass for `false`.
+    compiler.allows = effect == Effect::Allow && rule.approval.is_none();
     compiler.purpose = Some(if effect == Effect::Allow { Purpose::Grants } else { Purpose::Restricts });
-    let id = RuleId { origin: Arc::clone(origin), name: rule.name.clone(), priority, is_shadow: rule.is_shadow };
+    let id = RuleId {
+        origin: Arc::clone(origin),
+        name: rule.name.clone(),
+        priority,
+        is_shadow: rule.is_shadow,
+        approval: rule.approval.clone(),
+    };
     let source = Box::new(rule.condition.clone().unwrap_or_default());
     Rule { id: Arc::new(id), effect, condition: condition(compiler, &source, path), source }
 }

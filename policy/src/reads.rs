@@ -40,6 +40,8 @@ reads! {
     arguments,
     /// The annotations of an MCP tool.
     annotations,
+    /// `ctx.request.openapi`.
+    operation,
     /// `ctx.session`.
     session,
     /// `ctx.user`.

@@ -5,7 +5,7 @@ use std::fmt;
 use octelium_api::{core, descriptor};
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
-use crate::access::{Access, CtxNode, GrpcField, HttpField, LlmField, McpField, SubjectKind, Via};
+use crate::access::{Access, CtxNode, GrpcField, HttpField, LlmField, McpField, OpenApiField, SubjectKind, Via};
 
 /// The static type of an expression.
 #[derive(Debug, Clone, PartialEq)]
@@ -127,6 +127,7 @@ pub(crate) enum Child {
     Grpc(GrpcField),
     Llm(LlmField, Ty),
     Mcp(McpField, Ty),
+    OpenApi(OpenApiField, Ty),
     /// A member of the API that no supported request has.
     Absent(Ty),
 }
@@ -142,6 +143,7 @@ impl Child {
             Self::Grpc(field) => (Access::Grpc(field), Ty::String),
             Self::Llm(field, ty) => (Access::Llm(field), ty),
             Self::Mcp(field, ty) => (Access::Mcp(field), ty),
+            Self::OpenApi(field, ty) => (Access::OpenApi(field), ty),
             Self::Absent(ty) => (Access::Absent, ty),
         }
     }
@@ -169,6 +171,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
             "grpc" => Some(Child::Node(CtxNode::Grpc)),
             "llm" => Some(Child::Node(CtxNode::Llm)),
             "mcp" => Some(Child::Node(CtxNode::Mcp)),
+            "openapi" => Some(Child::Node(CtxNode::OpenApi)),
             _ => request_message().get_field_by_name(name).map(|field| Child::Absent(Ty::of_field(&field))),
         },
         CtxNode::Http(via) => HttpField::named(name).map(|field| Child::Http(via, field, http_type(field))),
@@ -180,6 +183,10 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
             "http" => Some(Child::Node(CtxNode::Http(Via::Mcp))),
             _ => Some(Child::Mcp(McpField::named(name)?, Ty::of_field(&mcp_message().get_field_by_name(name)?))),
         },
+        CtxNode::OpenApi => {
+            let declared = descriptor::message::<core::request_context::request::OpenApi>().get_field_by_name(name)?;
+            Some(Child::OpenApi(OpenApiField::named(name)?, Ty::of_field(&declared)))
+        }
         CtxNode::Llm => match name {
             "http" => Some(Child::Node(CtxNode::Http(Via::Llm))),
             _ => Some(Child::Llm(LlmField::named(name)?, Ty::of_field(&llm_message().get_field_by_name(name)?))),
@@ -197,6 +204,7 @@ pub(crate) fn children(node: CtxNode) -> Vec<String> {
         CtxNode::Http(_) => return HttpField::ALL.iter().map(|(name, _)| (*name).to_owned()).collect(),
         CtxNode::Llm => return llm_message().fields().map(|field| field.name().to_owned()).collect(),
         CtxNode::Mcp => return mcp_message().fields().map(|field| field.name().to_owned()).collect(),
+        CtxNode::OpenApi => return OpenApiField::ALL.iter().map(|(name, _)| (*name).to_owned()).collect(),
         CtxNode::Grpc => &["http", "method", "service", "serviceFullName", "package"],
     };
     names.iter().map(|name| (*name).to_owned()).collect()

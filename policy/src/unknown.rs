@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use crate::{
-    LlmField, McpField, Request,
+    LlmField, McpField, OpenApiField, Request,
     access::{Access, HttpField, SubjectKind},
 };
 
@@ -15,7 +15,8 @@ pub struct Unknown {
 }
 
 impl Unknown {
-    /// `parts`: `request`, `address`, `host`, `query`, `size`, `body`, `session`, `device`, `claims`, members of `ctx.request.llm` and
+    /// `parts`: `request`, `address`, `transport`, `host`, `path`, `query`, `parameters`, `size`, `body`, `session`, `device`, `claims`,
+    /// members of `ctx.request.llm` and
     /// `ctx.request.mcp`, and `headers`, which stands for those that the request doesn't have. `ctx.api` has three parts:
     /// `api.verb` with the kind, `api.name` with the Namespace, and `api.resource` with the old one.
     pub fn new(parts: Vec<&'static str>) -> Self {
@@ -32,9 +33,13 @@ impl Unknown {
         let name = match access {
             Access::Ip => Some("address"),
             Access::Header(_, name) => request.and_then(|request| request.header(name)).is_none().then_some("headers"),
+            Access::Http(_, HttpField::Uri) if self.parts.contains(&"path") => Some("path"),
             Access::Http(_, HttpField::Headers | HttpField::HeadersAll) => Some("headers"),
             Access::Http(_, HttpField::Uri | HttpField::QueryParams | HttpField::QueryParamsAll)
             | Access::QueryParam(..) => Some("query"),
+            Access::Http(_, HttpField::Path) => Some("path"),
+            Access::OpenApi(OpenApiField::Parameters) => Some("parameters"),
+            Access::Http(_, HttpField::Scheme | HttpField::Protocol) => Some("transport"),
             Access::Http(_, HttpField::Host) => Some("host"),
             Access::Http(_, HttpField::Size) => Some("size"),
             Access::Http(_, HttpField::Body | HttpField::BodyMap) => Some("body"),

@@ -8,7 +8,7 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use super::{Lowerer, Typed, did_you_mean, fold};
 use crate::{
     Reads, Value,
-    access::{Access, HttpField},
+    access::{Access, CtxNode, HttpField},
     expr::{Expr, HasField},
     functions::Function,
     schema::{self, Child, Ty},
@@ -240,6 +240,7 @@ pub(super) fn reads(expr: &Expr) -> Reads {
     match expr {
         Expr::Const(_) | Expr::Local(_) => Reads::default(),
         // Whether a part of the request exists is known without its body.
+        Expr::Has(Access::Whole(CtxNode::OpenApi)) => Reads { request: true, operation: true, ..Reads::default() },
         Expr::Has(Access::Whole(_)) => Reads { request: true, ..Reads::default() },
         Expr::Access(access) | Expr::Has(access) => access.reads(),
         Expr::Select(of, _) | Expr::Not(of) | Expr::Neg(of) | Expr::InStrings(of, _) | Expr::Matches(of, _) => {

@@ -478,3 +478,51 @@
 - id: a misspelled member of llm is refused
   policies: [{owner: svc, spec: {rules: [{effect: ALLOW, condition: {match: ctx.request.llm.modle == "fast"}}]}}]
   expect: {refused: modle}
+- id: a rule with approval asks, also beside one that allows everything
+  policies:
+  - {owner: user, spec: {rules: [{effect: ALLOW, condition: {matchAny: true}}]}}
+  - {owner: svc, spec: {rules: [{name: ask, effect: ALLOW, approval: {}, condition: {match: ctx.user.metadata.name == "john"}}]}}
+  expect: {effect: APPROVAL, rule: ask}
+- id: a rule with approval that doesn't match asks nothing
+  policies:
+  - {owner: user, spec: {rules: [{effect: ALLOW, condition: {matchAny: true}}]}}
+  - {owner: svc, spec: {rules: [{effect: ALLOW, approval: {}, condition: {match: ctx.user.metadata.name == "ann"}}]}}
+  expect: {effect: ALLOW, by: user}
+- id: every matching rule with approval of one priority asks
+  policies:
+  - {owner: user, spec: {rules: [{name: own, effect: ALLOW, approval: {}, condition: {matchAny: true}}]}}
+  - owner: svc
+    spec:
+      rules:
+      - {name: finance, effect: ALLOW, approval: {group: finance}, condition: {matchAny: true}}
+      - {name: later, effect: ALLOW, priority: 1, approval: {group: board}, condition: {matchAny: true}}
+  expect: {effect: APPROVAL, rule: finance own}
+- id: an ALLOW rule with a lower priority exempts from approval
+  policies:
+  - {owner: user, spec: {rules: [{effect: ALLOW, priority: -1, condition: {matchAny: true}}]}}
+  - {owner: svc, spec: {rules: [{effect: ALLOW, approval: {}, condition: {matchAny: true}}]}}
+  expect: {effect: ALLOW, by: user}
+- id: nobody can approve what is denied
+  policies:
+  - {owner: user, spec: {rules: [{effect: DENY, condition: {matchAny: true}}]}}
+  - {owner: svc, spec: {rules: [{effect: ALLOW, approval: {}, condition: {matchAny: true}}]}}
+  expect: {effect: DENY, by: user}
+- id: a rule with approval that fails denies
+  policies:
+  - {owner: user, spec: {rules: [{effect: ALLOW, condition: {matchAny: true}}]}}
+  - {owner: svc, spec: {rules: [{name: ask, effect: ALLOW, approval: {}, condition: {match: int(ctx.user.metadata.name) > 100}}]}}
+  expect: {effect: DENY, rule: ask, error: ""}
+- id: a policy that is ignored asks for no approval
+  policies:
+  - {owner: user, spec: {rules: [{effect: ALLOW, condition: {matchAny: true}}]}}
+  - owner: svc
+    spec:
+      enforcementRules: [{effect: IGNORE, condition: {matchAny: true}}]
+      rules: [{effect: ALLOW, approval: {}, condition: {matchAny: true}}]
+  expect: {effect: ALLOW, by: user}
+- id: a request without an operation has no openapi
+  policies: [{owner: svc, spec: {rules: [{effect: ALLOW, condition: {match: '!has(ctx.request.openapi)'}}]}}]
+  expect: {effect: ALLOW}
+- id: a misspelled member of openapi is refused
+  policies: [{owner: svc, spec: {rules: [{effect: ALLOW, condition: {match: ctx.request.openapi.operationId == "a"}}]}}]
+  expect: {refused: operationId}

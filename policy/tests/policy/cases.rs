@@ -98,13 +98,21 @@ fn compare(decision: &Decision, expect: &Expect) -> Result<(), String> {
     let wrong = || Err(format!("{decision:?}"));
     let effect = match (&decision.effect, &decision.reason) {
         (_, Reason::NoPolicyMatch) => "NONE",
+        (_, Reason::Approval { .. }) => "APPROVAL",
         (Effect::Allow, _) => "ALLOW",
         (Effect::Deny, _) => "DENY",
     };
     if expect.effect.as_deref() != Some(effect) || decision.effect == Effect::Allow && effect != "ALLOW" {
         return wrong();
     }
+    let names;
     let (by, rule, priority, error) = match &decision.reason {
+        Reason::Approval { rules } => {
+            let mut all: Vec<_> = rules.iter().map(|rule| rule.name.as_str()).collect();
+            all.sort_unstable();
+            names = all.join(" ");
+            (None, Some(names.as_str()), None, None)
+        }
         Reason::NoPolicyMatch => (None, None, None, None),
         Reason::PolicyMatch { rule, error } => {
             (Some(label(&rule.origin)), Some(rule.name.as_str()), Some(rule.priority), *error)

@@ -56,7 +56,7 @@ fn told(decision: &Decision) -> Told {
         _ => unreachable!("no such policies here"),
     };
     let by = match &decision.reason {
-        Reason::NoPolicyMatch => None,
+        Reason::NoPolicyMatch | Reason::Approval { .. } => None,
         Reason::PolicyMatch { rule, error } => Some((policy(&rule.origin), rule.name.clone(), rule.priority, *error)),
         Reason::BudgetExceeded { origin, rule } => {
             let rule = rule.as_ref().map(|rule| rule.name.clone()).unwrap_or_default();
