@@ -4,6 +4,7 @@
 //! and copied with a few members changed, so that members which nobody here knows arrive as they were sent.
 
 pub mod alias;
+pub mod canonical;
 pub mod fault;
 pub mod fields;
 pub mod headers;

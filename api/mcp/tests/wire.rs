@@ -295,3 +295,20 @@ proptest! {
         prop_assert_eq!(Session::decode(session.encode().into()), Some(session));
     }
 }
+
+#[test]
+fn only_equal_values_have_the_same_canonical_text() {
+    use octelium_mcp::canonical::{compact, pretty};
+    let of = |text: &str| compact(text.as_bytes());
+    let written = r#" { "b": [1, null, {}], "\u0061": "\u00e9\/" } "#;
+    assert_eq!(of(written).unwrap(), r#"{"a":"é/","b":[1,null,{}]}"#);
+    assert_eq!(of(&pretty(written.as_bytes()).unwrap()), of(written));
+    for (one, other) in
+        [("[9007199254740993]", "[9007199254740992]"), (r#"["\ud800"]"#, r#"["\ud801"]"#), ("[1]", r#"["1"]"#)]
+    {
+        assert!(of(one).is_none() || of(one) != of(other), "{one}");
+    }
+    for invalid in [r#"{"a":1,"\u0061":2}"#, "{", "", &format!("{}{}", "[".repeat(65), "]".repeat(65))] {
+        assert_eq!(of(invalid), None, "{invalid}");
+    }
+}
