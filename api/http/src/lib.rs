@@ -16,5 +16,5 @@ pub use body::{Body, BodyError, CollectError, Source, Transform};
 pub use headers::{HeaderKind, Headers, is_header_value, normalized_name, printable_length};
 pub use interim::{Expectation, InterimSink, Interims};
 pub use message::{FixedResponse, Observe, Request, Response, Upgrade};
-pub use rejection::{Code, ConfiguredResponse, Rejection};
+pub use rejection::{Code, ConfiguredResponse, Detail, Rejection};
 pub use timeouts::{LimitName, TimeLimit, Timeouts};

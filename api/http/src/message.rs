@@ -31,6 +31,8 @@ pub struct Request {
     pub wants_websocket: bool,
     /// Of a request that is sent: whether its sender limits the wait for the response, in place of the engine.
     pub has_own_deadline: bool,
+    /// Of a request that is sent: whether it must not arrive twice, whatever its method.
+    pub is_at_most_once: bool,
     /// Where interim responses for the client go.
     pub interims: Interims,
 }
@@ -47,8 +49,14 @@ impl Request {
             body: Body::empty(),
             wants_websocket: false,
             has_own_deadline: false,
+            is_at_most_once: false,
             interims: Interims::default(),
         }
+    }
+
+    /// Whether it may be sent again although it may have arrived.
+    pub fn is_repeatable(&self) -> bool {
+        self.method.is_idempotent() && !self.is_at_most_once
     }
 }
 

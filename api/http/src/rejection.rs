@@ -69,6 +69,14 @@ codes! {
     AccessWithdrawn = "ACCESS_WITHDRAWN", FORBIDDEN,
     /// The caller is not allowed to make this request.
     Denied = "DENIED", FORBIDDEN,
+    /// A person must approve this request first.
+    ApprovalRequired = "APPROVAL_REQUIRED", FORBIDDEN,
+    /// A person has rejected this request.
+    ApprovalRejected = "APPROVAL_REJECTED", FORBIDDEN,
+    /// The request needs approval, but nobody can be asked for it.
+    ApprovalUnavailable = "APPROVAL_UNAVAILABLE", FORBIDDEN,
+    /// Too many requests are waiting for approval.
+    ApprovalLimit = "APPROVAL_LIMIT", TOO_MANY_REQUESTS,
     /// The CORS settings of the Service do not allow this origin.
     OriginDenied = "ORIGIN_DENIED", FORBIDDEN,
     /// A rate limit was exceeded.
@@ -109,6 +117,8 @@ codes! {
     McpMethodUnknown = "MCP_METHOD_UNKNOWN", NOT_FOUND,
     /// No MCP server of the Service has this tool, prompt or resource.
     McpNameUnknown = "MCP_NAME_UNKNOWN", NOT_FOUND,
+    /// The tool is new or has changed, and nobody has accepted its definition.
+    McpToolUnpinned = "MCP_TOOL_UNPINNED", FORBIDDEN,
     /// The MCP session has ended, or belongs to another caller. Initialize a new one.
     McpSessionUnknown = "MCP_SESSION_UNKNOWN", NOT_FOUND,
     /// The endpoint doesn't serve this HTTP method.
@@ -131,6 +141,12 @@ codes! {
     BodyInvalid = "BODY_INVALID", BAD_REQUEST,
     /// The request body does not match the JSON Schema of the Service.
     BodyMismatch = "BODY_MISMATCH", BAD_REQUEST,
+    /// A parameter does not match the OpenAPI document of the Service.
+    ParameterMismatch = "PARAMETER_MISMATCH", BAD_REQUEST,
+    /// The OpenAPI document of the Service does not list the media type of the body.
+    MediaTypeMismatch = "MEDIA_TYPE_MISMATCH", UNSUPPORTED_MEDIA_TYPE,
+    /// The OpenAPI document of the Service has no such path.
+    OperationUnknown = "OPERATION_UNKNOWN", NOT_FOUND,
     /// The body can't be decoded. Send it plain, or as gzip, deflate, br or zstd.
     BodyEncoded = "BODY_ENCODED", UNSUPPORTED_MEDIA_TYPE,
     /// The request body is incomplete or badly framed.
@@ -192,6 +208,24 @@ pub struct Rejection {
     pub cause: String,
     /// What the caller reads in place of the usual text.
     pub response: Option<Box<ConfiguredResponse>>,
+    /// What the caller is told beside the code.
+    pub detail: Option<Box<Detail>>,
+}
+
+/// What a caller needs to know to do better.
+#[derive(Debug, Clone)]
+pub enum Detail {
+    /// The request doesn't fit a schema.
+    Field {
+        /// Where, such as `body.items[2].price`.
+        path: String,
+        /// What is wrong there, such as `is required`.
+        problem: String,
+    },
+    /// The page on which a person can let the request through.
+    Link(String),
+    /// The value of `Allow`.
+    Methods(String),
 }
 
 /// The response that a configuration has for a refusal.
@@ -206,7 +240,12 @@ pub struct ConfiguredResponse {
 impl Rejection {
     /// A refusal with its private cause.
     pub fn new(code: Code, cause: impl Into<String>) -> Self {
-        Self { code, cause: cause.into(), response: None }
+        Self { code, cause: cause.into(), response: None, detail: None }
+    }
+
+    /// The same with a detail for the caller.
+    pub fn with_detail(self, detail: Detail) -> Self {
+        Self { detail: Some(Box::new(detail)), ..self }
     }
 
     /// The same with a response that the configuration has for it.

@@ -150,7 +150,7 @@ impl Pool {
                     Err(failed) => match replay {
                         Some(again)
                             if failed.is_silent
-                                && (failed.is_unsent || request.method.is_idempotent())
+                                && (failed.is_unsent || request.is_repeatable())
                                 && clock::now() < begun + STALE_WITHIN =>
                         {
                             body = again;

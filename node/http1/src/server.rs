@@ -318,6 +318,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
             body,
             wants_websocket,
             has_own_deadline: false,
+            is_at_most_once: false,
             interims,
         };
 

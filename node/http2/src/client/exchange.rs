@@ -83,7 +83,7 @@ pub(super) async fn send(
             }
             // A connection that went stale fails like this.
             let is_silent = pooled.shared.borrow().peer.bytes_read == read;
-            failed.is_retryable |= method.is_idempotent() && is_silent && is_disconnect(&failed.error);
+            failed.is_retryable |= head.request.is_repeatable() && is_silent && is_disconnect(&failed.error);
             Err(failed)
         }
     }

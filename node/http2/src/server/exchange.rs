@@ -93,6 +93,7 @@ pub(super) fn request(stream: &Stream, head: RequestHead, limits: &Limits) -> Re
         body,
         wants_websocket: false,
         has_own_deadline: false,
+        is_at_most_once: false,
         interims,
     }
 }
