@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use octelium_api::name;
 use octelium_mcp::Method;
+use octelium_openapi::Operation;
 use octelium_policy::{
-    Context, Decision, Effect, EvalError, LlmField, McpField, Origin, Prospect, Request, RuleId, Value,
+    Context, Decision, Effect, EvalError, LlmField, McpField, OpenApiField, Origin, OwnedRequest, Policy, Prospect,
+    Request, RuleId, Unknown, Value,
 };
 
 use crate::{
     plans::{Plans, policies_of},
-    router::{Access, Route},
+    router::{Access, Route, openapi},
     sessions::{Gate, SessionEntry, gate},
 };
 
@@ -49,9 +51,11 @@ pub fn gates_then(
     let method = context.request.and_then(Request::grpc);
     match session.and_then(|session| gate::closed_for_request(session, route.is_public, &route.reference.name, method))
     {
-        Some(gate) => AccessDecision { is_allowed: false, reason: Reason::Gate(gate) },
-        None => match policies().into() {
-            AccessDecision { reason: Reason::NoPolicyMatch { .. }, .. }
+        Some(gate) if !is_passed_by_tool(gate, context) => {
+            AccessDecision { is_allowed: false, reason: Reason::Gate(gate) }
+        }
+        _ => match policies().into() {
+            AccessDecision { reason: Reason::NoPolicyMatch { .. } | Reason::Approval { .. }, .. }
                 if route.mcp.is_some() && is_handshake(route, session, context) =>
             {
                 AccessDecision { is_allowed: true, reason: Reason::McpHandshake }
@@ -68,6 +72,14 @@ pub fn gates_then(
             decision => decision,
         },
     }
+}
+
+/// Whether the gate only says which Services a Session can call. For the request of a tool, that was asked at the Service of the tool.
+#[cold]
+fn is_passed_by_tool(gate: Gate, context: &Context<'_>) -> bool {
+    let mcp_service = context.request.and_then(|request| request.openapi(OpenApiField::McpService).ok());
+    matches!(gate, Gate::ClientTypeInvalid | Gate::ScopeUnauthorized)
+        && matches!(mcp_service, Some(Value::String(name)) if !name.is_empty())
 }
 
 /// Whether this package of the control API has the methods of administrators.
@@ -93,7 +105,12 @@ fn or_without_model(
     let operation = context.request.and_then(|request| request.llm(LlmField::Operation).ok());
     let is_list = matches!(&operation, Some(Value::String(name)) if matches!(&**name, "LIST_MODELS" | "GET_MODEL"));
     let context = Context { model: Some(&Value::Null), ..*context };
+    let is_about_approval = match &denial.reason {
+        Reason::PolicyMatch { rule, .. } => rule.approval.is_some(),
+        reason => matches!(reason, Reason::Approval { .. }),
+    };
     if matches!(&operation, Some(Value::String(name)) if name.starts_with("MANAGE_"))
+        && !is_about_approval
         && could_allow(route, session, &context)
     {
         return AccessDecision { is_allowed: true, reason: Reason::ModelData };
@@ -136,6 +153,46 @@ pub fn could_allow(route: &Route, session: Option<&SessionEntry>, context: &Cont
         || octelium_policy::could_allow(policies_of(route, session).into_iter().map(AsRef::as_ref), context)
 }
 
+/// Tells for which operations of a Service's OpenAPI document policies could allow a caller some request.
+pub struct Operations<'a> {
+    route: &'a Route,
+    session: Option<&'a SessionEntry>,
+    policies: Vec<&'a Arc<Policy>>,
+    mcp_service: &'a str,
+    now_unix_nanos: i64,
+}
+
+impl<'a> Operations<'a> {
+    /// `mcp_service`: the Service whose tools would make the requests; empty if the caller sends them. Gates aren't asked.
+    pub fn new(route: &'a Route, session: Option<&'a SessionEntry>, mcp_service: &'a str, now_unix_nanos: i64) -> Self {
+        let session = session.filter(|_| route.access == Access::Session);
+        Self { route, session, policies: policies_of(route, session), mcp_service, now_unix_nanos }
+    }
+
+    /// `false` is certain. An operation that needs approval counts as allowed.
+    pub fn could_allow(&self, operation: &Operation) -> bool {
+        let Self { route, session, .. } = *self;
+        match route.access {
+            Access::Anonymous => return true,
+            Access::Session if session.is_none() => return false,
+            Access::Session | Access::AnonymousWithPolicy => {}
+        }
+        let base_path = route.openapi.as_ref().map_or("", |api| &api.base_path);
+        let member = |(_, field): &(_, OpenApiField)| (*field, openapi::member(operation, self.mcp_service, *field));
+        let request = OwnedRequest {
+            method: operation.method.to_string(),
+            path: [base_path, &operation.path].concat(),
+            openapi: OpenApiField::ALL.iter().map(member).collect(),
+            ..OwnedRequest::default()
+        };
+        let mut parts = vec!["address", "host", "transport", "query", "parameters", "headers", "size", "body"];
+        parts.extend(operation.path.contains('{').then_some("path"));
+        let context = crate::context_of(route, session, Some(&request), self.now_unix_nanos);
+        let policies = self.policies.iter().map(|policy| policy.as_ref());
+        octelium_policy::could_allow(policies, &Context { unknown: Some(&Unknown::new(parts)), ..context })
+    }
+}
+
 /// Whether policies could allow some request with the input that `context` has.
 pub fn could_allow_input(route: &Route, session: Option<&SessionEntry>, context: &Context<'_>) -> bool {
     route.access == Access::Anonymous
@@ -173,6 +230,16 @@ pub enum Reason {
         /// What went wrong in it, if that decided.
         error: Option<EvalError>,
     },
+    /// Rules allow it only after people have agreed, and they haven't.
+    Approval {
+        /// Each has an `approval`.
+        rules: Arc<[Arc<RuleId>]>,
+    },
+    /// They have.
+    Approved {
+        /// The same.
+        rules: Arc<[Arc<RuleId>]>,
+    },
     /// No rule allowed it.
     NoPolicyMatch {
         /// The first rule that could have allowed it, but failed.
@@ -196,6 +263,7 @@ impl From<Decision> for AccessDecision {
                 Reason::NoPolicyMatch { failure: decision.failure.map(|failure| (failure.rule, failure.error)) }
             }
             octelium_policy::Reason::PolicyMatch { rule, error } => Reason::PolicyMatch { rule, error },
+            octelium_policy::Reason::Approval { rules } => Reason::Approval { rules },
             octelium_policy::Reason::BudgetExceeded { origin, rule } => Reason::PolicyBudget { origin, rule },
         };
         Self { is_allowed: decision.effect == Effect::Allow, reason }
@@ -213,6 +281,8 @@ impl Reason {
             Self::McpHandshake => "MCP_HANDSHAKE",
             Self::PerResource => "PER_RESOURCE",
             Self::PolicyMatch { .. } => "POLICY_MATCH",
+            Self::Approval { .. } => "APPROVAL_REQUIRED",
+            Self::Approved { .. } => "APPROVED",
             Self::NoPolicyMatch { .. } => "NO_POLICY_MATCH",
             Self::PolicyBudget { .. } => "POLICY_BUDGET",
             Self::Gate(gate) => gate.name(),

@@ -2,6 +2,7 @@
 
 pub mod access;
 mod accounting;
+pub mod approval;
 pub mod budgets;
 pub mod cache;
 pub mod cluster_clock;

@@ -118,6 +118,7 @@ impl PolicyCache {
             condition: Some(Condition { r#type: Some(condition::Type::MatchAny(true)) }),
             effect: rule::Effect::Deny.into(),
             is_shadow: false,
+            approval: None,
         };
         let spec = core::policy::Spec { rules: vec![rule], ..Default::default() };
         Arc::new(

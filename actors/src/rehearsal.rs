@@ -47,6 +47,8 @@ pub struct Question {
     pub headers: Vec<(HeaderName, HeaderValue)>,
     /// For its body, model, tool and annotations.
     pub sample: SampleRequest,
+    /// The Service whose tool makes the request, as `NAME.NAMESPACE`; empty if the caller sends it.
+    pub mcp_service: String,
 }
 
 /// What the request path makes of a request.
@@ -64,4 +66,6 @@ pub struct Seen {
     pub config: Option<Arc<EffectiveConfig>>,
     /// Why it would go nowhere, if it were allowed.
     pub obstacle: Option<Rejection>,
+    /// For a tool from an API: the request that it becomes, which the Policies of that Service decide too.
+    pub next: Option<Box<Question>>,
 }

@@ -3,6 +3,7 @@
 
 pub mod authentication;
 pub mod compile;
+pub mod configs;
 pub mod cors;
 mod delivery;
 pub mod direct;
@@ -14,6 +15,8 @@ pub mod health_check;
 pub mod hosts;
 pub mod mcp;
 pub mod models;
+pub mod openapi;
+pub mod pins;
 pub mod retry;
 pub mod route;
 mod sending;
@@ -94,6 +97,11 @@ impl Routes {
     /// The Service at `host`, which is lower case and has no port.
     pub fn route(&self, host: &str) -> Option<&Arc<Route>> {
         self.hosts.get(host)
+    }
+
+    /// The Service of this name, as `NAME.NAMESPACE`.
+    pub fn service(&self, name: &str) -> Option<&Arc<Route>> {
+        self.route(&[name, ".local.", &self.domain].concat())
     }
 
     /// The team that can serve pages at a host. A page can outlive its Service.

@@ -160,6 +160,7 @@ pub(crate) fn route() -> Route {
         authentication: None,
         llm: None,
         mcp: None,
+        openapi: None,
         rules: Box::default(),
         rule_index: PathIndex::default(),
         broken: None,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use http::HeaderName;
 use octelium_api::{
     core::{service::spec, session::status::authentication::info::Aal},
     duration,
@@ -17,6 +18,8 @@ pub struct Authentication {
     pub bearer_providers: Arc<[String]>,
     /// Whether a token may come as the password of HTTP Basic.
     pub allows_basic: bool,
+    /// The header in which a token may come alone.
+    pub key_header: Option<HeaderName>,
     /// Whether people can approve OAuth clients for it.
     pub allows_oauth_clients: bool,
     /// What `minAAL` and `maxAge` ask for.
@@ -31,6 +34,7 @@ impl Authentication {
         Self {
             bearer_providers: block.bearer_providers.as_slice().into(),
             allows_basic: block.allow_basic,
+            key_header: block.key_header.parse().ok(),
             allows_oauth_clients: block.allow_o_auth_clients,
             assurance: Assurance {
                 aal: Aal::try_from(block.min_aal).unwrap_or(Aal::Aal3).max(Aal::Aal1),

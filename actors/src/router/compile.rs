@@ -35,6 +35,7 @@ use super::{
     direct,
     header_rules::HeaderRules,
     mcp, models,
+    openapi::Api,
     route::{Access, Body, Choice, ConfigRule, EffectiveConfig, Route, Scheme, Tls, Upstream},
     upstream_auth::{TokenClient, UpstreamAuth},
     visibility::Visibility,
@@ -159,6 +160,8 @@ pub fn route(
     });
     reads |= config_reads(config.as_ref());
     let llm = models::service(&spec, state, upstreams).map(Box::new);
+    let openapi = Api::compile(&spec, state, upstreams).map_err(|violation| violations.push(violation));
+    let mcp = mcp::service(&spec, state, upstreams).map_err(|violation| violations.push(violation));
     let mut body = body(spec.config.as_ref().and_then(http_of));
     if llm.as_ref().is_some_and(|llm| llm.is_exclusive) {
         // The Service's own limit was checked before, and the body may have grown by a model's name since.
@@ -186,7 +189,8 @@ pub fn route(
         authentication: spec.authentication.as_ref().map(|block| Box::new(Authentication::compile(block))),
         body,
         llm,
-        mcp: mcp::service(&spec).map(Box::new),
+        mcp: mcp.ok().flatten().map(Box::new),
+        openapi: openapi.ok().flatten().map(Box::new),
         pre_auth,
         pre_auth_shadows,
         revision: state.index(),
@@ -387,10 +391,11 @@ pub fn generated(
     if let Some(http) = http_of(&own)
         && (http.enable_request_buffering
             || http.body.as_ref().is_some_and(octelium_api::config::says_how_to_read)
-            || http.cors.is_some())
+            || http.cors.is_some()
+            || http.openapi.is_some())
     {
         return Err(
-            "http.enableRequestBuffering, http.cors and, but for its `validation`, http.body can only be set in \
+            "http.enableRequestBuffering, http.cors, http.openapi and, but for its `validation`, http.body can only be set in \
                     `spec.config`"
                 .into(),
         );

@@ -17,9 +17,10 @@ use octelium_api::{
             },
         },
     },
-    forward_headers, guard, mcp,
+    forward_headers, guard, mcp, name,
     validate::Violation,
 };
+use octelium_consensus::State;
 use octelium_mcp::Version;
 use octelium_policy::Reads;
 use prost::Message;
@@ -27,9 +28,11 @@ use prost::Message;
 use super::{
     EffectiveConfig,
     compile::{Upstreams, effective},
+    configs,
     forward_headers::HeaderNames,
     guards::{self, Guard},
     header_rules::Authorization,
+    pins::Pins,
     sending,
 };
 
@@ -54,6 +57,10 @@ pub struct McpService {
     pub checks_origin: bool,
     /// Whether a denied tool call gets a result in place of an error.
     pub denies_as_result: bool,
+    /// Whether callers search for tools, in place of listing them.
+    pub searches_tools: bool,
+    /// The only definitions of tools that are served, if there are such.
+    pub pins: Option<Arc<Pins>>,
 }
 
 /// The servers of a configuration.
@@ -76,8 +83,10 @@ pub struct Servers {
 pub struct Server {
     /// A hash of its Service's uid and of its settings. What a node remembers of it is kept under this.
     pub id: u128,
-    /// The name of its configuration.
+    /// The name of its configuration, or of its Service as that is written.
     pub name: Arc<str>,
+    /// Set if its tools are the operations of this Service, as `NAME.NAMESPACE`. Then it has no upstream of its own.
+    pub service: Option<Box<str>>,
     /// What the names of its tools and prompts begin with.
     pub prefix: Box<str>,
     /// The names of the tools that are served; all if there are none.
@@ -115,8 +124,10 @@ impl Servers {
 }
 
 /// The settings of a Service that serves MCP.
-pub(super) fn service(spec: &Spec) -> Option<McpService> {
-    mcp::is_served(spec).then(|| {
+pub(super) fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Result<Option<McpService>, Violation> {
+    let read = |name| configs::compile((name, "spec.config.mcp.pins.fromConfig"), (state, upstreams), Pins::read);
+    let pins = mcp::pins_config(spec).map(read).transpose()?;
+    Ok(mcp::is_served(spec).then(|| {
         let block = spec.config.as_ref().and_then(mcp::block).cloned().unwrap_or_default();
         let (is_exclusive, protocol) = (spec.mode() == Mode::Mcp, block.protocol.clone().unwrap_or_default());
         let is_listed = |version: &Version| {
@@ -137,8 +148,10 @@ pub(super) fn service(spec: &Spec) -> Option<McpService> {
             },
             checks_origin: !block.disable_origin_check,
             denies_as_result: block.denied_as() == DeniedAs::Result,
+            searches_tools: block.enable_tool_search,
+            pins,
         }
-    })
+    }))
 }
 
 /// Compiles the servers of a Service's configurations.
@@ -166,11 +179,13 @@ impl<'a> Compiler<'a> {
         }
         // A server that a child configuration repeats replaces its parent's.
         let is_last = |(index, one): &(usize, &block::Server)| {
-            written[index + 1..].iter().all(|later| later.config != one.config)
+            written[index + 1..].iter().all(|later| mcp::server_name(later) != mcp::server_name(one))
         };
         let named = written.iter().enumerate().filter(is_last);
-        let named =
-            named.map(|(_, one)| self.server(&sending::named(self.service, self.spec, &one.config, config), Some(one)));
+        let named = named.map(|(_, one)| match one.service.as_str() {
+            "" => self.server(&sending::named(self.service, self.spec, &one.config, config), Some(one)),
+            service => self.server(&Config { name: service.to_owned(), ..Config::default() }, Some(one)),
+        });
         let all: Box<[_]> = named.chain(written.is_empty().then(|| self.server(&sending::own(config), None))).collect();
         let reads = all.iter().fold(Reads::default(), |reads, server| reads | server.config.reads());
         let [guards, shadow_guards] =
@@ -216,8 +231,13 @@ impl<'a> Compiler<'a> {
                 &written.map(Message::encode_to_vec).unwrap_or_default(),
             ]),
             name: compiled.name.clone(),
+            service: written
+                .filter(|one| !one.service.is_empty())
+                .map(|one| name::canonical_service(&one.service).into()),
             prefix: written
-                .map(|one| one.prefix.clone().unwrap_or_else(|| format!("{}_", one.config)))
+                .map(|one| {
+                    one.prefix.clone().unwrap_or_else(|| format!("{}_", name::split_service(mcp::server_name(one)).0))
+                })
                 .unwrap_or_default()
                 .into(),
             tools: written.map(|one| one.tools.clone()).unwrap_or_default().into(),

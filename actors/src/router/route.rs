@@ -15,6 +15,7 @@ use super::{
     health_check::HealthCheck,
     mcp::{McpService, Servers},
     models::{LlmService, Models},
+    openapi::Api,
     retry::Retry,
     share::Share,
     upstream_auth::{SecretName, UpstreamAuth},
@@ -64,6 +65,8 @@ pub struct Route {
     pub llm: Option<Box<LlmService>>,
     /// Set if it serves MCP.
     pub mcp: Option<Box<McpService>>,
+    /// Set if it has an OpenAPI document.
+    pub openapi: Option<Box<Api>>,
     /// HTTP, WEB, GRPC, LLM or MCP, as policies name it.
     pub mode: octelium_api::core::service::spec::Mode,
     /// The log index of the state that this route was compiled from.

@@ -72,7 +72,8 @@ impl Table {
         let mut namespaces = HashSet::new();
         let (mut old_budgets, mut new_budgets) = (Vec::new(), Vec::new());
         let mut all = false;
-        let (mut policies_changed, mut configs_changed, mut prices_changed) = (false, false, false);
+        let (mut policies_changed, mut prices_changed) = (false, false);
+        let mut configs = HashSet::new();
         for change in old.changes(new) {
             let (before, after) = before_and_after(&change);
             let Some(any) = after.or(before) else {
@@ -109,7 +110,7 @@ impl Table {
                     }
                 }
                 Object::Policy(_) => policies_changed = true,
-                Object::Config(_) => configs_changed = true,
+                Object::Config(_) => drop(configs.insert(any.object.name().to_owned())),
                 Object::Budget(_) => {
                     old_budgets.extend(before.map(|stored| &stored.object));
                     new_budgets.extend(after.map(|stored| &stored.object));
@@ -126,11 +127,12 @@ impl Table {
             self.policy_cache.retain(new);
         }
         // Most changes concern no Service. Only for these all routes are searched.
+        let configs_changed = !configs.is_empty();
         if all || policies_changed || configs_changed || prices_changed {
             let touched = self.routes.iter().filter(|(_, (route, _))| {
                 let has_prices = route.llm.as_ref().is_some_and(|llm| llm.prices.config.is_some());
                 all || policies_changed && route.names_policies
-                    || configs_changed && has_prices
+                    || configs_changed && (has_prices || reads_any(route, &configs))
                     || prices_changed && route.llm.is_some()
             });
             services.extend(touched.map(|(uid, _)| uid.clone()).collect::<Vec<_>>());
@@ -218,6 +220,13 @@ impl Table {
         }
         self.routes.insert(stored.object.uid().to_owned(), (route, hosts));
     }
+}
+
+/// Whether a Service has its OpenAPI document or its pins in one of these Configs.
+fn reads_any(route: &Route, configs: &HashSet<String>) -> bool {
+    let Object::Service(Service { spec: Some(spec), .. }) = &route.service.stored().object else { return false };
+    let document = octelium_api::openapi::block(spec).map(|block| &*block.from_config);
+    document.into_iter().chain(octelium_api::mcp::pins_config(spec)).any(|name| configs.contains(name))
 }
 
 fn is_managed(stored: &Stored) -> bool {

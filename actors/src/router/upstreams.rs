@@ -18,7 +18,7 @@ use crate::teams::Confinement;
 #[derive(Default)]
 pub struct Upstreams {
     known: Arc<Mutex<Known>>,
-    /// Opens the tables of prices.
+    /// Opens Configs and the tables of prices.
     pub(super) sealing: Option<Arc<SealingKey>>,
     /// Set while a team's Service is compiled.
     pub(super) destinations: Option<Arc<Destinations>>,

@@ -153,7 +153,12 @@ impl Check<'_> {
     fn references(&mut self, object: &Object) {
         for reference in validate::references(object).iter().filter(|reference| reference.path != "metadata.name") {
             let is_lent = reference.kind == Kind::Secret && lent_secrets::find(self.team, &reference.name).is_some();
-            if !is_lent && reference.kind != Kind::Namespace {
+            if reference.path.ends_with(".approval.group") {
+                // Or a team could put its requests before anybody.
+                if !self.team.members().any(|(_, members)| members.groups.contains(&reference.name)) {
+                    self.not_permitted(&reference.path, &format!("to ask the Group `{}`", reference.name), "viewers");
+                }
+            } else if !is_lent && reference.kind != Kind::Namespace {
                 self.require_own(&reference.path, reference.kind.name(), &reference.name);
             }
         }

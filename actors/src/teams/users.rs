@@ -69,7 +69,14 @@ fn inline(name: &str, rules: Vec<Rule>) -> InlinePolicy {
 }
 
 fn rule(name: &str, effect: Effect, priority: i32, condition: Condition) -> Rule {
-    Rule { name: name.to_owned(), effect: effect.into(), priority, condition: Some(condition), is_shadow: false }
+    Rule {
+        name: name.to_owned(),
+        effect: effect.into(),
+        priority,
+        condition: Some(condition),
+        is_shadow: false,
+        approval: None,
+    }
 }
 
 fn of_type(r#type: condition::Type) -> Condition {

@@ -3,11 +3,7 @@
 use std::{io::Read, sync::Arc};
 
 use flate2::bufread::GzDecoder;
-use octelium_api::{
-    Kind,
-    core::config::{Data, data},
-    text,
-};
+use octelium_api::Kind;
 use octelium_consensus::{
     SealingKey, State,
     seal::{bound, head},
@@ -16,7 +12,7 @@ use octelium_consensus::{
 use octelium_llm::model::{self, Invalid, Table, Tables};
 use prost::Message;
 
-use crate::router::compile::Upstreams;
+use crate::router::{compile::Upstreams, configs};
 
 /// Why a table can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -134,10 +130,5 @@ impl Prices {
 /// # Errors
 /// If it has none, or an invalid one.
 pub fn read_config(data: &[u8]) -> Result<Table, Error> {
-    let text = match Data::decode(data).map_err(|_| Error::Damaged)?.r#type {
-        Some(data::Type::Value(text)) => text,
-        Some(data::Type::ValueBytes(bytes)) => text::decode(bytes).map_err(|_| Error::NoValue)?,
-        _ => return Err(Error::NoValue),
-    };
-    Ok(Table::read(text.as_bytes())?)
+    Ok(Table::read(configs::text_of(data).ok_or(Error::NoValue)?.as_bytes())?)
 }
