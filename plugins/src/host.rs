@@ -56,13 +56,15 @@ pub trait Host {
     /// Takes a token of a limit from those that `key` counts; waits for one if need be, within the node's bounds.
     fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent>;
 
-    /// Lets `look` see `body` as JSON, with the depth of its nesting. What isn't one JSON value, or has a key twice, is the inner error. A large
-    /// one is looked at on another thread.
-    fn json<T: Send + 'static>(
+    /// Returns what `look` makes of a body, which it may parse as JSON. That happens on another thread if it is large.
+    ///
+    /// # Errors
+    /// If there is no room for the parsed body.
+    fn inspect_json<T: Send + 'static>(
         &self,
         body: Bytes,
-        look: impl FnOnce(&serde_json::Value, usize) -> T + Send + 'static,
-    ) -> impl Future<Output = Result<Result<T, String>, Rejection>>;
+        look: impl FnOnce(&[u8]) -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, Rejection>>;
 }
 
 /// Times each run of a plugin, for metrics and spans.

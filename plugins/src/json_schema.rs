@@ -1,7 +1,5 @@
 //! Refuses bodies that don't fit a JSON Schema.
 
-mod schema;
-
 use std::{borrow::Cow, sync::Arc};
 
 use bytes::Bytes;
@@ -20,10 +18,10 @@ use octelium_api::{
     json::well_formed,
     validate::Violation,
 };
-use octelium_http::{Code, FixedResponse, Rejection};
+use octelium_http::{Code, Detail, FixedResponse, Rejection};
+use octelium_openapi::{Mismatch, MismatchKind, Schema};
 use octelium_policy::Condition;
 
-pub(crate) use self::schema::Schema;
 use crate::{
     Call, Host, Plugin, Settings, Source, Verdict, buffer,
     compile::{POST_AUTH_RANK, fixed_response, violations},
@@ -68,14 +66,24 @@ impl PluginType for JsonSchema {
         if let Cow::Owned(copy) = well_formed(&body) {
             body = buffer::counted(copy.into(), call.host.reserve())?;
         }
-        // A body that isn't JSON fits no better than one that is other JSON.
-        let checked = call.host.json(body, move |value, depth| schema.check(value, depth)).await?;
-        checked.flatten().map_err(|cause| {
-            let cause = format!("{}: {cause}", self.source);
-            Rejection::new(Code::BodyMismatch, cause).with_response(self.refusal.clone(), None)
+        call.host.inspect_json(body, move |body| schema.check_json(body)).await?.map_err(|mismatch| {
+            let refusal = refusal(mismatch);
+            Rejection { cause: format!("{}: {}", self.source, refusal.cause), ..refusal }
+                .with_response(self.refusal.clone(), None)
         })?;
         Ok(Verdict::Pass)
     }
+}
+
+/// The refusal of a request that doesn't fit a schema. It names the field, but no value.
+pub fn refusal(mismatch: Mismatch) -> Rejection {
+    let code = match mismatch.kind {
+        MismatchKind::Parameter => Code::ParameterMismatch,
+        MismatchKind::Body => Code::BodyMismatch,
+        MismatchKind::MediaType => Code::MediaTypeMismatch,
+    };
+    Rejection::new(code, mismatch.to_string())
+        .with_detail(Detail::Field { path: mismatch.field, problem: mismatch.problem })
 }
 
 /// The schema of `http.body`, as the plugin that it would be.

@@ -127,7 +127,7 @@ async fn p_g03_a_body_that_does_not_fit_is_refused_as_the_plugin_says() {
         assert_eq!(answer.header("retry-after"), None, "another try is worth nothing");
         let record = cluster.record_of(&answer).await;
         let cause = record["error"]["cause"].as_str().unwrap();
-        assert_eq!(cause, "plugin `schema`: the body doesn't fit its schema", "nothing of the body");
+        assert_eq!(cause, "plugin `schema`: `body.n` must be an integer", "no value of the body");
     }
     // On another thread, as it is large.
     let large = |n: &str| format!(r#"{{"pad": "{}", "n": {n}}}"#, "x".repeat(300 << 10));
@@ -184,7 +184,9 @@ async fn b_06_bodies_fit_the_schema_of_the_configuration_that_applies() {
     }
     let answer = cluster.call(&post("svc", "/", r#""s3cret""#)).await;
     let record = cluster.record_of(&answer).await;
-    assert_eq!(record["error"]["cause"], "http.body.validation: the body doesn't fit its schema");
+    let cause = record["error"]["cause"].as_str().unwrap();
+    assert!(cause.starts_with("http.body.validation: `body` ") && !cause.contains("s3cret"), "{cause}");
+    assert!(answer.text().contains("`body`"), "{}", answer.text());
 
     let rule = |name: &str, text: &str| json!({ "condition": { "match": text }, "configName": name });
     let dynamic = json!({

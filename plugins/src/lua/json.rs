@@ -13,8 +13,9 @@ use std::{cell::RefCell, ptr};
 
 use mlua::{Error, Function, LightUserData, Lua, LuaString, Nil, Result, Table, Value};
 
+use self::check::check;
+pub use self::numbers::LargeNumbers;
 use self::reader::Reader;
-pub use self::{check::check, numbers::LargeNumbers};
 use super::meter;
 
 /// Keys that no script can make.

@@ -18,6 +18,7 @@ use std::{
 
 use mlua::{BorrowedBytes, Error, FromLua, FromLuaMulti, IntoLua, IntoLuaMulti, Lua, Result, Table, Value};
 use octelium_api::json::well_formed;
+use octelium_openapi::Schema;
 use octelium_policy::BoundedMap;
 
 use super::{
@@ -26,7 +27,6 @@ use super::{
     meter::{self, Limit},
     state,
 };
-use crate::json_schema::Schema;
 
 /// The longest string that a library function takes or builds. The VM's limit doesn't cover their buffers.
 pub const TEXT_BYTES_MAX: usize = 8 << 20;
@@ -204,8 +204,7 @@ fn fits(schema: &Text, document: &[u8]) -> Option<()> {
         return None;
     }
     let schema = SCHEMAS.with(|known| compile_once(known, &schema.lossy(), |text| Schema::of(text).ok()))?;
-    let depth = json::check(document).ok()?;
-    schema.check(&serde_json::from_slice(&well_formed(document)).ok()?, depth).ok()
+    schema.check_json(&well_formed(document)).ok()
 }
 
 fn time(lua: &Lua) -> Result<Table> {

@@ -11,16 +11,16 @@ use serde::{
 use crate::lua::library::TEXT_BYTES_MAX;
 
 /// Checks that `text` is one JSON value, nests less than 128 deep and has no key twice: the upstream could read the
-/// other one. Returns the depth. Nothing of the text is in the error.
-pub fn check(text: &[u8]) -> Result<usize, String> {
+/// other one. Nothing of the text is in the error.
+pub fn check(text: &[u8]) -> Result<(), String> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(format!("the JSON text is longer than {TEXT_BYTES_MAX} bytes"));
     }
     let text = well_formed(text);
     let text = std::str::from_utf8(&text).map_err(|error| format!("invalid JSON: {error}"))?;
     let mut deserializer = serde_json::Deserializer::from_str(text);
-    let depth = Checker { keys: Vec::with_capacity(32) }.deserialize(&mut deserializer);
-    depth.and_then(|depth| deserializer.end().map(|()| depth)).map_err(|error| format!("invalid JSON: {error}"))
+    let checked = Checker { keys: Vec::with_capacity(32) }.deserialize(&mut deserializer);
+    checked.and_then(|()| deserializer.end()).map_err(|error| format!("invalid JSON: {error}"))
 }
 
 #[derive(Deserialize)]
@@ -33,23 +33,23 @@ struct Checker<'t> {
 }
 
 impl<'t> DeserializeSeed<'t> for &mut Checker<'t> {
-    type Value = usize;
+    type Value = ();
 
-    fn deserialize<D: Deserializer<'t>>(self, deserializer: D) -> Result<usize, D::Error> {
+    fn deserialize<D: Deserializer<'t>>(self, deserializer: D) -> Result<(), D::Error> {
         deserializer.deserialize_any(self)
     }
 }
 
 macro_rules! scalars {
     ($($method:ident($($type:ty)?)),*) => {
-        $(fn $method<E: Error>(self $(, _: $type)?) -> Result<usize, E> {
-            Ok(0)
+        $(fn $method<E: Error>(self $(, _: $type)?) -> Result<(), E> {
+            Ok(())
         })*
     };
 }
 
 impl<'t> Visitor<'t> for &mut Checker<'t> {
-    type Value = usize;
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("JSON")
@@ -57,19 +57,16 @@ impl<'t> Visitor<'t> for &mut Checker<'t> {
 
     scalars!(visit_unit(), visit_bool(bool), visit_i64(i64), visit_u64(u64), visit_f64(f64), visit_str(&str));
 
-    fn visit_seq<A: SeqAccess<'t>>(self, mut items: A) -> Result<usize, A::Error> {
-        let mut depth = 0;
-        while let Some(below) = items.next_element_seed(&mut *self)? {
-            depth = depth.max(below);
-        }
-        Ok(depth + 1)
+    fn visit_seq<A: SeqAccess<'t>>(self, mut items: A) -> Result<(), A::Error> {
+        while items.next_element_seed(&mut *self)?.is_some() {}
+        Ok(())
     }
 
-    fn visit_map<A: MapAccess<'t>>(self, mut members: A) -> Result<usize, A::Error> {
-        let (first, mut depth) = (self.keys.len(), 0);
+    fn visit_map<A: MapAccess<'t>>(self, mut members: A) -> Result<(), A::Error> {
+        let first = self.keys.len();
         while let Some(Key(key)) = members.next_key()? {
             self.keys.push(key);
-            depth = depth.max(members.next_value_seed(&mut *self)?);
+            members.next_value_seed(&mut *self)?;
         }
         let keys = &mut self.keys[first..];
         keys.sort_unstable_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
@@ -77,6 +74,6 @@ impl<'t> Visitor<'t> for &mut Checker<'t> {
             return Err(Error::custom("a key stands twice in the object that ends"));
         }
         self.keys.truncate(first);
-        Ok(depth + 1)
+        Ok(())
     }
 }
