@@ -224,6 +224,10 @@ impl ApiAccess {
                 let error = error.map(|error| format!(", which fails: {error}")).unwrap_or_default();
                 denied(format!("by {}{error}", of_rule(&rule)))
             }
+            (Reason::Approval { rules } | Reason::Approved { rules }, _) => {
+                let rules: Vec<_> = rules.iter().map(|rule| of_rule(rule)).collect();
+                denied(format!("by {}: nobody can approve a call of the API", rules.join(" and ")))
+            }
             (Reason::PolicyBudget { origin, .. }, _) => {
                 denied(format!("as the policies cost too much to evaluate, at {}", of_policy(&origin)))
             }

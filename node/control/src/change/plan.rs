@@ -5,6 +5,7 @@
 mod actor;
 mod authorize;
 mod budgets;
+mod configs;
 mod counts;
 mod credentials;
 mod derive;

@@ -16,6 +16,7 @@ use tonic::Code;
 
 use super::rejection::Rejection;
 
+const OPERATION: &str = "ctx.request.openapi";
 const CARRIED_COUNTS: &str = "counts that survive a change";
 
 /// Refuses writes unless every member knows all that they use, and raises the cluster's level for them.
@@ -76,19 +77,7 @@ fn needed(state: &State, writes: &[Write]) -> Option<(Level, String)> {
         Some((entry.added.as_ref().map(|added| added.level).max(least)?, format!("the records `{}`", entry.name)))
     };
     let of_write = |write: &Write| match write {
-        Write::Put { object, .. } if names_ctx_api(object) => Some((Level::TEAMS, "`ctx.api` in a rule".to_owned())),
-        Write::Put { object, .. }
-            if let Object::Service(service) = object
-                && service.spec.as_ref().is_some_and(octelium_api::mcp::has_query) =>
-        {
-            Some((Level::OWNERS, "a query in the URL of an MCP server".to_owned()))
-        }
-        Write::Put { object, .. } => match SCHEMA.newest(object) {
-            Some(Feature { level, name }) => {
-                Some((level, format!("`{name}` in {} `{}`", object.kind(), object.name())))
-            }
-            None => Some((Level::ACCOUNTING, unnumbered::feature(state, object)?.to_owned())),
-        },
+        Write::Put { object, .. } => of_object(state, object),
         Write::PutKey { name, .. } => of_key(name, None),
         Write::PutKeyIf { name, .. } => of_key(name, Some(Level::RECORDED)),
         Write::RaiseLevel(level) => Some((*level, format!("level {level}"))),
@@ -103,9 +92,24 @@ fn needed(state: &State, writes: &[Write]) -> Option<(Level, String)> {
     writes.iter().filter_map(of_write).min_by_key(|(level, _)| Reverse(*level))
 }
 
-/// An older member couldn't compile such a policy, and would deny every request that is subject to it.
-fn names_ctx_api(object: &Object) -> bool {
-    policies_in(object).any(|policy| memchr::memmem::find(&policy.encode_to_vec(), b"ctx.api").is_some())
+fn of_object(state: &State, object: &Object) -> Option<(Level, String)> {
+    let spec = if let Object::Service(service) = object { service.spec.as_ref() } else { None };
+    // An older member couldn't compile such an expression, and would deny every request that is subject to it.
+    let has = |encoded: Vec<u8>, text: &str| memchr::memmem::find(&encoded, text.as_bytes()).is_some();
+    let in_rules = |text| policies_in(object).any(|policy| has(policy.encode_to_vec(), text));
+    let names_operation = in_rules(OPERATION) || spec.is_some_and(|spec| has(spec.encode_to_vec(), OPERATION));
+    let without_field = [
+        (names_operation, Level::APPROVALS, "`ctx.request.openapi` in an expression"),
+        (in_rules("ctx.api"), Level::TEAMS, "`ctx.api` in a rule"),
+        (spec.is_some_and(octelium_api::mcp::has_query), Level::OWNERS, "a query in the URL of an MCP server"),
+    ];
+    let used =
+        without_field.into_iter().filter(|(is_used, ..)| *is_used).map(|(_, level, what)| (level, what.to_owned()));
+    let newest = SCHEMA
+        .newest(object)
+        .map(|Feature { level, name }| (level, format!("`{name}` in {} `{}`", object.kind(), object.name())));
+    let highest = used.chain(newest).min_by_key(|(level, _)| Reverse(*level));
+    highest.or_else(|| Some((Level::ACCOUNTING, unnumbered::feature(state, object)?.to_owned())))
 }
 
 fn policies_in(object: &Object) -> impl Iterator<Item = &policy::Spec> {

@@ -260,6 +260,7 @@ impl Plan {
                         | Kind::Config
                         | Kind::User
                         | Kind::IdentityProvider
+                        | Kind::Service
                 )
             {
                 gone.insert((*kind, delete.before.object.name().to_owned()), Vec::new());
@@ -315,7 +316,11 @@ struct ReferrerSearch {
 
 impl ReferrerSearch {
     fn new<'a>(ids: impl ExactSizeIterator<Item = &'a Id> + Clone) -> Self {
-        let names = ids.clone().map(|(_, name)| Finder::new(name).into_owned());
+        // A Service may be named without its Namespace.
+        let written = |(kind, name): &'a Id| {
+            if *kind == Kind::Service { octelium_api::name::split_service(name).0 } else { name }
+        };
+        let names = ids.clone().map(|id| Finder::new(written(id)).into_owned());
         let names = (ids.len() <= NAMES_SEARCHED_MAX).then(|| names.collect());
         Self { kinds: ids.map(|(kind, _)| *kind).collect(), names }
     }
@@ -325,18 +330,24 @@ impl ReferrerSearch {
         let wants = |kind: Kind| self.kinds.contains(&kind);
         match kind {
             Kind::Service | Kind::IdentityProvider | Kind::ClusterConfig => true,
-            Kind::User => wants(Kind::Group) || wants(Kind::Policy) || wants(Kind::IdentityProvider),
+            // Any policy can ask a Group for approval.
+            _ if wants(Kind::Group) => true,
+            Kind::User => wants(Kind::Policy) || wants(Kind::IdentityProvider),
             Kind::Credential => wants(Kind::User) || wants(Kind::Policy),
-            Kind::Budget => wants(Kind::Group) || wants(Kind::Namespace),
-            Kind::Namespace => wants(Kind::Policy) || wants(Kind::Group) || wants(Kind::Secret),
+            Kind::Budget => wants(Kind::Namespace),
+            Kind::Namespace => wants(Kind::Policy) || wants(Kind::Secret),
             _ => wants(Kind::Policy),
         }
     }
 
     /// `false` is certain, `true` isn't.
     fn may_refer(&self, object: &Object) -> bool {
+        if self.kinds.iter().eq([&Kind::Service]) {
+            let spec = if let Object::Service(service) = object { service.spec.as_ref() } else { None };
+            return spec.is_some_and(octelium_api::mcp::is_served);
+        }
         let by_policy_alone = matches!(object.kind(), Kind::Session | Kind::Device | Kind::Group);
-        if by_policy_alone && object.attached_policies().is_empty() {
+        if by_policy_alone && object.attached_policies().is_empty() && object.inline_policies().is_empty() {
             return false;
         }
         self.names.as_ref().is_none_or(|names| {

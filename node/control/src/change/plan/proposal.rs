@@ -88,10 +88,12 @@ impl Plan {
         self.follow_credentials();
         let requires = self.validate();
         self.check_prices(sealing);
+        let of_documents = self.check_configs(sealing);
         self.checked()?;
         self.expect_rollouts(sealing);
         let mut warnings = self.budget_warnings();
         warnings.extend(self.team_warnings());
+        of_documents.into_iter().for_each(|(id, more)| warnings.entry(id).or_default().extend(more));
         let ring = self.ring();
         let mut proposal = Proposal { revision: std::mem::take(&mut self.revision), ring, ..Proposal::default() };
         let counts = self.counts();
