@@ -81,16 +81,21 @@ enum Shown<'a> {
 
 /// The sources that only some clusters and Services have.
 #[derive(Clone, Copy, Default)]
-struct Sources {
+struct Sources<'a> {
     offers_login: bool,
     allows_basic: bool,
+    key_header: Option<&'a http::HeaderName>,
 }
 
-impl Sources {
+impl<'a> Sources<'a> {
     #[inline]
-    fn of(request: &Request, routes: &Routes) -> Self {
+    fn of(request: &'a Request, routes: &Routes) -> Self {
         let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
-        Self { offers_login: routes.offers_login, allows_basic: block.is_some_and(|block| block.allows_basic) }
+        Self {
+            offers_login: routes.offers_login,
+            allows_basic: block.is_some_and(|block| block.allows_basic),
+            key_header: block.and_then(|block| block.key_header.as_ref()),
+        }
     }
 }
 
@@ -365,14 +370,15 @@ pub(crate) fn check(
 
 /// What the first source that is present has. If that is invalid, the next source isn't tried.
 #[inline]
-fn shown(headers: &Headers, sources: Sources) -> Result<Shown<'_>, String> {
+fn shown<'h>(headers: &'h Headers, sources: Sources<'_>) -> Result<Shown<'h>, String> {
     let text = |value| std::str::from_utf8(value).ok().filter(|text| text.is_ascii());
     let token = |text| Ok(Shown::Token(Cow::Borrowed(text)));
-    let mut ours = headers.get_all(HEADER);
+    let name = sources.key_header.filter(|_| !headers.contains_key(HEADER)).map_or(HEADER, http::HeaderName::as_str);
+    let mut ours = headers.get_all(name);
     if let Some(value) = ours.next().filter(|value| !value.is_empty()) {
         return match ours.next() {
             None => text(value).map_or_else(|| Err("the token is not text".to_owned()), token),
-            Some(_) => Err("several X-Octelium-Auth headers".to_owned()),
+            Some(_) => Err(format!("several {} headers", if name == HEADER { "X-Octelium-Auth" } else { name })),
         };
     }
     if headers.contains_key("cookie") {

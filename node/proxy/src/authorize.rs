@@ -14,7 +14,7 @@ use octelium_actors::{
 use octelium_policy::{Context, Grpc, Prospect};
 
 use super::{
-    Now, Proxy, authenticate, bearer, browser,
+    Now, Proxy, approval, authenticate, bearer, browser,
     context::RequestContext,
     exchange::{Exchange, Request},
     in_flight,
@@ -102,6 +102,9 @@ pub(crate) fn hide_credentials(request: &mut Request, verifier: &authenticate::T
     if let Some(route) = route.as_ref().filter(|_| takes_jwts) {
         bearer::hide(headers, route, jwt.as_deref());
     }
+    if let Some(name) = route.as_ref().and_then(|route| route.authentication.as_ref()?.key_header.as_ref()) {
+        headers.remove_all_spellings(name);
+    }
     strip_credentials::from_request(headers, verifier, routes);
     trace.forget(|value| strip_credentials::repeats_credential(value, |text| verifier.is_ours(text, routes)));
     // Rules must not depend on headers that the upstream won't get.
@@ -157,7 +160,10 @@ pub(crate) fn allows_upstream(
 ) -> bool {
     let (session, upstream) = (session.map(AsRef::as_ref), subject::upstream_of(upstream));
     let context = context_of(route, session, Some(request), now_unix_nanos);
-    access::decide(route, session, &Context { upstream: Some(&upstream), ..context }).is_allowed
+    approval::still_allows(
+        request.request,
+        &access::decide(route, session, &Context { upstream: Some(&upstream), ..context }),
+    )
 }
 
 /// The same for a request of the gateway's own to an MCP server: whether some call could be allowed to reach it there.

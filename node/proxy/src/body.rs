@@ -15,6 +15,7 @@ use bytes::Bytes;
 use octelium_actors::router::{self, Route};
 use octelium_http::Body;
 use octelium_llm::form;
+use octelium_openapi::Operation;
 use octelium_plugins::{
     BufferError, Reservation as _, buffer,
     compression::{self, Coding},
@@ -374,6 +375,24 @@ pub async fn json<T: Send + 'static>(
         Ok(value.map(|value| inspect(&value, shape.depth)).map_err(|error| error.to_string()))
     };
     offload(request.owner(), &bytes, parse).await?
+}
+
+/// Returns what `inspect` makes of a body, which it may parse for a schema.
+///
+/// # Errors
+/// If there is no room for that.
+pub async fn inspect_json<T: Send + 'static>(
+    request: &exchange::Request,
+    bytes: &Bytes,
+    inspect: impl FnOnce(&[u8]) -> T + Send + 'static,
+) -> Result<T, Rejection> {
+    if bytes.len() <= INLINE_BYTES_MAX {
+        // A worker holds one of these at a time.
+        return Ok(inspect(bytes));
+    }
+    let mut reservation = Reservation::of(request);
+    let with_room = move |bytes: &[u8]| reservation.resize(Operation::memory_for(bytes)).then(|| inspect(bytes));
+    Ok(offload(request.owner(), bytes, with_room).await?.ok_or(BufferError::Full)?)
 }
 
 /// Buffers `body` so that it can be sent again, if its length is known and there is room. Other bodies stay streams: no

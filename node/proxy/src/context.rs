@@ -8,11 +8,11 @@ use std::{
 };
 
 use octelium_http::normalized_name;
-use octelium_policy::{EvalError, Grpc, LlmField, Map, McpField, Request, Value};
+use octelium_policy::{EvalError, Grpc, LlmField, Map, McpField, OpenApiField, Request, Value};
 
 use super::{
     exchange::{self, Target},
-    grpc, header_rules, llm, mcp,
+    grpc, header_rules, llm, mcp, openapi,
     readings::{self, Reading},
     scrub,
     trace::REQUEST_ID,
@@ -24,7 +24,7 @@ const SEARCHED_BYTES_MAX: usize = 4096;
 
 /// A request as policies see it.
 pub struct RequestContext<'a> {
-    request: &'a exchange::Request,
+    pub(crate) request: &'a exchange::Request,
     protocol: &'static str,
     grpc: Option<Grpc<'a>>,
     /// Whether this is a call of the control API, whose body the exchange doesn't hold.
@@ -33,6 +33,7 @@ pub struct RequestContext<'a> {
     headers_all: OnceCell<Value>,
     params: OnceCell<Value>,
     params_all: OnceCell<Value>,
+    parameters: OnceCell<Result<Value, EvalError>>,
     /// See [`SEARCHED_BYTES_MAX`].
     searched: Cell<usize>,
     /// Path and query, if this is another reading of those that were sent.
@@ -65,6 +66,7 @@ impl<'a> RequestContext<'a> {
             headers_all,
             params,
             params_all,
+            parameters: OnceCell::new(),
             searched,
             reading: None,
             others,
@@ -275,6 +277,11 @@ impl Request for RequestContext<'_> {
 
     fn mcp(&self, field: McpField) -> Result<Value, EvalError> {
         mcp::view::member(self.request.protocol.mcp().ok_or(EvalError::Missing)?, self.request, field)
+    }
+
+    fn openapi(&self, field: OpenApiField) -> Result<Value, EvalError> {
+        let member = || openapi::member(self.request, self.target(), field);
+        if field == OpenApiField::Parameters { self.parameters.get_or_init(member).clone() } else { member() }
     }
 
     fn other_reading(&self, number: usize) -> Option<&dyn Request> {

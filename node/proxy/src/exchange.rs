@@ -8,14 +8,14 @@ use octelium_actors::{
     router::{Access, EffectiveConfig, Route, Routes},
     sessions::{ConnectionId, SessionEntry, entry::LiveToken},
 };
-use octelium_api::origin;
+use octelium_api::{origin, user::Approval};
 use octelium_http::{Body, FixedResponse, Headers, Interims, TimeLimit};
 use octelium_plugins::{
     Effects, RequestHead,
     compression::{Coding, Compression, KnownTags},
     path::{self, PathRewrite},
 };
-use octelium_policy::Value;
+use octelium_policy::{RuleId, Value};
 
 use super::{
     access_log::capture::Capture,
@@ -27,6 +27,7 @@ use super::{
     header_rules::EvaluatedHeaders,
     hex,
     in_flight::RevocationGuard,
+    openapi::Tool,
     protocol::Protocol,
     respond::{Code, ErrorFormat, Rejection},
     shadow::Shadows,
@@ -138,6 +139,12 @@ pub struct Request {
     /// Set if a page of another origin asks.
     pub cors: Option<Box<CorsRequest>>,
     pub protocol: Protocol,
+    /// The number of its operation in the OpenAPI document of its Service.
+    pub operation: Option<usize>,
+    /// Set if a tool makes it.
+    pub(crate) tool: Option<Rc<Tool>>,
+    /// The rules whose approval it needs. Nothing is sent before it has that.
+    pub approvals: Option<Arc<[Arc<RuleId>]>>,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
     /// The connected Session that it was sent to last.
@@ -161,6 +168,8 @@ pub struct Caller {
 pub struct Outcome {
     /// The decision, allowed or not.
     pub decision: Option<AccessDecision>,
+    /// The approval that it has asked for or used.
+    pub approval: Option<Box<Approval>>,
     /// The chosen configuration.
     pub config: Option<Arc<EffectiveConfig>>,
     /// The headers that the configuration's expressions made.
@@ -401,6 +410,8 @@ impl Request {
             headers: self.headers.clone(),
             buffered: self.buffered.clone(),
             route: self.route.clone(),
+            tool: self.tool.clone(),
+            approvals: self.approvals.clone(),
             protocol: self.protocol.clone(),
             upstream_session: None,
             body: Body::empty(),

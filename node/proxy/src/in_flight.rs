@@ -26,7 +26,7 @@ use octelium_plugins::Effects;
 use octelium_policy::Reads;
 
 use super::{
-    Now, authorize, bearer, body,
+    Now, approval, authorize, bearer, body,
     context::RequestContext,
     exchange::{self, Caller, Exchange},
     respond::{Code, Rejection},
@@ -360,7 +360,9 @@ impl RevocationGuard {
             Access::Session => Some(self.session(caller, route, now)?),
             Access::Anonymous | Access::AnonymousWithPolicy => None,
         };
-        if let Some(Err(cause)) = session.as_ref().map(|session| crate::oauth::check_audience(Some(route), session)) {
+        // A tool's request was made with a token for the tool's Service.
+        let direct = session.as_ref().filter(|_| request.tool.is_none());
+        if let Some(Err(cause)) = direct.map(|session| crate::oauth::check_audience(Some(route), session)) {
             return Err(Rejection::new(Code::AccessWithdrawn, cause));
         }
         // A proof that only grows old doesn't end a request.
@@ -459,7 +461,7 @@ fn decide(
     let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
     let seen = octelium_actors::context_of(route, session.map(AsRef::as_ref), Some(&context), now.unix_nanos);
     let decision = authorize::decide(route, session, &seen);
-    if !decision.is_allowed {
+    if !approval::still_allows(request, &decision) {
         return Err(withdrawn(decision.reason.name()));
     }
     match upstream.is_none_or(|upstream| authorize::allows_upstream(session, route, &context, upstream, now.unix_nanos))

@@ -4,6 +4,7 @@
 
 pub mod access_log;
 pub mod admission;
+mod approval;
 pub mod authenticate;
 pub mod authorize;
 mod bearer;
@@ -36,6 +37,7 @@ mod json_body;
 pub mod llm;
 pub mod mcp;
 pub mod oauth;
+mod openapi;
 pub mod outbound;
 mod pipeline;
 mod plugins;

@@ -6,9 +6,12 @@
 //! a time.
 //!
 //! [`late`] shares links among nodes, and [`patience`] limits the wait for them. [`changes`] announces other lists, [`resources`]
-//! keeps equal URIs apart, and [`questions`] and [`suspend`] let servers ask clients.
+//! keeps equal URIs apart, and [`questions`] and [`suspend`] let servers ask clients. [`api`] serves the operations of a Service as
+//! tools, [`search`] stands in for a long list, and [`approval`] says what a person agrees to.
 
 pub(crate) mod admit;
+mod api;
+pub(crate) mod approval;
 mod changes;
 mod client;
 mod connect;
@@ -29,6 +32,7 @@ mod relay;
 mod reply;
 mod resources;
 mod seal;
+mod search;
 mod session;
 mod standalone;
 mod stream;
@@ -48,17 +52,22 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
-use octelium_actors::router::{EffectiveConfig, Route, Routes, mcp::Servers};
+use octelium_actors::{
+    access::{AccessDecision, Reason},
+    router::{EffectiveConfig, Route, Routes, mcp::Servers},
+};
+use octelium_api::user::{Approval, approval::State};
 use octelium_http::{Body, Response};
 use octelium_mcp::{Fault, Kind, Listing, Message, Method, Session, Version};
 use octelium_policy::Value;
 use tokio::time::Instant;
 
+pub(crate) use self::client::IMPERSONAL;
 use self::{client::Client, target::Target};
 pub use self::{memory::Memory, preview::preview};
 use crate::{
     Proxy, body,
-    exchange::Exchange,
+    exchange::{Exchange, Outcome},
     guard::{self, Guards},
     in_flight,
     respond::{Code, Rejection},
@@ -79,6 +88,8 @@ pub struct Call {
     pub(crate) version: Cell<Option<Version>>,
     /// A legacy client's session, once it is opened or begun.
     pub(crate) session: OnceCell<Session>,
+    /// Set if the client has called one of the two tools of a search, and `message` is what that stands for.
+    wrapped: OnceCell<search::Wrapped>,
     /// The configuration, which is chosen before the decision because it has the servers.
     pub(crate) config: OnceCell<Result<Option<Arc<EffectiveConfig>>, Rejection>>,
     /// The one server that the request is for.
@@ -104,6 +115,8 @@ pub(crate) struct Report {
     fault: Option<Fault>,
     /// Why its stream has ended early.
     pub failure: Option<Rejection>,
+    /// The approval that the request of an API's tool has asked for or used.
+    approval: Option<Box<Approval>>,
     /// Servers that failed or whose lists were cut, and why.
     pub warnings: Vec<(Arc<str>, String)>,
     /// The code of the error that the caller got.
@@ -163,6 +176,19 @@ impl Call {
         report.result_type = outline.kind.text().filter(|kind| kind.len() <= 64).unwrap_or_default().into_owned();
     }
 
+    /// A tool's result with this text alone.
+    fn text_result(&self, text: &str, is_error: bool) -> String {
+        self.tool_result(&serde_json::json!({ "type": "text", "text": text }), None, is_error)
+    }
+
+    /// `structured` must be a JSON object on one line.
+    fn tool_result(&self, content: &serde_json::Value, structured: Option<&str>, is_error: bool) -> String {
+        let kind = if self.is_modern() { r#""resultType":"complete","# } else { "" };
+        let structured = structured.map(|object| format!(r#""structuredContent":{object},"#)).unwrap_or_default();
+        self.report.borrow_mut().is_tool_error = is_error;
+        format!(r#"{{{kind}"content":[{content}],{structured}"isError":{is_error}}}"#)
+    }
+
     /// The response with a result of the gateway's own.
     fn result(&self, result: &str) -> Done {
         Done { status: StatusCode::OK, body: Message::response(self.id(), result).into() }
@@ -214,6 +240,10 @@ pub(crate) async fn send(
         None => answer(exchange, message).await?,
     };
     guard::tools::try_response(&trials, scopes, &mut response);
+    if let Some(search::Wrapped::Search(_)) = call.wrapped.get() {
+        // Only now, so that guards have read the definitions as such.
+        return Box::pin(search::as_result(&call, exchange, response)).await;
+    }
     Ok(response)
 }
 
@@ -226,7 +256,9 @@ async fn dispatch(
     (config, servers): (&EffectiveConfig, &Arc<Servers>),
     message: Option<Message>,
 ) -> Result<Response, Rejection> {
-    let client = call.client.take().filter(|_| exchange.outcome.effects.edits.is_empty());
+    // That one has a copy of the request from before the decision and the plugins.
+    let is_unchanged = exchange.outcome.effects.edits.is_empty() && exchange.request.approvals.is_none();
+    let client = call.client.take().filter(|_| is_unchanged);
     let client = client.unwrap_or_else(|| Client::new(proxy, exchange, (route, routes), call.clone(), servers));
     if !exchange.outcome.effects.edits.is_empty() {
         Box::pin(target::find_again(&client, exchange)).await?;
@@ -298,9 +330,17 @@ pub(crate) fn respond(
 }
 
 /// Completes a request that has ended, before its record is written.
-pub(crate) fn finish(call: &Call, rejection: &mut Option<Rejection>) {
+pub(crate) fn finish(call: &Call, Outcome { rejection, decision, approval, .. }: &mut Outcome) {
     call.client.take();
     let mut report = call.report.borrow_mut();
+    if let Some(of_tool) = report.approval.take() {
+        if let (State::Used, Some(AccessDecision { reason: Reason::Approval { rules }, .. })) =
+            (of_tool.state(), &decision)
+        {
+            *decision = Some(AccessDecision { is_allowed: true, reason: Reason::Approved { rules: rules.clone() } });
+        }
+        *approval = Some(of_tool);
+    }
     if let Some(failure) = &report.failure {
         *rejection = Some(failure.clone());
     }

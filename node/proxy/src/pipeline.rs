@@ -12,6 +12,7 @@ use octelium_actors::{
     access,
     router::{Access, EffectiveConfig, Route, Routes},
 };
+use octelium_api::user::Approval;
 use octelium_http::{Body, Request, Response};
 use octelium_http1::{Handler, MalformedRequest};
 use octelium_plugins::{Plugin, Selected};
@@ -21,16 +22,16 @@ use tokio::time::Instant;
 use super::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy,
     access_log::capture,
-    authorize, body, browser, compress, configure,
+    approval, authorize, body, browser, compress, configure,
     context::RequestContext,
     cors,
     deadline::Deadline,
     exchange::Exchange,
     forward,
     header_rules::{self, EvaluatedHeaders},
-    in_flight, oauth, plugins, protocol,
+    in_flight, oauth, openapi, plugins, protocol,
     respond::{self, Code, Rejection},
-    response_guard::ResponseGuard,
+    response_guard::{self, ResponseGuard},
     shadow, strip_credentials,
 };
 
@@ -98,6 +99,31 @@ impl Handler for Connection {
     }
 }
 
+/// Takes the request of a tool through the same stages, with a record of its own. A refusal is returned, not rendered.
+pub(crate) async fn of_tool(
+    proxy: &Rc<Proxy>,
+    routes: &Arc<Routes>,
+    exchange: Exchange,
+) -> (Result<Response, Rejection>, Option<Box<Approval>>) {
+    let mut pending = ResponseGuard::new(&proxy.access_log, || exchange);
+    let (deadline, exchange) = (Deadline::new(proxy.request_timeout, None), pending.exchange());
+    let result = deadline.watch(pin!(run(proxy, exchange, routes, Now::read(), &deadline))).await;
+    let refusal = result.as_ref().err().cloned();
+    let mut response = result.unwrap_or_else(|rejection| respond::refuse(exchange, rejection));
+    let (deadline, time_limit) = deadline.get();
+    exchange.outcome.time_limit = time_limit;
+    plugins::on_response(proxy, exchange, &mut response, deadline).await;
+    if proxy.access_log.is_on() {
+        capture::response(exchange, &mut response);
+    }
+    let approval = exchange.outcome.approval.clone();
+    if refusal.is_some() {
+        response.body = Body::empty();
+    }
+    let response = response_guard::observe(pending, response, deadline);
+    (refusal.map_or(Ok(response), Err), approval)
+}
+
 fn refuse(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, mut rejection: Rejection) -> Response {
     protocol::before_refusal(&mut exchange.request, routes, &mut rejection);
     // The request may not have been charged, and a caller that doesn't read the refusal would keep its place.
@@ -142,6 +168,14 @@ async fn run(
     };
     if let Some(limit) = config.total_timeout {
         deadline.replace(limit, exchange.request.started)?;
+    }
+    // Before anybody is asked to approve it.
+    if let Some(api) = &route.openapi {
+        Box::pin(openapi::validate(proxy, exchange, route, api)).await?;
+    }
+    // Before plugins, which may answer it or act on it.
+    if exchange.request.approvals.is_some() {
+        Box::pin(approval::obtain(proxy, exchange, route)).await?;
     }
     serve(proxy, exchange, route, routes, &config, (&config.plugins, selected)).await
 }
@@ -190,11 +224,15 @@ async fn admit<'r>(
         return Ok(Break(response));
     }
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
-    match authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
-        Err(rejection) if authorize::may_ask_again(exchange, routes, &rejection) => {
-            Box::pin(authorize::identify_again(proxy, exchange, route, routes, rejection)).await?;
+    if let Some(tool) = &exchange.request.tool {
+        exchange.caller = tool.caller_at(proxy, &exchange.request, route)?;
+    } else {
+        match authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
+            Err(rejection) if authorize::may_ask_again(exchange, routes, &rejection) => {
+                Box::pin(authorize::identify_again(proxy, exchange, route, routes, rejection)).await?;
+            }
+            identified => identified?,
         }
-        identified => identified?,
     }
     exchange.charge()?;
     // From here on the guard ends the request when its caller loses access.
@@ -218,8 +256,8 @@ fn decide(
         let seen = octelium_actors::context_of(route, session, Some(&context), now.unix_nanos);
         let decision = authorize::decide(route, exchange.session(), &seen);
         let choose = || configure::choose(route, &seen, &proxy.generated_configs);
-        let config =
-            if decision.is_allowed { protocol::chosen(&exchange.request).unwrap_or_else(choose) } else { Ok(None) };
+        let goes_on = decision.is_allowed || approval::can_ask(exchange, &decision);
+        let config = if goes_on { protocol::chosen(&exchange.request).unwrap_or_else(choose) } else { Ok(None) };
         let (headers, selected) = match &config {
             Ok(Some(config)) => {
                 (header_rules::evaluate(config, &seen), plugins::select(&config.plugins, route, session, &seen))
@@ -233,7 +271,10 @@ fn decide(
     }
     // The rest may take long, and others need the room.
     body::drop_map(exchange);
-    authorize::enforce(exchange, decision)?;
+    match approval::can_ask(exchange, &decision) {
+        true => approval::demand(exchange, decision),
+        false => authorize::enforce(exchange, decision)?,
+    }
     let config = config?;
     if let Some(config) = config.as_ref().filter(|_| proxy.access_log.is_on()) {
         capture::request(exchange, config);

@@ -329,12 +329,12 @@ impl Host for PluginHost<'_> {
         spend(self.proxy, self.route, (self.request, self.session), limit, key)
     }
 
-    async fn json<T: Send + 'static>(
+    async fn inspect_json<T: Send + 'static>(
         &self,
         body: Bytes,
-        look: impl FnOnce(&serde_json::Value, usize) -> T + Send + 'static,
-    ) -> Result<Result<T, String>, Rejection> {
+        look: impl FnOnce(&[u8]) -> T + Send + 'static,
+    ) -> Result<T, Rejection> {
         // Boxed: most requests have no such check, and need no room for it.
-        Box::pin(body::json(self.request, body, look)).await
+        Box::pin(body::inspect_json(self.request, &body, look)).await
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     authenticate::TokenVerifier,
     body,
     exchange::{Exchange, Request},
-    grpc, llm, mcp,
+    grpc, llm, mcp, openapi,
     respond::Rejection,
     response_guard::{self, ResponseGuard, ResponseSummary},
     telemetry::Finished,
@@ -90,6 +90,9 @@ fn recognize(request: &mut Request, route: &Route) {
     if let (Some(service), Protocol::Http) = (&route.mcp, &request.protocol) {
         mcp::admit::recognize(request, service);
     }
+    if let (Some(api), Protocol::Http) = (&route.openapi, &request.protocol) {
+        request.operation = api.find(&request.method, request.escaped_path()).ok();
+    }
 }
 
 /// Recognizes the protocol of a request that is refused before [`check`], so that its caller can read why.
@@ -140,6 +143,9 @@ pub(crate) async fn read_body(
     }
     if route.mode == Mode::Grpc {
         grpc::check_encoding(&exchange.request, reads)?;
+    }
+    if let (Some(api), Protocol::Http) = (&route.openapi, &exchange.request.protocol) {
+        openapi::check_readings(&exchange.request, api, reads)?;
     }
     body::buffer(exchange, route, reads).await
 }
@@ -207,7 +213,7 @@ pub(crate) fn respond(mut guard: ResponseGuard, response: Response, deadline: Op
 pub(crate) fn finish(exchange: &mut Exchange) {
     match &exchange.request.protocol {
         Protocol::Llm(call) => llm::finish(call, &mut exchange.outcome.rejection),
-        Protocol::Mcp(call) => mcp::finish(call, &mut exchange.outcome.rejection),
+        Protocol::Mcp(call) => mcp::finish(call, &mut exchange.outcome),
         Protocol::Http | Protocol::Grpc(_) => {}
     }
 }

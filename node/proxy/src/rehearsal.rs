@@ -31,6 +31,7 @@ use crate::{
     cors,
     exchange::{Caller, Exchange, Id, Peer},
     grpc, in_flight, llm, mcp, oauth,
+    openapi::{self, Tool},
     protocol::{self, Protocol},
     random::Random,
     readings,
@@ -122,7 +123,13 @@ impl Means<'_> {
         let reads = in_flight::reads(exchange.session(), route);
         match exchange.request.protocol.clone() {
             Protocol::Mcp(call) => mcp::rehearsal::read(call, self, exchange, question, seen).await,
-            _ => protocol::read_body(None, exchange, route, reads).await,
+            _ => {
+                protocol::read_body(None, exchange, route, reads).await?;
+                if let Some(api) = route.openapi.as_ref().filter(|api| !api.is_shadow) {
+                    seen.obstacle = openapi::enforce(exchange, route, api).await.err();
+                }
+                Ok(())
+            }
         }
     }
 
@@ -154,7 +161,7 @@ fn unknown_model(exchange: &Exchange, config: &EffectiveConfig) -> Option<Reject
 
 /// The caller, as if it had shown a valid token of its Session.
 fn identify(
-    Question { route, session, is_assumed, now_unix_nanos, .. }: &Question,
+    Question { route, session, is_assumed, now_unix_nanos, mcp_service, .. }: &Question,
 ) -> Result<Option<Caller>, Rejection> {
     if route.access != Access::Session {
         return Ok(None);
@@ -163,7 +170,9 @@ fn identify(
         (|cause| Rejection::new(Code::Unauthenticated, cause), now_unix_nanos / 1_000_000_000);
     let session = session.clone().ok_or_else(|| unauthenticated("no credential"))?;
     if !is_assumed {
-        oauth::check_audience(Some(route), &session).map_err(unauthenticated)?;
+        if mcp_service.is_empty() {
+            oauth::check_audience(Some(route), &session).map_err(unauthenticated)?;
+        }
         route.check_session(&session, now_unix)?;
     }
     Ok(Some(Caller { session, token: LiveToken { id: 0, until_unix: 0 } }))
@@ -214,6 +223,8 @@ fn exchange(question: &Question) -> Exchange {
     let mut exchange =
         Exchange::new(request, (Id(0, 0), started), (peer, port, length), (trace, Default::default()), 0);
     exchange.request.route = Some(route.clone());
+    let tool = || Rc::new(Tool { service: question.mcp_service.clone(), ..Tool::default() });
+    exchange.request.tool = (!question.mcp_service.is_empty()).then(tool);
     exchange
 }
 

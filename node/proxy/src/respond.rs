@@ -1,12 +1,12 @@
 //! The only place where a refusal becomes an answer: a status, a stable code, and nothing that helps an attacker.
 
 use http::{HeaderName, HeaderValue, StatusCode, header};
-use octelium_http::{Body, Headers, Response, TimeLimit};
+use octelium_http::{Body, Detail, Headers, Response, TimeLimit};
 
 pub use octelium_http::{Code, Rejection};
 
 use super::{
-    authenticate, browser,
+    approval, authenticate, browser,
     exchange::{Exchange, Request},
     grpc::connect,
     hex, llm, mcp, plugins,
@@ -18,6 +18,8 @@ use super::{
 pub const DECISION: HeaderName = HeaderName::from_static("x-octelium-decision");
 /// The code of a refusal.
 pub const ERROR: HeaderName = HeaderName::from_static("x-octelium-error");
+/// Has the link at which a person approves the request.
+const APPROVAL: HeaderName = HeaderName::from_static("x-octelium-approval");
 /// Set on what the gateway refused, so that it isn't taken for the upstream's answer.
 const UNAUTHORIZED: HeaderName = HeaderName::from_static("x-octelium-unauthorized");
 const CHALLENGE: HeaderValue = HeaderValue::from_static(r#"Bearer realm="octelium""#);
@@ -83,6 +85,46 @@ fn explain(response: &mut Response, code: Code, id: &str, request: &Request) {
     response.body = Body::full(text);
 }
 
+/// What the caller is told of a refusal that it can act on, in place of the code's own sentence.
+pub(crate) fn told(rejection: &Rejection) -> Option<String> {
+    match rejection.detail.as_deref() {
+        Some(Detail::Field { path, problem }) => Some(format!("{} `{path}` {problem}.", rejection.code.sentence())),
+        _ => approval::is_told(rejection.code).then(|| rejection.cause.clone()),
+    }
+}
+
+/// Writes the body of such a refusal. Callers and approvers choose parts of `message`.
+fn tell(response: &mut Response, rejection: &Rejection, message: &str, request: &Request) {
+    let (name, id) = (rejection.code.text(), request.id);
+    let escaped = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
+    let (media_type, text) = match (request.error_format, rejection.detail.as_deref()) {
+        (ErrorFormat::Json, detail) => {
+            let mut body = serde_json::json!({ "error": name, "message": message, "decision": id });
+            match detail {
+                Some(Detail::Field { path, .. }) => body["field"] = path.as_str().into(),
+                Some(Detail::Link(url)) => body["url"] = url.as_str().into(),
+                Some(Detail::Methods(_)) | None => {}
+            }
+            ("application/json", format!("{body}\n"))
+        }
+        (ErrorFormat::Html, detail) => {
+            let mut text = escaped(message);
+            if let Some(Detail::Link(url)) = detail {
+                text = text.replace(&escaped(url), &format!(r#"<a href="{0}" target="_blank">{0}</a>"#, escaped(url)));
+            }
+            (
+                "text/html; charset=utf-8",
+                format!("<!doctype html><title>{name}</title><p>{name}: {text}</p><p>Decision ID: {id}</p>\n"),
+            )
+        }
+        (ErrorFormat::Text | ErrorFormat::Connect(_), _) => {
+            ("text/plain; charset=utf-8", format!("{name}: {message}\nDecision ID: {id}\n"))
+        }
+    };
+    response.headers.append_own(&header::CONTENT_TYPE, media_type);
+    response.body = Body::full(text);
+}
+
 /// The `WWW-Authenticate` of a 401.
 fn challenge(request: &Request, code: Code) -> HeaderValue {
     let has_token = authenticate::has_token(&request.headers);
@@ -124,6 +166,11 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     if let Some(link) = link {
         headers.try_append(&user_token::CONNECT, link.as_bytes());
     }
+    match rejection.detail.as_deref() {
+        Some(Detail::Link(url)) => _ = headers.try_append(&APPROVAL, url.as_bytes()),
+        Some(Detail::Methods(methods)) => _ = headers.try_append(&header::ALLOW, methods.as_bytes()),
+        Some(Detail::Field { .. }) | None => {}
+    }
     let is_told = rejection.response.as_ref().is_some_and(|configured| plugins::refusal(configured, &mut response));
     if is_told {
         return response;
@@ -135,6 +182,12 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
             if let Some(link) = link.filter(|_| !matches!(exchange.request.error_format, ErrorFormat::Connect(_))) =>
         {
             user_token::explain(rejection, link, exchange.request.error_format, &mut response)
+        }
+        Protocol::Http
+            if let Some(message) =
+                told(rejection).filter(|_| !matches!(exchange.request.error_format, ErrorFormat::Connect(_))) =>
+        {
+            tell(&mut response, rejection, &message, &exchange.request)
         }
         Protocol::Http | Protocol::Grpc(_) => explain(
             &mut response,

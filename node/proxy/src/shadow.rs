@@ -41,6 +41,7 @@ pub(crate) enum Kind {
     RateLimit,
     Budget,
     Guard(Leg),
+    OpenApi,
 }
 
 /// What a shadow would have done to a request that it wouldn't have left alone.
@@ -87,6 +88,7 @@ impl Kind {
             Self::RateLimit => "RATE_LIMIT",
             Self::Budget => "BUDGET",
             Self::Guard(_) => "GUARD",
+            Self::OpenApi => "OPENAPI",
         }
     }
 }
@@ -95,6 +97,7 @@ impl Verdict {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Decided { is_allowed: true, .. } => "ALLOWED",
+            Self::Decided { reason: Reason::Approval { .. }, .. } => "APPROVAL_REQUIRED",
             Self::Decided { is_allowed: false, .. } | Self::Denied(_) => "DENIED",
             Self::Modified(_) => "MODIFIED",
             Self::Unknown(_) => "UNKNOWN",
@@ -145,6 +148,11 @@ impl Shadows {
                 reason: Reason::PolicyMatch { rule, .. } | Reason::PolicyBudget { rule: Some(rule), .. },
                 ..
             } if rule.is_shadow => rule.name.as_str().into(),
+            Verdict::Decided { reason: Reason::Approval { rules }, .. }
+                if let Some(rule) = rules.iter().find(|rule| rule.is_shadow) =>
+            {
+                rule.name.as_str().into()
+            }
             _ => name,
         };
         self.log.count_shadow([&self.route.reference.name, kind.name(), &name, verdict.name()]);

@@ -120,7 +120,7 @@ async def main() -> None:
 
     async with connect(SEARCHING_URL) as client:
         assert [tool.name for tool in (await client.list_tools()).tools] == ["search_tools", "call_tool"]
-        queries = ["place an order", "list orders", "return one order", "cancel order", "pay money back", "picture of a product"]
+        queries = ["place an order", "list orders", "get order", "cancel order", "pay money back", "picture of a product"]
         found = {}
         for query, name in zip(queries, [CREATE, LIST, GET, CANCEL, REFUND, PHOTO], strict=True):
             result = (await client.call_tool("search_tools", {"query": query, "limit": 1})).model_dump(by_alias=True)

@@ -57,6 +57,16 @@ impl Record<'_> {
         {
             out.objects("shadow", &findings, |out, finding| shadow(out, finding));
         }
+        if let Some(approval) = &outcome.approval {
+            let mut approvers: Vec<_> =
+                approval.steps.iter().map(|step| &*step.approved_by).filter(|name| !name.is_empty()).collect();
+            approvers.dedup();
+            out.object("approval", |out| {
+                out.text("id", &approval.id);
+                out.text("state", approval.state().as_str_name());
+                out.text("approvers", &approvers.join(" "));
+            });
+        }
         if let Some(login) = &outcome.login {
             out.object("login", |out| {
                 let members = [("step", login.step), ("provider", &login.provider), ("reason", login.reason)];
@@ -166,6 +176,12 @@ impl Record<'_> {
                 });
             }
             out.plain("httpVersion", version(self.exchange.request.version).as_bytes());
+            if let Some((_, operation)) = self.exchange.request.operation() {
+                out.text("operation", &operation.id);
+            }
+            if let Some(tool) = &self.exchange.request.tool {
+                out.text("mcpService", &tool.service);
+            }
         });
     }
 }
@@ -231,6 +247,9 @@ fn reason(out: &mut impl Members, reason: &Reason) {
     out.plain("type", reason.name().as_bytes());
     match reason {
         Reason::PolicyMatch { rule, error } => details(out, "policyMatch", &rule.origin, Some(rule), *error),
+        Reason::Approval { rules } | Reason::Approved { rules } if let Some(rule) = rules.first() => {
+            details(out, "policyMatch", &rule.origin, Some(rule), None);
+        }
         // The rule that failed where no other decided, or at which the budget of the decision was spent.
         Reason::NoPolicyMatch { failure: Some((rule, error)) } => {
             details(out, "policyFailure", &rule.origin, Some(rule), Some(*error));

@@ -79,6 +79,7 @@ impl ReplayableRequest {
             body: self.body()?,
             wants_websocket: self.head.wants_websocket,
             has_own_deadline: self.head.has_own_deadline,
+            is_at_most_once: self.head.is_at_most_once,
             interims: self.head.interims.clone(),
         })
     }
@@ -190,7 +191,7 @@ impl Forwarder {
                 }
                 Err(SendError::Closed | SendError::Reset(_) | SendError::Io(_)) => {
                     guard.broken(now);
-                    let is_safe = replayable.is_whole() && replayable.head.method.is_idempotent();
+                    let is_safe = replayable.is_whole() && replayable.head.is_repeatable();
                     if destination.via.is_some() && is_safe && resends.count < RESENDS_MAX {
                         *resends = Resends { count: resends.count + 1, is_due: true };
                         failure = Some(sent);

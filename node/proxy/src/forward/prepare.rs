@@ -127,6 +127,7 @@ impl Forwarder {
             body: std::mem::take(&mut exchange.request.body),
             wants_websocket: exchange.request.wants_websocket,
             has_own_deadline: exchange.request.protocol.has_own_deadline(),
+            is_at_most_once: exchange.request.approvals.is_some(),
             interims: std::mem::take(&mut exchange.request.interims),
         };
         interims::choose(&mut request, exchange.request.version, header_rules::allows_early_hints(rules));

@@ -52,7 +52,7 @@ impl Forwarder {
                 replayable.head.headers.insert(&header::AUTHORIZATION, &token);
                 continue;
             }
-            let is_at_most_once = exchange.outcome.is_at_most_once;
+            let is_at_most_once = exchange.outcome.is_at_most_once || replayable.head.is_at_most_once;
             let Some(retry) =
                 delivery.retry.as_ref().filter(|retry| should_retry(retry, &replayable, &sent, is_at_most_once))
             else {

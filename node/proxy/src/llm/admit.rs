@@ -109,7 +109,8 @@ pub(crate) fn take_key(request: &mut Request, verifier: &TokenVerifier, routes: 
     let is_token = |key: &&[u8]| str::from_utf8(key).is_ok_and(is_ours);
     if request.protocol.llm().is_none() {
         // A plain path has the same SDKs as its callers.
-        for name in KEY_HEADERS {
+        let own = request.route.as_ref().and_then(|route| route.authentication.as_ref()?.key_header.as_ref());
+        for name in KEY_HEADERS.into_iter().filter(|name| own.is_none_or(|own| own != name)) {
             if request.headers.get_all(name).any(|key| is_token(&key)) {
                 request.headers.remove_all_spellings(name);
             }

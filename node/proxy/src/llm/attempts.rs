@@ -143,6 +143,10 @@ impl Attempts {
             model: self.plan.model.clone(),
         });
         let (mut attempts_left, mut shortest_pause, mut ready) = (self.plan.model.attempts_max, None, None);
+        if self.exchange.request.approvals.is_some() {
+            // A provider that has failed may have run its hosted tools all the same.
+            attempts_left = 1;
+        }
         // The wait leaves the model some of its `timeout`.
         let wait = self.proxy.budget_wait.min((deadline - call.started) / 2);
         let admission = Admission { endpoint: recognized.endpoint, wait };

@@ -37,6 +37,7 @@ fn describe(code: Code) -> (&'static str, bool) {
         Code::Unpriced => ("octelium_unpriced", true),
         Code::TranslationUnsupported => ("octelium_translation_unsupported", true),
         Code::ConnectionRequired => ("octelium_connection_required", true),
+        code if crate::approval::is_told(code) => ("octelium_approval", true),
         Code::GuardDenied | Code::GuardBlocked => ("octelium_guardrail", true),
         Code::GuardFailed => ("octelium_guardrail", false),
         Code::UpstreamAuth => ("octelium_upstream_auth", false),
@@ -65,6 +66,7 @@ fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, writ
     let place = call.place.get().map_or("", AsRef::as_ref);
     let message = match () {
         () if is_public => rejection.cause.clone(),
+        () if let Some(told) = crate::respond::told(rejection) => told,
         () if code == Code::UpstreamClosed && meter.is_relayed => {
             format!("The provider broke off its answer. The decision ID is {id}.")
         }

@@ -15,7 +15,7 @@ use octelium_mcp::{
 use octelium_plugins::path;
 use percent_encoding::percent_decode_str;
 
-use super::{Call, seal::Seal, unknown_method};
+use super::{Call, approval, seal::Seal, search, unknown_method};
 use crate::{
     Now, Proxy, body,
     exchange::{Exchange, Request, Target},
@@ -186,12 +186,24 @@ async fn read_message(call: &Call, exchange: &mut Exchange, service: &McpService
         return Err(Rejection::new(Code::MediaTypeUnsupported, "the Content-Type isn't application/json"));
     }
     let bytes = body::decoded(exchange, service.request_bytes_max).await?;
-    let message = parse(&exchange.request, &bytes).await?.map_err(|fault| {
+    let invalid = |fault| {
         call.stray_id.get_or_init(|| Message::id_in(&bytes).to_owned());
         call.invalid(fault)
-    })?;
-    call.message.get_or_init(|| message);
-    exchange.request.buffered = Some(bytes);
+    };
+    let mut message = parse(&exchange.request, &bytes).await?.map_err(invalid)?;
+    if let Some(restored) = approval::restored(&message) {
+        message = parse(&exchange.request, &restored).await?.map_err(invalid)?;
+        exchange.request.body = octelium_http::Body::full(restored);
+    }
+    if service.searches_tools
+        && let Some((wrapped, meant)) = search::unwrap(&message).map_err(invalid)?
+    {
+        let meant = parse(&exchange.request, &meant).await?.map_err(invalid)?;
+        search::replace(&mut exchange.request, &message, &meant);
+        call.wrapped.get_or_init(|| wrapped);
+        message = meant;
+    }
+    exchange.request.buffered = Some(call.message.get_or_init(|| message).bytes().clone());
     Ok(())
 }
 

@@ -15,6 +15,7 @@ use octelium_actors::{
         Route, Routes,
         header_rules::Forwarded,
         mcp::{Server, Servers, hash},
+        pins::Pins,
         user_token::PREFIX,
     },
     sessions::SessionEntry,
@@ -36,7 +37,7 @@ use crate::{
 /// The beginnings of the caller's headers that servers don't get: the gateway writes its own, or has checked them.
 const REPLACED: [&str; 6] = ["mcp-", "accept", "content-", "last-event-id", "origin", "expect"];
 /// The beginnings of those by which no server tells callers apart. Load balancers and tracers change most for each request.
-const IMPERSONAL: &[&str] = &[
+pub(crate) const IMPERSONAL: &[&str] = &[
     "user-agent",
     "connection",
     "keep-alive",
@@ -72,12 +73,14 @@ const ATTEMPTS_MAX: usize = 5;
 pub(super) struct Client {
     pub proxy: Rc<Proxy>,
     pub route: Arc<Route>,
-    routes: Arc<Routes>,
+    pub routes: Arc<Routes>,
     pub call: Rc<Call>,
     pub servers: Arc<Servers>,
     /// With its headers as plugins have left them.
     pub request: exchange::Request,
-    caller: Option<Caller>,
+    pub caller: Option<Caller>,
+    /// That of its exchange.
+    pub epoch: u64,
     /// The headers that they have set, which every server gets.
     plugin_headers: Vec<HeaderName>,
     /// Its path and query as they have left them, if they have changed these.
@@ -149,6 +152,7 @@ impl Client {
             servers: servers.clone(),
             request,
             caller: exchange.caller.clone(),
+            epoch: exchange.epoch,
             plugin_headers: edits.added_names(),
             target: edits.target().map(str::to_owned),
             is_personal,
@@ -189,6 +193,11 @@ impl Client {
         self.catalog.get_or_init(|| Rc::new(Self { is_catalog: true, ..self.copy() })).clone()
     }
 
+    /// The catalog of a legacy client that is about to begin its session.
+    pub fn legacy_catalog(&self) -> Rc<Self> {
+        Rc::new(Self { is_catalog: true, new_session: self.random_id().into(), ..self.copy() })
+    }
+
     /// The same request as if it came now; `None` if nothing that its lists depend on has changed, unless `is_forced`.
     pub fn renewed(&self, is_forced: bool) -> Option<Rc<Self>> {
         let (routes, sessions) = (self.proxy.routes(), &self.proxy.views.sessions);
@@ -204,6 +213,12 @@ impl Client {
         let prefix = format!("{PREFIX}{}/{}/", self.user(), route.uid);
         let is_same = Arc::ptr_eq(&route, &self.route)
             && caller.as_ref().map(|caller| Arc::as_ptr(&caller.session)) == self.session().map(Arc::as_ptr)
+            && self
+                .servers
+                .all
+                .iter()
+                .filter_map(|server| server.service.as_deref())
+                .all(|name| routes.service(name).map(Arc::as_ptr) == self.routes.service(name).map(Arc::as_ptr))
             && routes.secrets.ptr_eq(&self.routes.secrets)
             && routes.connections_with(&prefix).eq(self.routes.connections_with(&prefix));
         if is_same && !is_forced {
@@ -319,6 +334,18 @@ impl Client {
 
     pub fn usable(&self) -> Vec<&Arc<Server>> {
         self.servers.all.iter().filter(|server| self.may_use(server)).collect()
+    }
+
+    /// Those of them that speak MCP, and whether there is an API beside them.
+    pub fn usable_upstreams(&self) -> (Vec<&Arc<Server>>, bool) {
+        let (upstreams, apis): (Vec<_>, Vec<_>) =
+            self.usable().into_iter().partition(|server| server.service.is_none());
+        (upstreams, !apis.is_empty())
+    }
+
+    /// The only definitions of tools that are served, if the Service has such.
+    pub fn pins(&self) -> Option<&Pins> {
+        self.route.mcp.as_ref()?.pins.as_deref()
     }
 
     /// `traceparent` for the caller's own request to a server, which is the next step of its timeline.
@@ -453,7 +480,9 @@ impl Client {
 }
 
 fn has_any_path(route: &Route, server: &Server) -> bool {
-    server.path.is_empty() && route.mcp.as_ref().is_some_and(|service| service.endpoint.is_none())
+    server.service.is_none()
+        && server.path.is_empty()
+        && route.mcp.as_ref().is_some_and(|service| service.endpoint.is_none())
 }
 
 /// Whether the caller chooses a server's path, or its rules choose who serves it.

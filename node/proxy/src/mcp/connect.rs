@@ -2,16 +2,21 @@
 //!
 //! Until then the server tells nobody its tools, and only the call of a tool can ask. So [`TOOL`] stands in for them.
 
-use std::{rc::Rc, time::Duration};
+use std::{borrow::Cow, rc::Rc, time::Duration};
 
 use bytes::Bytes;
 use octelium_actors::router::user_token::{Name, PREFIX};
-use octelium_mcp::{Change, Fault, Listing, Message, Method, Version, sse::Event, string};
+use octelium_http::Detail;
+use octelium_mcp::{Change, Fault, Json, Listing, Message, Method, Version, raw, sse::Event, string};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{Call, Client, Done, view};
-use crate::{Now, respond::Rejection, user_token};
+use super::{Call, Client, Done, approval, view};
+use crate::{
+    Now,
+    respond::{Code, Rejection},
+    user_token,
+};
 
 const TOOL: &str = "octelium_connect";
 /// Begins the key of the question. The time at which it was asked follows, in milliseconds.
@@ -19,7 +24,7 @@ const QUESTION: &str = "octelium-login-";
 /// The error of version 2025-11-25 that has URLs to open.
 const URL_ELICITATION_REQUIRED: i32 = -32042;
 /// How long a request waits for a person who has agreed to open the link. Clients give up after a minute.
-const PATIENCE: Duration = Duration::from_secs(45);
+pub(super) const PATIENCE: Duration = Duration::from_secs(45);
 
 /// The tool that is listed for a server which has refused with `missing`.
 pub(super) fn tool(server: &str, missing: &Rejection) -> String {
@@ -54,22 +59,15 @@ pub(super) async fn call_tool(client: Rc<Client>) -> Result<Done, Rejection> {
     if !client.call.is_modern() {
         client.emit(Event::from(Bytes::from(Message::request("", Method::ToolsChanged.name(), "{}")))).await;
     }
-    Ok(client.call.result(&text(
-        &client.call,
-        "The account is connected. List the tools again to see the server's own.",
-        false,
-    )))
+    let text = "The account is connected. List the tools again to see the server's own.";
+    Ok(client.call.result(&client.call.text_result(text, false)))
 }
 
-fn text(call: &Call, text: &str, is_error: bool) -> String {
-    let kind = if call.is_modern() { r#""resultType":"complete","# } else { "" };
-    format!(r#"{{{kind}"content":[{{"type":"text","text":{}}}],"isError":{is_error}}}"#, string(text))
-}
-
-/// When the question that this request answers was asked, and whether the person has agreed to open its link.
-fn answer_in(message: &Message) -> Option<(i64, bool)> {
+/// When the question with this beginning of its key was asked, if the request answers one, and whether the person has agreed to
+/// open its link.
+pub(super) fn answer_in(message: &Message, question: &str) -> Option<(i64, bool)> {
     message.params().get("inputResponses").members().find_map(|member| {
-        let asked = str::from_utf8(&member.key).ok()?.strip_prefix(QUESTION)?.parse().ok()?;
+        let asked = str::from_utf8(&member.key).ok()?.strip_prefix(question)?.parse().ok()?;
         Some((asked, member.value.get("action").escaped() == Some(b"accept")))
     })
 }
@@ -79,9 +77,9 @@ pub(super) fn may_ask(client: &Client) -> bool {
 }
 
 /// A client answers as soon as it has opened the link. Without this wait, it would ask the person again at once.
-pub(super) async fn wait_for_person(client: &Client, message: &Message) {
-    let (Some((asked, true)), Some(session)) = (answer_in(message), client.session()) else { return };
-    let prefix = format!("{PREFIX}{}/{}/", session.user.reference.uid, client.route.uid);
+pub(super) async fn wait_for_person(client: &Client, message: &Message, service_uid: &str) {
+    let (Some((asked, true)), Some(session)) = (answer_in(message, QUESTION), client.session()) else { return };
+    let prefix = format!("{PREFIX}{}/{service_uid}/", session.user.reference.uid);
     let connecting = async {
         loop {
             let routes = client.proxy.routes();
@@ -97,26 +95,50 @@ pub(super) async fn wait_for_person(client: &Client, message: &Message) {
 
 /// The request without the answer to the gateway's question, which the server never asked.
 pub(super) fn without_answer(client: &Client, message: Message) -> Message {
-    if !may_ask(client) || answer_in(&message).is_none() {
+    let is_answer = may_ask(client) && answer_in(&message, QUESTION).is_some()
+        || client.request.approvals.is_some() && answer_in(&message, approval::QUESTION).is_some();
+    if !is_answer {
         return message;
     }
-    let edited = message.edited(&vec![("params", Change::Within(vec![("inputResponses", Change::Remove)]))]);
+    let others = answers_for_server(&message).map_or(Change::Remove, Change::Set);
+    let edited = message.edited(&vec![("params", Change::Within(vec![("inputResponses", others)]))]);
     Message::read(edited).unwrap_or(message)
 }
 
-/// The response that asks for the connection; `None` if the refusal is another, or its error has to do.
+/// The request's answers to other questions than the gateway's, if it has any.
+pub(super) fn answers_for_server(message: &Message) -> Option<String> {
+    let is_own =
+        |key: &[u8]| [QUESTION, approval::QUESTION].iter().any(|question| key.starts_with(question.as_bytes()));
+    let all = message.params().get("inputResponses").members();
+    object(all.filter(|member| !is_own(&member.key)).map(|member| (member.key, member.value)))
+}
+
+/// The JSON object of these members, unless there are none.
+pub(super) fn object<'a>(members: impl Iterator<Item = (Cow<'a, [u8]>, Json<'a>)>) -> Option<String> {
+    let members: Vec<_> =
+        members.map(|(key, value)| format!("{}:{}", string(&String::from_utf8_lossy(&key)), raw(value))).collect();
+    (!members.is_empty()).then(|| format!("{{{}}}", members.join(",")))
+}
+
+/// The response that asks for the connection or for an approval; `None` if the refusal is another, or its error has to do.
 pub(super) fn ask(call: &Call, rejection: &Rejection, id: &str) -> Option<String> {
-    let (url, message) = (user_token::link(rejection)?, call.message.get()?);
+    let (url, question, text) = match rejection.detail.as_deref() {
+        Some(Detail::Link(url)) => (&**url, approval::QUESTION, "This call needs a person's approval."),
+        _ => (user_token::link(rejection)?, QUESTION, "Connect your account, so that these tools can act as you."),
+    };
+    let message = call.message.get()?;
     let [capabilities, _] = view::introduction(call);
     let opens_links = capabilities.get("elicitation").get("url").is_set();
-    let mut params =
-        json!({ "mode": "url", "url": url, "message": "Connect your account, so that these tools can act as you." });
+    let mut params = json!({ "mode": "url", "url": url, "message": text });
     let may_be_asked = matches!(message.method, Method::CallTool | Method::GetPrompt | Method::ReadResource);
-    let has_declined = answer_in(message).is_some_and(|(_, has_agreed)| !has_agreed);
+    let has_declined = answer_in(message, question).is_some_and(|(_, has_agreed)| !has_agreed);
     if opens_links && call.is_modern() && may_be_asked && !has_declined {
-        let key = format!("{QUESTION}{}", Now::read().unix_nanos / 1_000_000);
+        let key = format!("{question}{}", Now::read().unix_nanos / 1_000_000);
         let question = json!({ "method": "elicitation/create", "params": params });
-        let result = json!({ "resultType": "input_required", "inputRequests": { key: question } });
+        let mut result = json!({ "resultType": "input_required", "inputRequests": { key: question } });
+        if let Some(state) = approval::state_for(message).filter(|_| rejection.code == Code::ApprovalRequired) {
+            result["requestState"] = state.into();
+        }
         return Some(Message::response(call.id(), &result.to_string()));
     }
     if opens_links && call.version.get() == Some(Version::November2025) && !call.id().is_empty() {
@@ -124,8 +146,6 @@ pub(super) fn ask(call: &Call, rejection: &Rejection, id: &str) -> Option<String
         let data = json!({ "elicitations": [params] }).to_string();
         return Some(Fault { data, ..Fault::new(URL_ELICITATION_REQUIRED, &rejection.cause) }.response(call.id()));
     }
-    (message.method == Method::CallTool).then(|| {
-        call.report.borrow_mut().is_tool_error = true;
-        Message::response(call.id(), &text(call, &format!("Tell the user: {}", rejection.cause), true))
-    })
+    (message.method == Method::CallTool)
+        .then(|| Message::response(call.id(), &call.text_result(&format!("Tell the user: {}", rejection.cause), true)))
 }

@@ -176,11 +176,11 @@ pub(super) async fn subscribe(
 
 /// Opens all streams, tells the caller so, and then passes their messages on.
 async fn join(client: &Rc<Client>, feed_of: impl Fn(&Rc<Client>, &Arc<Server>) -> Feed) -> Result<Done, Rejection> {
-    let servers = client.usable();
+    let (servers, has_api) = client.usable_upstreams();
     let feeds = servers.iter().map(|server| feed_of(client, server));
     let mut openings: Vec<_> = feeds.map(|feed| Box::pin(maybe_done(async { (feed.open().await, feed) }))).collect();
     timeout(Duration::from_secs(3), join_all(openings.iter_mut().map(|opening| opening.as_mut()))).await.ok();
-    let (mut honored, mut failure, mut is_any_open) = (list_filter(client), None, false);
+    let (mut honored, mut failure, mut is_any_open) = (list_filter(client), None, has_api);
     for opening in &mut openings {
         match opening.as_mut().output_mut() {
             Some((Ok(Some(open)), feed)) => {
@@ -221,7 +221,7 @@ async fn join(client: &Rc<Client>, feed_of: impl Fn(&Rc<Client>, &Arc<Server>) -
     let running: Vec<_> = servers.iter().map(|server| server.id).zip(feeding.map(FutureExt::boxed_local)).collect();
     let running = RefCell::new(running);
     let watching = watch.run(|client| {
-        let (mut running, servers) = (running.borrow_mut(), client.usable());
+        let (mut running, servers) = (running.borrow_mut(), client.usable_upstreams().0);
         running.retain(|(id, _)| servers.iter().any(|server| server.id == *id));
         for server in servers {
             if running.iter().all(|(id, _)| *id != server.id) {

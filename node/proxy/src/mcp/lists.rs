@@ -4,13 +4,16 @@ use std::{
     borrow::Cow,
     fmt::Write,
     rc::Rc,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use futures_util::future::join_all;
 use hashbrown::HashMap;
-use octelium_actors::router::mcp::{Server, hash};
+use octelium_actors::router::{
+    mcp::{Server, hash},
+    pins::{self, Pins},
+};
 use octelium_mcp::{
     Change, Fault, Item, Json, Link, Listing, Message, alias, edited,
     fault::{INVALID_PARAMS, METHOD_NOT_FOUND},
@@ -20,11 +23,11 @@ use octelium_policy::{Prospect, Value};
 use tokio::time::Instant;
 
 use super::{
-    Client, Done, Memory,
+    Client, Done, Memory, api,
     link::life_of,
     memory::{Key, Made, Topic},
     reply::malformed,
-    resources, unknown_method, view,
+    resources, search, unknown_method, view,
 };
 use crate::{
     respond::{Code, Rejection},
@@ -47,12 +50,27 @@ pub(super) struct Entry {
     pub annotations: Value,
     /// A hash of the item.
     pub digest: u128,
+    /// Whether the gateway has written it in place of its server's tools.
+    pub is_stand_in: bool,
+    /// These two are made only where a Service has pins, or a search.
+    pin: OnceLock<Option<u128>>,
+    pub words: OnceLock<search::Words>,
 }
 
 impl Entry {
-    fn new(item: Item) -> Arc<Self> {
+    pub fn new(item: Item) -> Arc<Self> {
+        Self::of(item, false)
+    }
+
+    fn of(item: Item, is_stand_in: bool) -> Arc<Self> {
         let digest = hash(&[item.own_name.as_bytes(), item.json.as_bytes()]);
-        Arc::new(Self { annotations: view::annotations(&item.hints), digest, item })
+        let (pin, words) = Default::default();
+        Arc::new(Self { annotations: view::annotations(&item.hints), digest, is_stand_in, pin, words, item })
+    }
+
+    /// Whether somebody has accepted this definition of a tool.
+    pub fn is_among(&self, pins: &Pins) -> bool {
+        self.is_stand_in || self.pin.get_or_init(|| pins::digest(&self.item.json)).is_some_and(|pin| pins.has(pin))
     }
 }
 
@@ -101,8 +119,19 @@ impl List {
     fn unconnected(listing: Listing, server: &Server, is_federated: bool, missing: &Rejection) -> Self {
         let (tool, prefix) = (super::connect::tool(&server.name, missing), is_federated.then_some(&*server.prefix));
         let item = Item::read(Listing::Tools, Json::new(tool.as_bytes()), prefix).filter(|_| listing == Listing::Tools);
-        let items = Items { entries: item.map(Entry::new).into_iter().collect(), ..Items::default() };
+        let items = Items { entries: item.map(|item| Entry::of(item, true)).into_iter().collect(), ..Items::default() };
         Self { items: Arc::new(items), ..Self::default() }
+    }
+
+    /// One that no server has sent. Of items with one name, it has the first.
+    pub fn of(items: impl Iterator<Item = Item>) -> Made<Result<Arc<Self>, Rejection>> {
+        let mut seen = hashbrown::HashSet::new();
+        let entries: Vec<_> = items.filter(|item| seen.insert(item.name.clone())).map(Entry::new).collect();
+        let bytes = entries.iter().map(|entry| entry.item.bytes() + 512).sum();
+        let mut list =
+            Self { items: Arc::new(Items { entries, ..Items::default() }), ttl: TTL_DEFAULT, ..Self::default() };
+        list.sort();
+        Made(Ok(Arc::new(list)), TTL_MAX, bytes)
     }
 
     fn age(&self) -> Duration {
@@ -214,6 +243,9 @@ impl Client {
         listing: Listing,
         age_max: fn(Duration) -> Duration,
     ) -> Result<Arc<List>, Rejection> {
+        if server.service.is_some() {
+            return Box::pin(api::list(self, server, listing)).await;
+        }
         let changes = self.proxy.mcp.changes(server.id).load(Relaxed);
         let is_good = |list: &Arc<List>| list.changes >= changes && list.age() < age_max(list.ttl);
         if let Some(list) = self.kept_list(server, listing).filter(is_good) {
@@ -347,6 +379,11 @@ impl<'a> Lists<'a> {
         self.0.iter().find(|(known, _)| known.id == server.id).map(|(_, list)| &**list)
     }
 
+    /// All items, whatever rules and pins say of them.
+    pub fn entries(&self) -> impl Iterator<Item = &Arc<Entry>> {
+        self.0.iter().flat_map(|(_, list)| &list.items.entries)
+    }
+
     /// The first server with an entry that `finds` finds.
     pub fn owner(&self, finds: impl Fn(&List) -> bool) -> Option<&'a Arc<Server>> {
         self.0.iter().find(|(_, list)| finds(list)).map(|(server, _)| *server)
@@ -367,6 +404,8 @@ impl<'a> Lists<'a> {
                         || server.prefix.starts_with(&*other.prefix)
                 };
                 let rivals: Vec<_> = self.0[..place].iter().filter(|(other, _)| may_collide(other)).collect();
+                let (at_api, pins) =
+                    (api::Callable::of(client, server), client.pins().filter(|_| listing == Listing::Tools));
                 let of_server = Value::String(server.name.clone());
                 for entry in &list.items.entries {
                     let Item { name, own_name, .. } = &entry.item;
@@ -387,9 +426,18 @@ impl<'a> Lists<'a> {
                         arguments: (!has_prefix).then(view::no_arguments),
                         annotations: Some(&entry.annotations),
                     };
-                    if client.could_send(context, &prospect) {
-                        visible.push(Shown { server, entry, has_rival: rival.is_some() });
+                    if !client.could_send(context, &prospect) || at_api.as_ref().is_some_and(|api| !api.has(own_name)) {
+                        continue;
                     }
+                    if pins.is_some_and(|pins| !entry.is_among(pins)) {
+                        let name = &entry.item.name;
+                        let message = format!(
+                            "`{name}` is left out, because it is new or has changed; `octeliumctl mcp pin` shows how"
+                        );
+                        client.call.warn(&server.name, &message);
+                        continue;
+                    }
+                    visible.push(Shown { server, entry, has_rival: rival.is_some() });
                 }
             }
         });
@@ -419,6 +467,13 @@ impl Shown<'_> {
 
 /// Answers a request for a list.
 pub(super) async fn respond(client: &Rc<Client>, listing: Listing, request: &Message) -> Result<Done, Rejection> {
+    let query = search::query(&client.call);
+    if listing == Listing::Tools
+        && query.is_none()
+        && client.route.mcp.as_ref().is_some_and(|service| service.searches_tools)
+    {
+        return Ok(search::list(client));
+    }
     let (cursor, purpose) = (request.params().get("cursor"), listing.member());
     let opened = || Some(u32::from_be_bytes(*client.seal().open(purpose, cursor.escaped()?)?.first_chunk()?) as usize);
     let start = if cursor.is_set() { opened() } else { Some(0) };
@@ -430,7 +485,10 @@ pub(super) async fn respond(client: &Rc<Client>, listing: Listing, request: &Mes
     if only.is_some_and(|list| list.is_missing) {
         return Err(unknown_method(request));
     }
-    let visible = lists.visible(client, listing);
+    let mut visible = lists.visible(client, listing);
+    if let Some(query) = query {
+        visible = query.best(visible);
+    }
     let owners = resources::owners_of_pages(client, &visible).await;
     let mut bytes = 0;
     let page = visible.iter().skip(start).take(ITEMS_MAX).map(|shown| shown.json(listing, &owners));

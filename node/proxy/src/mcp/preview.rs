@@ -1,11 +1,11 @@
 //! Lists the tools that a Session would see, for the control API.
 
-use std::{rc::Rc, sync::Arc};
+use std::{collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
 
 use octelium_actors::sessions::{SessionEntry, entry::LiveToken, gate};
 use octelium_api::control::{PreviewToolsResponse, ToolPreview};
 use octelium_http::Headers;
-use octelium_mcp::{Json, Listing, Message, Method, Version};
+use octelium_mcp::{Json, Listing, Message, Method, Version, canonical};
 
 use super::{
     Call, Client,
@@ -22,6 +22,8 @@ use crate::{
 /// The most tools, and bytes of a description, so that the response fits into one message.
 const TOOLS_MAX: usize = 5000;
 const DESCRIPTION_BYTES_MAX: usize = 256;
+/// What a Config holds.
+const DEFINITIONS_BYTES_MAX: usize = 3 << 20;
 
 /// The tools of the Service with this uid, as a modern client with `session` would get them. `cause` is the call that asks.
 /// Rules about the client's address or headers hide nothing here.
@@ -33,6 +35,7 @@ pub async fn preview(
     cause: &exchange::Request,
     service: &str,
     session: Arc<SessionEntry>,
+    with_definitions: bool,
 ) -> Result<PreviewToolsResponse, String> {
     let routes = proxy.routes();
     let route =
@@ -73,10 +76,12 @@ pub async fn preview(
     let servers = config.as_ref().and_then(|config| config.servers.as_ref()).ok_or("no configuration applies")?;
     let client = Client::new(proxy, &exchange, (route, &routes), call.clone(), servers);
     client.is_preview.set(true);
+    if with_definitions {
+        return Box::pin(definitions(&client)).await;
+    }
     let lists = Box::pin(Lists::of(&client, Listing::Tools, |ttl| ttl)).await;
     let visible = lists.as_ref().map(|lists| lists.visible(&client, Listing::Tools)).unwrap_or_default();
-    let mut warnings: Vec<_> =
-        call.report.borrow().warnings.iter().map(|(server, message)| format!("{server}: {message}")).collect();
+    let mut warnings = warnings(&call);
     if lists.is_err() {
         return Err(format!("no server has sent its list. {}", warnings.join("; ")));
     }
@@ -94,5 +99,36 @@ pub async fn preview(
             is_destructive: hints.is_destructive,
         }
     });
-    Ok(PreviewToolsResponse { tools: tools.collect(), warnings })
+    Ok(PreviewToolsResponse { tools: tools.collect(), warnings, ..PreviewToolsResponse::default() })
+}
+
+fn warnings(call: &Call) -> Vec<String> {
+    call.report.borrow().warnings.iter().map(|(server, message)| format!("{server}: {message}")).collect()
+}
+
+/// What there is to pin. Servers describe a tool otherwise in each version of the protocol, so they are asked in all.
+async fn definitions(client: &Rc<Client>) -> Result<PreviewToolsResponse, String> {
+    let (mut all, call) = (BTreeSet::new(), &client.call);
+    for version in client.route.mcp.iter().flat_map(|service| &service.versions) {
+        call.version.set(Some(*version));
+        let asking = if version.is_modern() { client.clone() } else { client.legacy_catalog() };
+        let lists = Lists::of(&asking, Listing::Tools, |_| Duration::ZERO).await.unwrap_or_default();
+        let entries = lists.entries().filter(|entry| !entry.is_stand_in);
+        all.extend(entries.filter_map(|entry| canonical::compact(entry.item.json.as_bytes())));
+    }
+    let mut warnings = warnings(call);
+    let closed = client.servers.all.iter().filter(|server| !client.may_use(server));
+    warnings.extend(
+        closed.map(|server| format!("{}: the User may use nothing of it; name another with --as", server.name)),
+    );
+    match all.iter().map(String::len).sum::<usize>() {
+        0 => Err(format!("no server has listed a tool. {}", warnings.join("; "))),
+        ..=DEFINITIONS_BYTES_MAX => Ok(PreviewToolsResponse {
+            definitions: all.into_iter().collect(),
+            pinned: client.pins().map(|pins| pins.definitions.clone()).unwrap_or_default(),
+            warnings,
+            ..PreviewToolsResponse::default()
+        }),
+        _ => Err("its tools' definitions don't fit into a Config; serve fewer, with `tools` in `servers`".to_owned()),
+    }
 }

@@ -6,12 +6,13 @@ use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
 use octelium_actors::access::Reason;
 use octelium_http::{Body, BodyError, Response, Transform};
-use octelium_mcp::{Change, Fault, Json, Message, Method, edited, fault, sse::Event, string};
+use octelium_mcp::{Change, Fault, Json, Message, Method, edited, fault, sse::Event};
 
 use super::{Call, Report, view};
 use crate::{
+    approval,
     exchange::{Exchange, Id},
-    respond::{Code, Rejection},
+    respond::{self, Code, Rejection},
 };
 
 /// Begins the last sentence of a refusal.
@@ -70,8 +71,10 @@ fn fault_of(call: &Call, rejection: &Rejection, id: Id) -> Fault {
     };
     let reason = match (rejection.code, of_server(rejection.code)) {
         (Code::McpInvalid, _) if let Some(fault) = &report.fault => return fault.clone(),
+        (code, _) if let Some(told) = respond::told(rejection) => return Fault::new(rpc_code(&report, code), told),
         (
             Code::McpMethodUnknown
+            | Code::McpToolUnpinned
             | Code::McpNameUnknown
             | Code::NotFound
             | Code::MethodNotAllowed
@@ -96,6 +99,15 @@ fn is_call(call: &Call) -> bool {
     call.message.get().is_some_and(|message| message.method == Method::CallTool)
 }
 
+/// The response to a refusal about which the client must tell its person.
+fn for_person(call: &Call, rejection: &Rejection, id: Id) -> Option<String> {
+    super::connect::ask(call, rejection, &id.to_string()).or_else(|| {
+        let text = (approval::is_told(rejection.code) && is_call(call))
+            .then(|| format!("Tell the user: {}", rejection.cause))?;
+        Some(Message::response(call.id(), &call.text_result(&text, true)))
+    })
+}
+
 /// Writes the body of a refusal.
 pub(crate) fn explain(call: &Call, exchange: &Exchange, rejection: &Rejection, response: &mut Response) {
     let fault = fault_of(call, rejection, exchange.request.id);
@@ -112,18 +124,11 @@ pub(crate) fn explain(call: &Call, exchange: &Exchange, rejection: &Rejection, r
                 Some(Reason::NoPolicyMatch { .. }) => "No rule allows it. ".to_owned(),
                 _ => String::new(),
             };
-            let text = string(&fault.message.replacen(HINT, &format!("{rule}{HINT}"), 1));
-            let kind = if call.is_modern() { r#""resultType":"complete","# } else { "" };
-            body = Message::response(
-                call.id(),
-                &format!(r#"{{{kind}"content":[{{"type":"text","text":{text}}}],"isError":true}}"#),
-            );
-            (response.status, call.report.borrow_mut().is_tool_error) = (StatusCode::OK, true);
+            let text = fault.message.replacen(HINT, &format!("{rule}{HINT}"), 1);
+            (response.status, body) = (StatusCode::OK, Message::response(call.id(), &call.text_result(&text, true)));
         }
-        Code::ConnectionRequired => {
-            if let Some(asking) = super::connect::ask(call, rejection, &exchange.request.id.to_string()) {
-                (response.status, body) = (StatusCode::OK, asking);
-            }
+        _ if let Some(asking) = for_person(call, rejection, exchange.request.id) => {
+            (response.status, body) = (StatusCode::OK, asking);
         }
         // As servers say it. A 404 would tell a legacy client that its session has ended.
         Code::McpNameUnknown => response.status = StatusCode::OK,
@@ -178,6 +183,7 @@ impl Transform for InBand {
     fn error(&mut self, error: BodyError) -> Result<Bytes, BodyError> {
         let failure = self.call.report.borrow().failure.clone();
         let rejection = failure.unwrap_or_else(|| Rejection::new(error.code_in_response(), error.to_string()));
-        Ok(Event::from(Bytes::from(fault_of(&self.call, &rejection, self.id).response(self.call.id()))).encode())
+        let fault = || fault_of(&self.call, &rejection, self.id).response(self.call.id());
+        Ok(Event::from(Bytes::from(for_person(&self.call, &rejection, self.id).unwrap_or_else(fault))).encode())
     }
 }

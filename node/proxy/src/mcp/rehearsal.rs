@@ -13,7 +13,7 @@ use octelium_policy::{EvalError, McpField, Request};
 use serde_json::json;
 
 use super::{
-    Call, admit,
+    Call, admit, api,
     target::{self, Target},
     view,
 };
@@ -43,9 +43,10 @@ pub(crate) async fn read(
     call: Rc<Call>,
     means: &Means<'_>,
     exchange: &mut Exchange,
-    Question { route, routes, .. }: &Question,
+    question: &Question,
     seen: &mut Seen,
 ) -> Result<(), Rejection> {
+    let Question { route, routes, .. } = question;
     let (Some(service), reads) = (&route.mcp, in_flight::reads(exchange.session(), route)) else { return Ok(()) };
     admit::read(&call, None, exchange, service, routes).await?;
     if !call.is_modern() && call.message.get().is_none_or(|message| message.method != Method::Initialize) {
@@ -54,14 +55,37 @@ pub(crate) async fn read(
     }
     body::buffer(exchange, route, reads).await?;
     if let Some(proxy) = means.proxy {
-        return Box::pin(target::find(call, proxy, exchange, (route, routes), reads)).await;
-    }
-    if let Some((message, _, servers)) = target::choose(&call, means.generated, exchange, route, reads).await? {
-        let target = by_name(message, servers);
+        Box::pin(target::find(call.clone(), proxy, exchange, (route, routes), reads)).await?;
+    } else if let Some((message, _, servers)) = target::choose(&call, means.generated, exchange, route, reads).await? {
+        let target = by_name(message, servers).map(|target| api::complete(target, message, routes));
         seen.unknown.extend(target.is_none().then_some(["server", "tool"]).into_iter().flatten());
         call.target.replace(target);
     }
+    if let (Some(message), Some(target)) = (call.message.get(), &mut *call.target.borrow_mut())
+        && let Some(server) =
+            target.server.as_ref().filter(|server| server.service.is_some() && target.obstacle.is_none())
+    {
+        match api::Request::of(routes, server, &target.name, message) {
+            Ok(request) => seen.next = Some(Box::new(next_question(question, request))),
+            Err(obstacle) => target.obstacle = Some(obstacle),
+        }
+    }
     Ok(())
+}
+
+/// The question about the request that the tool of an API becomes.
+fn next_question(question: &Question, api::Request { route, host, outgoing, .. }: api::Request) -> Question {
+    Question {
+        route,
+        method: Some(outgoing.method),
+        authority: host.clone(),
+        host,
+        target: outgoing.target,
+        headers: outgoing.headers,
+        sample: SampleRequest { body: outgoing.body, ..SampleRequest::default() },
+        mcp_service: question.route.reference.name.clone(),
+        ..question.clone()
+    }
 }
 
 /// The target, if the name alone tells it.

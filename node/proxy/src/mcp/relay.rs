@@ -19,7 +19,7 @@ use octelium_mcp::{
 use tokio::time::Instant;
 
 use super::{
-    Client, Done,
+    Client, Done, api,
     client::Outgoing,
     letters::Letter,
     listen,
@@ -51,15 +51,20 @@ struct Relay<'a> {
 pub(super) async fn call(client: Rc<Client>, request: Message) -> Result<Done, Rejection> {
     let mut target = client.call.target.borrow().clone().ok_or_else(|| unknown_method(&request))?;
     // The only server may be able to call a tool although it can't list it.
-    if let Some(obstacle) =
-        target.obstacle.take().filter(|obstacle| client.servers.is_federated || obstacle.code == Code::McpInvalid)
+    if let Some(obstacle) = target
+        .obstacle
+        .take()
+        .filter(|obstacle| client.servers.is_federated || client.pins().is_some() || obstacle.code == Code::McpInvalid)
     {
         return Err(obstacle);
     }
     let mut others = std::mem::take(&mut target.others).into_iter();
     loop {
         let server = target.server.as_ref().ok_or_else(|| unknown_method(&request))?;
-        let outcome = Relay { client: &client, server, request: &request, target: &target }.run().await;
+        let outcome = match server.service {
+            Some(_) => Box::pin(api::call(&client, server, &target.name, &request)).await,
+            None => Relay { client: &client, server, request: &request, target: &target }.run().await,
+        };
         let has_failed = outcome.is_err() || client.call.report.borrow().error_code.is_some();
         let is_allowed = |other: &Arc<Server>| {
             let asked = client.call.target.replace(Some(Target { server: Some(other.clone()), ..target.clone() }));
@@ -174,8 +179,11 @@ impl Relay<'_> {
         cancellation: &mut Cancellation,
     ) -> Result<(Turn, Option<Message>), Rejection> {
         let Self { client, server, target, .. } = *self;
-        let mut may_repeat =
-            target.entry.as_ref().is_some_and(|entry| entry.item.hints.is_read_only || entry.item.hints.is_idempotent);
+        let mut may_repeat = client.request.approvals.is_none()
+            && target
+                .entry
+                .as_ref()
+                .is_some_and(|entry| entry.item.hints.is_read_only || entry.item.hints.is_idempotent);
         let begin = async |link: Link| {
             let (id, body) = self.message_for(&link, params);
             let headers = self.headers_for(&link).await?;
@@ -244,20 +252,22 @@ impl Relay<'_> {
         let name = if request.method == Method::Complete { "" } else { &target.name };
         let (mut all, sent) = (mirrored(link, &request.method_name(), name), &client.request.headers);
         let mut entry = target.entry.clone();
-        if let (true, Some(entry), Some(original)) = (client.call.is_modern(), &entry, client.call.message.get()) {
+        // A client that has called it through another tool doesn't know its schema.
+        let mirrors = client.call.is_modern() && client.call.wrapped.get().is_none();
+        if let (true, Some(entry), Some(original)) = (mirrors, &entry, client.call.message.get()) {
             check_mirrored(entry, original, sent).map_err(|fault| client.call.invalid(fault))?;
         }
         if !link.version.is_modern() {
             return Ok(all);
         }
-        if !client.call.is_modern() && entry.is_none() && request.method == Method::CallTool {
+        if !mirrors && entry.is_none() && request.method == Method::CallTool {
             let list = Box::pin(client.list(server, Listing::Tools, |ttl| ttl.max(RECENT))).await;
             entry = list.ok().and_then(|list| list.find(&request.name()).cloned());
         }
         // Those that the schema names are written from the arguments, which plugins may have changed.
         let own: Vec<_> = entry.iter().flat_map(|entry| entry.item.mirrored(request.arguments())).collect();
         // The others may repeat what a guard has removed.
-        let passes_others = client.call.is_modern() && !client.call.guards.has_objected();
+        let passes_others = mirrors && !client.call.guards.has_objected();
         for (name, value) in
             sent.iter().filter(|(name, _)| passes_others && name.starts_with(headers::PARAM.as_bytes()))
         {

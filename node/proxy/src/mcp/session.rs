@@ -29,7 +29,7 @@ async fn greet_all(
     client: &Client,
     greet: impl AsyncFn(&Arc<Server>) -> Result<Arc<Greeting>, Rejection>,
 ) -> Result<(Greetings<'_>, String), Rejection> {
-    let servers = client.usable();
+    let (servers, has_api) = client.usable_upstreams();
     let greeted = join_all(servers.iter().map(|server| greet(server))).await;
     let (mut greetings, mut failures, mut unconnected) = (Vec::new(), Vec::new(), Vec::new());
     for (server, greeted) in servers.into_iter().zip(greeted) {
@@ -49,7 +49,7 @@ async fn greet_all(
         result: octelium_mcp::Json::new(result.as_bytes()),
     }));
     let result = match (&hellos[..], failures.first()) {
-        ([], Some(failure)) => return Err(failure.clone()),
+        ([], Some(failure)) if !has_api => return Err(failure.clone()),
         ([only], _) if !client.servers.is_federated && unconnected.is_empty() => {
             hello::single(*only, client.version(), served)
         }
@@ -85,7 +85,7 @@ async fn needs_session(client: &Rc<Client>) -> bool {
         };
         client.discover(server).await.is_ok_and(|greeting| greeting.is_none_or(prefers))
     };
-    join_all(client.usable().into_iter().map(needs)).await.contains(&true)
+    join_all(client.usable_upstreams().0.into_iter().map(needs)).await.contains(&true)
 }
 
 /// Answers `initialize`. The sessions of a few servers begin now, because in its ID they outlast a restart of all nodes.
@@ -143,6 +143,7 @@ pub(super) async fn notify(client: &Rc<Client>, notification: &Message) -> Done 
     });
     if let [server] = &*client.servers.all
         && client.call.is_modern()
+        && server.service.is_none()
         && notification.method == Method::Other
         && client.may_use(server)
     {

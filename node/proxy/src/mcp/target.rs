@@ -18,7 +18,7 @@ use super::{
     suspend, view,
 };
 use crate::{
-    Now, Proxy, authorize, body, configure,
+    Now, Proxy, approval, authorize, body, configure,
     context::RequestContext,
     exchange::Exchange,
     in_flight,
@@ -50,6 +50,24 @@ impl Target {
     /// Whether its server lists it.
     pub fn is_listed(&self) -> bool {
         self.entry.is_some()
+    }
+
+    /// Refuses a tool whose definition nobody has accepted, or that has none.
+    fn check_pin(&mut self, client: &Client, message: &Message) {
+        let Some(pins) = client.pins().filter(|_| message.method == Method::CallTool && self.obstacle.is_none()) else {
+            return;
+        };
+        self.obstacle = match &self.entry {
+            Some(entry) if entry.is_among(pins) => None,
+            Some(entry) => Some(Rejection::new(
+                Code::McpToolUnpinned,
+                format!(
+                    "The tool `{}` is new or has changed. An administrator must accept it with `octeliumctl mcp pin`.",
+                    entry.item.name
+                ),
+            )),
+            None => Some(unlisted(true, &message.name())),
+        };
     }
 
     /// A server may take an argument for another that rules have found missing.
@@ -103,13 +121,18 @@ pub(crate) async fn find(
     let Some((message, config, servers)) = chosen else { return Ok(()) };
     let client = Client::new(proxy, exchange, (route, routes), call.clone(), servers);
     if super::connect::may_ask(&client) {
-        in_flight::or_revoked(exchange, Box::pin(super::connect::wait_for_person(&client, message)).as_mut()).await?;
+        in_flight::or_revoked(
+            exchange,
+            Box::pin(super::connect::wait_for_person(&client, message, &route.uid)).as_mut(),
+        )
+        .await?;
     }
     // A whole `ctx.request` counts as its body. What scripts read isn't known.
     let reads_annotations = reads.annotations || reads.body_map;
-    let needs_list = reads_annotations || reads.arguments || !config.plugins.is_empty();
+    let needs_list = reads_annotations || reads.arguments || !config.plugins.is_empty() || client.pins().is_some();
     let mut target = in_flight::or_revoked(exchange, std::pin::pin!(locate(&client, message, needs_list))).await??;
     target.check_spelling(&call, message, reads);
+    target.check_pin(&client, message);
     // Plugins are chosen once, for the first server.
     if !config.plugins.is_empty() {
         target.others.clear();
@@ -132,18 +155,21 @@ pub(super) async fn find_again(client: &Rc<Client>, exchange: &mut Exchange) -> 
     let (call, reads) = (&client.call, in_flight::reads(exchange.session(), &client.route));
     let Some(message) = call.message.get().filter(|message| message.method == Method::CallTool) else { return Ok(()) };
     let before = call.target.borrow().clone().unwrap_or_default();
-    if before.is_listed() && !reads.annotations && !reads.body_map {
+    if before.is_listed() && !reads.annotations && !reads.body_map && client.pins().is_none() {
         return Ok(());
     }
     let mut target = in_flight::or_revoked(exchange, Box::pin(locate(client, message, true)).as_mut()).await??;
     target.check_spelling(call, message, reads);
+    target.check_pin(client, message);
     let is_same_server = target.server.as_ref().map(|server| server.id) == before.server.map(|server| server.id);
     call.target.replace(Some(target));
     let (request, now) = (RequestContext::new(&exchange.request, None), Now::at(exchange.request.started));
     let session = exchange.session();
     let context =
         octelium_actors::context_of(&client.route, session.map(AsRef::as_ref), Some(&request), now.unix_nanos);
-    match is_same_server && authorize::decide(&client.route, session, &context).is_allowed {
+    match is_same_server
+        && approval::still_allows(&exchange.request, &authorize::decide(&client.route, session, &context))
+    {
         true => Ok(()),
         false => Err(Rejection::new(Code::Denied, "rules deny the tool as its server lists it after the plugins")),
     }

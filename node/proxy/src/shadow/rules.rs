@@ -17,6 +17,7 @@ use crate::{Now, Proxy, context::RequestContext, exchange::Exchange, in_flight, 
 pub(crate) struct Rules {
     is_allowed: bool,
     reads: Reads,
+    needs_approval: bool,
     /// Stands for all where none has decided: the first that reads the body or `ctx.upstream`, or else the first.
     name: Arc<str>,
 }
@@ -55,6 +56,10 @@ pub(crate) fn compare(proxy: &Proxy, exchange: &mut Exchange, route: &Arc<Route>
     });
 }
 
+fn needs_approval(decision: &AccessDecision) -> bool {
+    matches!(decision.reason, Reason::Approval { .. })
+}
+
 impl Rules {
     /// `None` if there are none, or if it is plain that they would change nothing.
     pub fn of(route: &Route, session: Option<&SessionEntry>, real: &AccessDecision) -> Option<Self> {
@@ -71,8 +76,8 @@ impl Rules {
             reads |= own;
             grants |= effect == Effect::Allow;
         }
-        let name = name.filter(|_| real.is_allowed || grants)?.as_str().into();
-        Some(Self { is_allowed: real.is_allowed, reads, name })
+        let name = name.filter(|_| real.is_allowed || needs_approval(real) || grants)?.as_str().into();
+        Some(Self { is_allowed: real.is_allowed, needs_approval: needs_approval(real), reads, name })
     }
 
     /// `context` is that of the real decision.
@@ -88,7 +93,7 @@ impl Rules {
                     format!("the rule `{}` reads a tool's annotations or arguments, which weren't at hand", rule.name);
                 Some(Verdict::Unknown(cause))
             }
-            _ if would.is_allowed != self.is_allowed => {
+            _ if (would.is_allowed, needs_approval(&would)) != (self.is_allowed, self.needs_approval) => {
                 Some(Verdict::Decided { is_allowed: would.is_allowed, reason: would.reason })
             }
             _ if would.is_allowed && self.reads.upstream && !route.served_upstreams.is_empty() => {

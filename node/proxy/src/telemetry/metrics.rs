@@ -37,6 +37,15 @@ pub(super) static REQUESTS: Instrument = Instrument {
     ],
 };
 
+pub(super) static OPERATIONS: Instrument = Instrument {
+    labels: &["octelium.service", "octelium.operation", "octelium.status_class", semconv::ERROR_TYPE],
+    bounds: REQUEST_SECONDS,
+    outputs: &[(
+        Output::Histogram,
+        Descriptor::seconds("octelium.operation.duration", "Duration of requests by their OpenAPI operation"),
+    )],
+};
+
 pub(super) static ERRORS: Instrument = Instrument {
     labels: &["octelium.service", semconv::ERROR_TYPE, "octelium.fault"],
     bounds: &[],
@@ -114,6 +123,10 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, by_user: bool
     if let Some(error) = error {
         let fault = if server_error.is_some() { "server" } else { "client" };
         recorder.measure(&ERRORS, &[service, error, fault], Measurement::default());
+    }
+    if let Some((_, operation)) = request.operation().filter(|_| !is_stranger) {
+        let labels = [service, &operation.id, class, error.unwrap_or_default()];
+        recorder.measure(&OPERATIONS, &labels, finished.latency.into());
     }
     if let Some(session) = exchange.session().filter(|_| by_user) {
         let labels = [&session.user.reference.name, service, decision, error.unwrap_or_default()];

@@ -19,6 +19,7 @@ fn the_metrics_of_a_release_are_there() {
         &mcp::RECEIVED,
         &mcp::SENT,
         &metrics::REQUESTS,
+        &metrics::OPERATIONS,
         &metrics::ERRORS,
         &metrics::USERS,
         &metrics::CALLS,

@@ -180,6 +180,10 @@ fn server_attributes(out: &mut Attributes<'_>, finished: &Finished<'_>) {
     if let Some(call) = request.protocol.mcp() {
         mcp::attributes(out, call);
     }
+    if let Some((api, operation)) = request.operation() {
+        out.text(semconv::HTTP_ROUTE, &[&*api.base_path, &operation.path].concat());
+        out.text("octelium.operation", &operation.id);
+    }
     out.utf8("octelium.record.id", request.id.digits().as_flattened());
     if let Some(session) = exchange.session() {
         out.text(semconv::USER_ID, &session.user.reference.uid);

@@ -41,8 +41,8 @@ fn channel<Q: Send + 'static>(extensions: &mut Extensions) -> mpsc::Receiver<Q> 
 }
 
 async fn preview_tools(proxy: Rc<Proxy>, cause: exchange::Request, mut questions: mpsc::Receiver<ToolsQuestion>) {
-    if let Some(ToolsQuestion { service, session, reply }) = questions.recv().await {
-        reply.send(mcp::preview(&proxy, &cause, &service, session).await).ok(); // the call may have ended
+    if let Some(ToolsQuestion { service, session, with_definitions, reply }) = questions.recv().await {
+        reply.send(mcp::preview(&proxy, &cause, &service, session, with_definitions).await).ok(); // the call may have ended
     }
 }
 

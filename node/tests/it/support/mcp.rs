@@ -32,9 +32,9 @@ pub fn service(configs: &[Value], mcp: Value) -> Value {
         "isPublic": true,
         "authorization": { "policies": ["allow-all"] },
         "config": { "mcp": with(json!({ "endpoint": "/mcp", "servers": servers }), mcp) },
-        "dynamicConfig": { "configs": configs },
     });
-    resource("Service", "tools", spec)
+    let dynamic = (!configs.is_empty()).then(|| json!({ "configs": configs }));
+    resource("Service", "tools", with(spec, json!({ "dynamicConfig": dynamic })))
 }
 
 pub fn config(name: &str, url: &str) -> Value {

@@ -223,8 +223,11 @@ async fn an_owner_resets_purges_and_checks_only_her_services() {
     let purge = |service: &str| PurgeCacheRequest { service: service.to_owned(), ..Default::default() };
     let check =
         |service: &str| CheckModelsRequest { service: service.to_owned(), models: vec!["gpt-ok".to_owned()], skip: 0 };
-    let preview =
-        |service: &str, user: &str| PreviewToolsRequest { service: service.to_owned(), user: user.to_owned() };
+    let preview = |service: &str, user: &str| PreviewToolsRequest {
+        service: service.to_owned(),
+        user: user.to_owned(),
+        with_definitions: false,
+    };
     denied(company.viewer.control().reset_rate_limits(reset("orders.payments", "")).await, "a policy");
     denied(company.viewer.control().purge_cache(purge("orders.payments")).await, "a policy");
     denied(api.reset_rate_limits(ResetRateLimitsRequest { selector: None, all: true }).await, "name a Service");
