@@ -1,6 +1,7 @@
 //! `mcp`: commands for the Model Context Protocol.
 
 pub mod config;
+mod pin;
 pub mod serve;
 mod tools;
 
@@ -21,6 +22,8 @@ enum Command {
     Serve(serve::Arguments),
     /// List the tools that you, or another User, would see at a Service
     Tools(tools::Arguments),
+    /// Print a Config that pins the definitions of a Service's tools, and show how they differ from the pinned ones
+    Pin(pin::Arguments),
 }
 
 impl Arguments {
@@ -28,7 +31,7 @@ impl Arguments {
     pub fn serve(&self) -> Option<&serve::Arguments> {
         match &self.command {
             Command::Serve(arguments) => Some(arguments),
-            Command::Tools(_) => None,
+            Command::Tools(_) | Command::Pin(_) => None,
         }
     }
 }
@@ -41,5 +44,6 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     match &arguments.command {
         Command::Serve(arguments) => serve::run(arguments).await,
         Command::Tools(arguments) => tools::run(cluster, arguments).await,
+        Command::Pin(arguments) => pin::run(cluster, arguments).await,
     }
 }

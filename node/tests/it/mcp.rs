@@ -10,7 +10,9 @@ mod generations;
 mod guards;
 mod many_servers;
 mod odd_servers;
+mod pins;
 mod preview;
+mod search;
 mod services;
 mod sessions;
 

@@ -32,8 +32,11 @@ pub struct Arguments {
 /// # Errors
 /// If there is no such Service or User, no server of the Service responds, or the cluster refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let request =
-        PreviewToolsRequest { service: arguments.service.clone(), user: arguments.user.clone().unwrap_or_default() };
+    let request = PreviewToolsRequest {
+        service: arguments.service.clone(),
+        user: arguments.user.clone().unwrap_or_default(),
+        with_definitions: false,
+    };
     let all = cluster.control(async |control| control.preview_tools(request.clone()).await).await?;
     all.warnings.iter().for_each(|warning| output::warning(&printable(warning)));
     Ok(output::result(&match arguments.out {
