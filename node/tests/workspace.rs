@@ -15,9 +15,9 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 28] = [
+const ROOMS: [(&str, &[&str]); 29] = [
     (".ci/wrap-up", &[]),
-    ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "plugins", "policy"]),
+    ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "openapi", "plugins", "policy"]),
     ("api", &["catalog"]),
     ("api/catalog", &[]),
     ("api/files", &["api"]),
@@ -25,6 +25,7 @@ const ROOMS: [(&str, &[&str]); 28] = [
     ("api/http", &[]),
     ("api/llm", &["catalog"]),
     ("api/mcp", &["llm"]),
+    ("api/openapi", &[]),
     ("api/translate", &["llm"]),
     ("api/tunnel", &[]),
     ("chaos-tests", &["actors", "api", "consensus"]),
@@ -44,6 +45,7 @@ const ROOMS: [(&str, &[&str]); 28] = [
             "llm",
             "login",
             "mcp",
+            "openapi",
             "plugins",
             "policy",
             "portal",
@@ -53,7 +55,7 @@ const ROOMS: [(&str, &[&str]); 28] = [
             "tunnel",
         ],
     ),
-    ("cli", &["api", "files", "llm", "mcp", "tunnel"]),
+    ("cli", &["api", "files", "llm", "mcp", "openapi", "tunnel"]),
     ("consensus", &["api"]),
     ("k8s", &["api", "consensus", "control"]),
     (
@@ -69,6 +71,7 @@ const ROOMS: [(&str, &[&str]); 28] = [
             "http2",
             "k8s",
             "login",
+            "openapi",
             "policy",
             "portal",
             "proxy",
@@ -77,11 +80,11 @@ const ROOMS: [(&str, &[&str]); 28] = [
             "tunnel",
         ],
     ),
-    ("node/control", &["actors", "api", "consensus", "http", "llm", "login", "policy", "tokens", "tunnel"]),
+    ("node/control", &["actors", "api", "consensus", "http", "llm", "login", "openapi", "policy", "tokens", "tunnel"]),
     ("node/http1", &["http"]),
     ("node/http2", &["http", "http1"]),
     ("node/login", &["api", "http"]),
-    ("node/portal", &["actors", "api", "control", "tokens"]),
+    ("node/portal", &["actors", "api", "control", "mcp", "openapi", "tokens"]),
     (
         "node/proxy",
         &[
@@ -94,6 +97,7 @@ const ROOMS: [(&str, &[&str]); 28] = [
             "http2",
             "llm",
             "mcp",
+            "openapi",
             "plugins",
             "policy",
             "telemetry",
@@ -104,7 +108,7 @@ const ROOMS: [(&str, &[&str]); 28] = [
     ),
     ("node/telemetry", &[]),
     ("node/tokens", &["api", "consensus"]),
-    ("plugins", &["api", "http", "policy"]),
+    ("plugins", &["api", "http", "openapi", "policy"]),
     ("policy", &["api"]),
 ];
 

@@ -1,0 +1,285 @@
+//! Finds a parameter's texts in a request, by its `style` and `explode`.
+
+use std::borrow::Cow;
+
+use percent_encoding::percent_decode_str;
+use serde_json::value::RawValue;
+use smallvec::SmallVec;
+
+use super::{
+    Head, Operation,
+    fields::{Field, Fields, decode, pairs, split_key},
+};
+use crate::{
+    Mismatch, MismatchKind,
+    graph::{Checker, Id, types},
+    mismatch::Flaw,
+    tape::{Item, Json, TWICE, Tape},
+    template::Captures,
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place {
+    Path,
+    Query,
+    Header,
+    Cookie,
+}
+
+impl Place {
+    pub const ALL: [Self; 4] = [Self::Path, Self::Query, Self::Header, Self::Cookie];
+
+    pub fn name(self) -> &'static str {
+        ["path", "query", "header", "cookie"][self as usize]
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Style {
+    Simple,
+    Label,
+    Matrix,
+    Form,
+    Space,
+    Pipe,
+    Deep,
+    /// `content` with a media type of JSON.
+    Json,
+}
+
+impl Style {
+    /// What stands between the elements of a list within one text.
+    pub fn delimiter(self, is_exploded: bool) -> Option<char> {
+        match (self, is_exploded) {
+            (Self::Label, true) => Some('.'),
+            (Self::Simple, _) | (Self::Label | Self::Matrix | Self::Form, false) => Some(','),
+            (Self::Space, false) => Some(' '),
+            (Self::Pipe, false) => Some('|'),
+            _ => None,
+        }
+    }
+}
+
+pub(crate) struct Parameter {
+    pub name: String,
+    /// The name, in lower case for a header.
+    pub key: String,
+    pub place: Place,
+    pub style: Style,
+    pub is_exploded: bool,
+    pub is_required: bool,
+    /// `allowEmptyValue`: an empty value counts as none.
+    pub allows_empty: bool,
+    /// `x-multi-segment`.
+    pub is_multi: bool,
+    pub schema: Id,
+    pub description: String,
+    pub example: Option<Box<RawValue>>,
+}
+
+/// Decoded names with their escaped values.
+type Pairs<'a> = SmallVec<[(Cow<'a, str>, &'a str); 8]>;
+/// Decoded texts, each with the keys that lead to it within the parameter.
+type Texts<'r> = SmallVec<[(&'r str, Cow<'r, str>); 2]>;
+
+/// A head, split once for all parameters.
+pub(super) struct Request<'r, 'a> {
+    operation: &'r Operation,
+    head: &'r Head<'a>,
+    captures: Captures<'r, 'a>,
+    query: Pairs<'a>,
+    cookies: Vec<(Cow<'a, str>, &'a [u8])>,
+    pub bytes: usize,
+}
+
+impl<'r, 'a> Request<'r, 'a> {
+    pub fn of(operation: &'r Operation, head: &'r Head<'a>) -> Self {
+        let has = |place| operation.parameters.iter().any(|parameter| parameter.place == place);
+        let query = head.query.filter(|_| has(Place::Query)).unwrap_or_default();
+        let lines = if has(Place::Cookie) { (head.headers)("cookie") } else { Vec::new() };
+        let cookies = lines.into_iter().flat_map(|line| line.split(|byte| *byte == b';')).filter_map(|cookie| {
+            let (name, value) = cookie.split_at(cookie.iter().position(|byte| *byte == b'=')?);
+            let value = value[1..].trim_ascii();
+            let value = value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\"")).unwrap_or(value);
+            Some((String::from_utf8_lossy(name.trim_ascii()), value))
+        });
+        Self {
+            operation,
+            head,
+            captures: if has(Place::Path) { operation.template.captures(head.path) } else { Captures::new() },
+            query: pairs(query).collect(),
+            cookies: cookies.collect(),
+            bytes: head.path.len() + query.len(),
+        }
+    }
+}
+
+fn utf_8(bytes: &[u8]) -> Result<&str, Flaw> {
+    str::from_utf8(bytes).map_err(|_| Flaw::new("must be UTF-8"))
+}
+
+impl Parameter {
+    pub fn mismatch(&self, flaw: Flaw) -> Mismatch {
+        flaw.within(&self.key).of(self.place.name(), MismatchKind::Parameter)
+    }
+
+    /// What `look` makes of the value, if the request has one.
+    pub(super) fn read<'g, T>(
+        &self,
+        request: &Request<'_, '_>,
+        checker: &mut Checker<'g>,
+        look: impl FnOnce(&mut Checker<'g>, Json<'_>) -> T,
+    ) -> Result<Option<T>, Flaw> {
+        let possible = checker.graph[self.schema].possible;
+        let mut texts = self.texts(request, possible)?;
+        if self.allows_empty && matches!(&texts[..], [(_, text)] if text.is_empty()) {
+            return Ok(None);
+        }
+        if texts.is_empty() && self.is_spread(possible) {
+            texts = self.spread(request, checker)?;
+            // An object without members leaves no trace.
+            if texts.is_empty() && self.is_required {
+                return Ok(Some(look(checker, Json(&[Item::Map { len: 0, span: 1 }]))));
+            }
+        }
+        let mut fields: SmallVec<[Field<'_>; 2]> = texts.iter().map(|(keys, text)| Field { keys, text }).collect();
+        match (self.style, &fields[..]) {
+            (_, []) => return Ok(None),
+            (Style::Json, [field]) => {
+                return Ok(Some(look(checker, Tape::parse(field.text.as_bytes())?.root())));
+            }
+            (Style::Json, _) => return Err(Flaw::new(TWICE)),
+            _ => {}
+        }
+        let mut delimiter = self.style.delimiter(self.is_exploded);
+        let is_object = possible & !types::NULL == types::OBJECT;
+        if let [Field { keys: "", text }] = fields[..] {
+            let text = self.without_prefix(text, is_object)?;
+            fields[0].text = text;
+            if self.style == Style::Matrix && self.is_exploded && possible & (types::ARRAY | types::OBJECT) != 0 {
+                fields = self.matrix(text, is_object)?;
+            } else if let Some(between) = delimiter.take_if(|_| is_object && !text.starts_with('{')) {
+                fields = self.members(text, between)?;
+            }
+        }
+        let mut reader = Fields::new(checker, self.place == Place::Header);
+        reader.value(&[self.schema], &mut fields, delimiter, 0)?;
+        let items = reader.items;
+        Ok(Some(look(checker, Json(&items))))
+    }
+
+    /// Whether it may be an object whose members stand as parameters of their own.
+    pub fn is_spread(&self, possible: types::Types) -> bool {
+        self.style == Style::Form && self.is_exploded && possible & types::OBJECT != 0 && possible != types::ANY
+    }
+
+    fn texts<'r>(&self, request: &'r Request<'_, '_>, possible: types::Types) -> Result<Texts<'r>, Flaw> {
+        let mut texts = Texts::new();
+        match self.place {
+            Place::Path => {
+                if let Some((_, value)) = request.captures.iter().find(|(name, _)| *name == self.name) {
+                    texts.push(("", utf_8(value)?.into()));
+                }
+            }
+            Place::Header => {
+                for value in (request.head.headers)(&self.key) {
+                    texts.push(("", utf_8(value)?.into()));
+                }
+            }
+            Place::Cookie => {
+                for (_, value) in request.cookies.iter().filter(|(name, _)| *name == self.name) {
+                    texts.push(("", cookie(value)?));
+                }
+            }
+            Place::Query => {
+                // Many clients write a list as `ids[]=1`, whatever the document says.
+                let is_nested = possible & (types::ARRAY | types::OBJECT) != 0 && possible != types::ANY;
+                let has_keys = self.style == Style::Deep || is_nested && self.style != Style::Json;
+                for (name, value) in &request.query {
+                    match name.strip_prefix(&self.name) {
+                        Some("") => texts.push(("", decode(value)?)),
+                        Some(keys) if has_keys && keys.starts_with('[') && !request.operation.declares(name) => {
+                            texts.push((keys, decode(value)?));
+                        }
+                        _ => {}
+                    }
+                }
+            }
+        }
+        Ok(texts)
+    }
+
+    /// The members of an exploded object. One without `properties` takes what no other parameter of the query does.
+    fn spread<'r>(&self, request: &'r Request<'_, '_>, checker: &Checker<'_>) -> Result<Texts<'r>, Flaw> {
+        let graph = checker.graph;
+        let parts = graph.possibilities(&[self.schema]);
+        let all = || parts.iter().filter_map(|id| graph[*id].members()).filter(|members| !members.list.is_empty());
+        let is_named = |name: &str| all().any(|members| members.get(name).is_some());
+        let mut texts = Texts::new();
+        if self.place == Place::Cookie {
+            for (name, value) in request.cookies.iter().filter(|(name, _)| is_named(name)) {
+                texts.push((name, cookie(value)?));
+            }
+            return Ok(texts);
+        }
+        let is_free = all().next().is_none();
+        for (name, value) in &request.query {
+            let (key, declares) = (split_key(name).0, |name| request.operation.declares(name));
+            if is_named(name) || is_named(key) || is_free && !declares(name) && !declares(key) {
+                texts.push((name, decode(value).map_err(|flaw| flaw.within(key))?));
+            }
+        }
+        Ok(texts)
+    }
+
+    /// The text after `.` or `;name=`.
+    fn without_prefix<'t>(&self, text: &'t str, is_object: bool) -> Result<&'t str, Flaw> {
+        match self.style {
+            Style::Label => text.strip_prefix('.').ok_or_else(|| Flaw::new("must begin with `.`")),
+            Style::Matrix if is_object && self.is_exploded => {
+                text.strip_prefix(';').ok_or_else(|| Flaw::new("must begin with `;`"))
+            }
+            Style::Matrix => self.after_name(text.strip_prefix(';').unwrap_or_default()),
+            _ => Ok(text),
+        }
+    }
+
+    fn after_name<'t>(&self, text: &'t str) -> Result<&'t str, Flaw> {
+        let value =
+            text.strip_prefix(&self.name).and_then(|rest| rest.strip_prefix('=').or(rest.is_empty().then_some("")));
+        value.ok_or_else(|| Flaw::new("must begin with `;`, its name and `=`"))
+    }
+
+    /// `a;name=b`, or `key=a;other=b`.
+    fn matrix<'t>(&self, text: &'t str, is_object: bool) -> Result<SmallVec<[Field<'t>; 2]>, Flaw> {
+        if is_object {
+            return self.members(text, ';');
+        }
+        let element =
+            |(index, text)| Ok(Field { keys: "", text: if index == 0 { text } else { self.after_name(text)? } });
+        text.split(';').enumerate().map(element).collect()
+    }
+
+    /// `key,a,other,b`, or exploded `key=a,other=b`.
+    fn members<'t>(&self, text: &'t str, between: char) -> Result<SmallVec<[Field<'t>; 2]>, Flaw> {
+        let (mut pieces, mut fields) = (text.split(between).filter(|_| !text.is_empty()), SmallVec::new());
+        while let Some(piece) = pieces.next() {
+            let member = if self.is_exploded { piece.split_once('=') } else { pieces.next().map(|text| (piece, text)) };
+            let (keys, text) =
+                member.filter(|(key, _)| !key.trim().is_empty()).ok_or_else(|| Flaw::new("must be an object"))?;
+            fields.push(Field { keys: if self.place == Place::Header { keys.trim() } else { keys }, text });
+        }
+        Ok(fields)
+    }
+}
+
+fn cookie(value: &[u8]) -> Result<Cow<'_, str>, Flaw> {
+    percent_decode_str(utf_8(value)?).decode_utf8().map_err(|_| Flaw::new("must be UTF-8"))
+}
+
+impl Operation {
+    /// Whether the query has a parameter of this name.
+    pub(crate) fn declares(&self, name: &str) -> bool {
+        self.parameters.iter().any(|parameter| parameter.place == Place::Query && parameter.name == name)
+    }
+}
