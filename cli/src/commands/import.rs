@@ -1,8 +1,9 @@
-//! `import`: turns another program's configuration into a manifest. It needs no cluster.
+//! `import`: turns another program's configuration, or an OpenAPI document, into a manifest. It needs no cluster.
 
 mod litellm;
 mod mcp;
 pub mod names;
+mod openapi;
 mod secrets;
 mod yaml;
 
@@ -52,6 +53,21 @@ enum Format {
         #[arg(long, default_value = "http://127.0.0.1:9000", value_name = "URL", value_parser = validate::url::provider)]
         bridge: validate::url::Url,
     },
+    /// Print a Config with an OpenAPI document, and a Service that checks requests against it
+    Openapi {
+        /// OpenAPI 3.0, 3.1 or Swagger 2, in YAML or JSON, or `-` for stdin. Local files that it refers to are bundled
+        #[arg(value_name = "PATH|-", value_hint = clap::ValueHint::FilePath)]
+        file: PathBuf,
+        /// The name of the Service
+        #[arg(long, value_parser = |text: &str| parse_name(Kind::Service, text))]
+        name: String,
+        /// A Policy that decides who may call the Service. Can be repeated
+        #[arg(long, value_name = "NAME", value_parser = |text: &str| parse_name(Kind::Policy, text))]
+        policy: Vec<String>,
+        /// Where the API runs. A path in it replaces the document's base path. Default: the first `servers` entry
+        #[arg(long, value_name = "URL", value_parser = validate::url::provider)]
+        upstream: Option<validate::url::Url>,
+    },
 }
 
 fn parse_name(kind: Kind, text: &str) -> Result<String, &'static str> {
@@ -72,14 +88,17 @@ struct Imported {
 /// # Errors
 /// If a file can't be read, or gives no valid Service.
 pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let (Format::Litellm { file, name, policy } | Format::Mcp { file, name, policy, .. }) = &arguments.format;
-    let (Imported { spec, secrets, warnings, notes }, subject) = match &arguments.format {
-        Format::Litellm { .. } => (litellm::import(file, name)?, "`model_list` with a model"),
-        Format::Mcp { bridge, .. } => (mcp::import(file, name, bridge)?, "server"),
+    let (Format::Litellm { file, name, policy }
+    | Format::Mcp { file, name, policy, .. }
+    | Format::Openapi { file, name, policy, .. }) = &arguments.format;
+    let ((before, Imported { spec, secrets, warnings, notes }), subject) = match &arguments.format {
+        Format::Litellm { .. } => ((String::new(), litellm::import(file, name)?), "`model_list` with a model"),
+        Format::Mcp { bridge, .. } => ((String::new(), mcp::import(file, name, bridge)?), "server"),
+        Format::Openapi { upstream, .. } => (openapi::import(file, name, upstream.as_ref())?, "API"),
     };
     warnings.iter().for_each(|warning| output::warning(warning));
     let Some(spec) = spec else { bail!("{} has no {subject} that can be imported", file.display()) };
-    output::result(&manifest(name, policy, spec)?)?;
+    output::result(&manifest(before, name, policy, spec)?)?;
     notes.iter().for_each(|note| output::note(note));
     if policy.is_empty() {
         output::note("the Service is closed until a Policy allows its callers; name one with --policy");
@@ -91,13 +110,13 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The text of the Service, which has passed the checks that `apply` makes without a cluster.
-fn manifest(name: &str, policies: &[String], mut spec: Value) -> anyhow::Result<String> {
+/// The text of the Service after the manifests `before` it. All have passed the checks that `apply` makes without a cluster.
+fn manifest(before: String, name: &str, policies: &[String], mut spec: Value) -> anyhow::Result<String> {
     spec["isPublic"] = json!(true);
     if !policies.is_empty() {
         spec["authorization"]["policies"] = json!(policies);
     }
-    let text = yaml::document(&json!({"kind": "Service", "metadata": {"name": name}, "spec": spec}));
+    let text = before + &yaml::document(&json!({"kind": "Service", "metadata": {"name": name}, "spec": spec}));
     let errors: Vec<_> = match manifest::parse("manifest", &text, &manifest::Limits::default()) {
         Ok(documents) => {
             let violations = documents.iter().flat_map(|document| validate::check(&document.object, UNIX_EPOCH));

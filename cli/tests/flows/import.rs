@@ -1,6 +1,7 @@
 //! `import`. Each key in the cases has the word CANARY.
 
 mod mcp;
+mod openapi;
 
 use std::{fs, path::Path, process::Command};
 

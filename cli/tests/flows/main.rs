@@ -18,6 +18,8 @@ mod kubectl;
 mod prune;
 mod rate_limit;
 mod server;
+#[path = "../../../.ci/skip.rs"]
+mod skip;
 mod tables;
 #[cfg(unix)]
 mod text;

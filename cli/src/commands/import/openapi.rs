@@ -1,0 +1,135 @@
+//! `import openapi`: a Config with the document, and a Service that checks requests against it.
+
+mod bundle;
+mod swagger;
+mod trim;
+
+use std::path::Path;
+
+use anyhow::{Context, Result, anyhow};
+use octelium_api::{
+    name, text,
+    validate::url::{self, Url},
+};
+use octelium_openapi::Document;
+use serde_json::{Value, json};
+
+use super::{Imported, secrets::Secrets, yaml};
+use crate::{UsageError, input, output};
+
+const FILE_BYTES_MAX: u64 = 64 << 20;
+/// What a Config holds.
+const CONFIG_BYTES_MAX: usize = 3 << 20;
+/// Operations that are named as no tools.
+const LEFT_OUT_SHOWN: usize = 20;
+const SUFFIX: &str = "-openapi";
+
+/// Returns the Config's manifest, and the Service.
+pub fn import(file: &Path, service: &str, upstream: Option<&Url>) -> Result<(String, Imported)> {
+    let (mut warnings, mut notes) = (Vec::new(), Vec::new());
+    let text = stored(file, &mut warnings, &mut notes)?;
+    let document = Document::read(&text).with_context(|| shown(file))?;
+    warnings.extend_from_slice(document.warnings());
+    if document.operations().is_empty() {
+        warnings.push("the document has no operations, so the Service refuses every request".to_owned());
+    }
+    let left_out = &document.tools().left_out;
+    notes.extend(left_out.iter().take(LEFT_OUT_SHOWN).map(|(id, why)| format!("`{id}` can't be a tool: {why}")));
+    if left_out.len() > LEFT_OUT_SHOWN {
+        notes.push(format!("neither can {} more operations", left_out.len() - LEFT_OUT_SHOWN));
+    }
+
+    let config = config_name(service);
+    let mut spec = json!({"mode": "HTTP", "config": {"http": {"openapi": {"fromConfig": config}}}});
+    let upstream = upstream.cloned().map_or_else(|| server(&document), Ok)?;
+    let (url, path) = (upstream.as_str(), upstream.path());
+    spec["config"]["upstream"]["url"] = json!(url.strip_suffix(path).unwrap_or(url));
+    if let Some(rewrite) = rewrite(document.base_path(), path.trim_end_matches('/')) {
+        notes.push(format!(
+            "a request for {}/… reaches the upstream as {}/…",
+            document.base_path(),
+            path.trim_end_matches('/')
+        ));
+        spec["config"]["http"]["path"] = rewrite;
+    }
+    let is_free = |name: &&str| !["authorization", "cookie"].contains(&&*name.to_ascii_lowercase());
+    if let Some(header) = document.key_headers().find(is_free) {
+        spec["authentication"]["keyHeader"] = json!(header);
+    }
+    if document.has_security() {
+        notes.push(
+            "the gateway authenticates callers itself; if the upstream needs a credential too, add it as `http.auth`"
+                .to_owned(),
+        );
+    }
+    let head = yaml::document(&json!({"kind": "Config", "metadata": {"name": config}, "spec": {}}));
+    let imported = Imported { spec: Some(spec), secrets: Secrets::new(service), warnings, notes };
+    Ok((format!("{head}data:\n  value: {}---\n", scalar(&text)), imported))
+}
+
+fn shown(file: &Path) -> String {
+    if file == Path::new("-") { "stdin".to_owned() } else { file.display().to_string() }
+}
+
+/// The text of a file or stdin, and what it says.
+fn read(file: &Path) -> Result<(String, Value)> {
+    let text = text::decode_yaml(input::read(file, FILE_BYTES_MAX)?).with_context(|| shown(file))?;
+    let value = octelium_openapi::parse(&text).with_context(|| shown(file))?;
+    Ok((text, value))
+}
+
+/// The text for the Config: the file's own if that needs no change, and else JSON.
+fn stored(file: &Path, warnings: &mut Vec<String>, notes: &mut Vec<String>) -> Result<String> {
+    let (text, mut document) = read(file)?;
+    let is_swagger = document.get("swagger").is_some();
+    if !is_swagger && document.get("openapi").is_none() {
+        return Err(anyhow!(octelium_openapi::Error::Version).context(shown(file)));
+    }
+    let is_bundled = bundle::run(&mut document, file, notes).with_context(|| shown(file))?;
+    if is_swagger {
+        document = swagger::convert(document, warnings).with_context(|| shown(file))?;
+        notes.push("converted from Swagger 2 to OpenAPI 3.0".to_owned());
+    }
+    let text = match is_swagger || is_bundled {
+        true => output::plain_json(&serde_json::to_string_pretty(&document)?).into_owned(),
+        false => text.replace("\r\n", "\n"),
+    };
+    let text =
+        if text.len() < CONFIG_BYTES_MAX { text } else { trim::run(document, notes).with_context(|| shown(file))? };
+    Ok(format!("{}\n", text.trim_end_matches('\n')))
+}
+
+/// `orders-openapi`, and for `orders.team` `orders-openapi.team`.
+fn config_name(service: &str) -> String {
+    let (own, namespace) = name::split_service(service);
+    let stem = own[..own.len().min(name::PLAIN_BYTES_MAX - SUFFIX.len())].trim_end_matches('-');
+    if namespace == name::DEFAULT_NAMESPACE { format!("{stem}{SUFFIX}") } else { format!("{stem}{SUFFIX}.{namespace}") }
+}
+
+fn server(document: &Document) -> Result<Url, UsageError> {
+    let ask = |why: &str| UsageError(format!("{why}; say where the API runs with --upstream URL"));
+    let server = document.server().ok_or_else(|| ask("the document's first `servers` entry has no absolute URL"))?;
+    url::provider(server)
+        .map_err(|why| ask(&format!("the URL of the document's first `servers` entry can't be used ({why})")))
+}
+
+/// As in a `servers` entry, the upstream's path stands before the document's paths. Callers use the base path there.
+fn rewrite(base_path: &str, upstream: &str) -> Option<Value> {
+    match upstream.strip_suffix(base_path) {
+        _ if upstream.is_empty() || upstream == base_path => None,
+        Some(prefix) => Some(json!({"addPrefix": prefix})),
+        None => Some(json!({"removePrefix": base_path, "addPrefix": upstream})),
+    }
+}
+
+/// A text that ends with one line break, as the value of a key that is indented by 2. A block keeps it readable, but has no escapes.
+fn scalar(text: &str) -> String {
+    let needs_escape = |c: char| matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+    if output::plain(text) != text || text.contains(needs_escape) {
+        let quoted = output::plain_json(&Value::from(text).to_string()).into_owned();
+        let escape = |c: char| if needs_escape(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };
+        return quoted.chars().map(escape).chain(["\n".to_owned()]).collect();
+    }
+    let lines = text.split_inclusive('\n').flat_map(|line| [if line == "\n" { "" } else { "    " }, line]);
+    [if text.starts_with(char::is_whitespace) { "|2\n" } else { "|\n" }].into_iter().chain(lines).collect()
+}

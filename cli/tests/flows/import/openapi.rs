@@ -1,0 +1,334 @@
+//! `import openapi`.
+
+use std::{fs, path::Path, process::Command};
+
+use octelium_api::{Kind, manifest};
+use octelium_openapi::Document;
+use serde_json::{Value, json};
+
+use crate::{log_in, server::Server, skip};
+
+const ORDERS: &str = "\
+# Our orders.
+openapi: 3.1.0
+info: {title: Orders, version: '1'}
+servers: [{url: 'https://orders.example.com/v1'}]
+
+paths:
+  /orders: {get: {operationId: list}}
+";
+
+#[derive(Debug)]
+struct Imported {
+    out: String,
+    err: String,
+    /// The Config's.
+    text: String,
+    service: Value,
+}
+
+impl Imported {
+    fn document(&self) -> Value {
+        octelium_openapi::parse(&self.text).unwrap()
+    }
+}
+
+/// The error is stderr.
+fn import_in(directory: &Path, arguments: &[&str]) -> Result<Imported, String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_octeliumctl"));
+    command.args(["import", "openapi"]).args(arguments).current_dir(directory).env_clear();
+    if !arguments.contains(&"--name") {
+        command.args(["--name", "orders"]);
+    }
+    let output = command.output().unwrap();
+    let (out, err) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+    if !output.status.success() {
+        assert_eq!(out, "", "`apply` gets nothing");
+        return Err(err);
+    }
+    let documents = manifest::parse("stdout", &out, &manifest::Limits::default()).unwrap();
+    let [config, service] = [0, 1].map(|index| manifest::to_json(&documents[index].object));
+    assert_eq!(service["spec"]["config"]["http"]["openapi"]["fromConfig"], config["metadata"]["name"]);
+    Ok(Imported { out, err, text: config["data"]["value"].as_str().unwrap().to_owned(), service })
+}
+
+/// Imports the first of the files, in the folder `work`.
+fn import<T: AsRef<[u8]>>(files: &[(&str, T)], arguments: &[&str]) -> Result<Imported, String> {
+    let directory = tempfile::tempdir().unwrap();
+    let work = directory.path().join("work");
+    for (name, text) in files {
+        fs::create_dir_all(work.join(name).parent().unwrap()).unwrap();
+        fs::write(work.join(name), text).unwrap();
+    }
+    import_in(&work, &[&[files[0].0], arguments].concat())
+}
+
+fn yaml(text: &str) -> Value {
+    octelium_openapi::parse(text).unwrap()
+}
+
+#[test]
+fn a_document_from_stdin_becomes_a_manifest_that_applies() {
+    let server = Server::start();
+    log_in(&server);
+    let arguments = ["import", "openapi", "-", "--name", "orders", "--upstream", "http://10.0.0.5:8080"];
+    let run = server.run_with(&arguments, &[], ORDERS.as_bytes());
+    let expected = "\
+kind: Config
+metadata: {name: orders-openapi}
+spec: {}
+data:
+  value: |
+    # Our orders.
+    openapi: 3.1.0
+    info: {title: Orders, version: '1'}
+    servers: [{url: 'https://orders.example.com/v1'}]
+
+    paths:
+      /orders: {get: {operationId: list}}
+---
+kind: Service
+metadata: {name: orders}
+spec:
+  mode: HTTP
+  isPublic: true
+  config: {upstream: {url: \"http://10.0.0.5:8080\"}, http: {openapi: {fromConfig: orders-openapi}}}
+";
+    assert_eq!(run.out, expected, "{}", run.err);
+    assert_eq!(run.err, "note: the Service is closed until a Policy allows its callers; name one with --policy\n");
+    let run = server.run_with(&["apply", "-"], &[], run.out.as_bytes());
+    assert_eq!(run.code, 0, "{}", run.err);
+    assert!(
+        server.object(Kind::Config, "orders-openapi").is_some()
+            && server.object(Kind::Service, "orders.default").is_some()
+    );
+}
+
+#[test]
+fn the_text_stays_as_it_is_in_any_encoding() {
+    let utf_16 = format!("\u{feff}{}", ORDERS.replace('\n', "\r\n"))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect::<Vec<_>>();
+    assert_eq!(import(&[("a.yaml", utf_16)], &[]).unwrap().text, ORDERS);
+    for text in [format!("\n  # Indented.\n---\n{ORDERS}"), format!("{ORDERS}x-odd: 'a\u{202e}b\u{2028}c'\n")] {
+        let imported = import(&[("a.yaml", &text)], &[]).unwrap();
+        assert_eq!(imported.text, text);
+        assert!(!imported.out.contains('\u{202e}'));
+    }
+}
+
+#[test]
+fn the_upstream_and_the_names_follow_the_flags() {
+    for (upstream, url, path) in [
+        (None, "https://orders.example.com", json!(null)),
+        (Some("http://a:81/"), "http://a:81", json!(null)),
+        (Some("http://a/v1/"), "http://a", json!(null)),
+        (Some("http://a/shop/v1"), "http://a", json!({"addPrefix": "/shop"})),
+        (Some("http://a/api"), "http://a", json!({"removePrefix": "/v1", "addPrefix": "/api"})),
+    ] {
+        let arguments: Vec<_> = upstream.into_iter().flat_map(|url| ["--upstream", url]).collect();
+        let config = &import(&[("a.yaml", ORDERS)], &arguments).unwrap().service["spec"]["config"];
+        assert_eq!((&config["upstream"]["url"], &config["http"]["path"]), (&json!(url), &path), "{upstream:?}");
+    }
+    let error = import(&[("a.yaml", ORDERS.replace("https://orders.example.com", ""))], &[]).unwrap_err();
+    assert!(error.contains("--upstream URL"), "{error}");
+
+    let name = format!("{}-b.team", "a".repeat(31));
+    let imported = import(&[("a.yaml", ORDERS)], &["--name", &name, "--policy", "one", "--policy", "two"]).unwrap();
+    let spec = &imported.service["spec"];
+    assert_eq!(spec["config"]["http"]["openapi"]["fromConfig"], format!("{}-openapi.team", "a".repeat(31)));
+    assert_eq!((&spec["authorization"]["policies"], &*imported.err), (&json!(["one", "two"]), ""));
+}
+
+#[test]
+fn keys_warnings_and_missing_tools_are_told() {
+    let more = "  /upload: {post: {operationId: upload, requestBody: {content: {multipart/form-data: {schema: {pattern: '(?=a)'}}}}}}
+components:
+  securitySchemes: {a: {type: apiKey, in: header, name: authorization}, b: {type: apiKey, in: header, name: X-Api-Key}}";
+    let imported = import(&[("a.yaml", [ORDERS, more].concat())], &[]).unwrap();
+    assert_eq!(imported.service["spec"]["authentication"]["keyHeader"], "X-Api-Key");
+    for expected in ["schema.pattern` isn't checked", "`upload` can't be a tool", "`http.auth`"] {
+        assert!(imported.err.contains(expected), "{}", imported.err);
+    }
+}
+
+#[test]
+fn local_files_are_bundled_with_their_circles() {
+    let root = format!(
+        "{ORDERS}  /pets: {{$ref: 'paths/all%20pets.yaml'}}
+components:
+  schemas: {{Pet: {{$ref: ../shared/pet.yaml}}, Id: {{type: integer, example: {{$ref: no/file}}}}}}"
+    );
+    let files = [
+        ("api/root.yaml", &*root),
+        (
+            "api/paths/all pets.yaml",
+            "post: {parameters: [{$ref: '../../shared/more.json#/limit'}], requestBody: {content: {application/json: {schema: {$ref: ../../shared/pet.yaml}}}}}",
+        ),
+        (
+            "shared/pet.yaml",
+            "properties: {id: {$ref: '../api/root.yaml#/components/schemas/Id'}, owner: {$ref: 'more.json#/Id'}}",
+        ),
+        (
+            "shared/more.json",
+            r##"{"limit": {"name": "limit", "in": "query", "schema": {"$ref": "#/components/schemas/Id"}}, "Id": {"items": {"$ref": "pet.yaml"}}}"##,
+        ),
+    ];
+    let imported = import(&files, &[]).unwrap();
+    let expected = "
+post:
+  parameters: [{name: limit, in: query, schema: {$ref: '#/components/schemas/Id'}}]
+  requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Pet'}}}}";
+    assert_eq!(imported.document()["paths"]["/pets"], yaml(expected));
+    let expected = "
+Pet: {properties: {id: {$ref: '#/components/schemas/Id'}, owner: {$ref: '#/components/schemas/Id_2'}}}
+Id: {type: integer, example: {$ref: no/file}}
+Id_2: {items: {$ref: '#/components/schemas/Pet'}}";
+    assert_eq!(imported.document()["components"]["schemas"], yaml(expected));
+    assert!(imported.err.contains("bundled 3 files"), "{}", imported.err);
+}
+
+#[test]
+fn what_can_not_be_bundled_is_refused_by_name() {
+    for (reference, expected) in [
+        ("https://example.com/a.yaml", "`$ref: https://example.com/a.yaml` is remote"),
+        ("../private.yaml", "`$ref: ../private.yaml` leaves the document's folder"),
+        ("none.yaml", "`$ref: none.yaml` in"),
+        ("circle.yaml#/none", "has no object at `#/none`"),
+        ("circle.yaml", "lead into a circle"),
+    ] {
+        let root = format!("{ORDERS}  /a: {{$ref: '{reference}'}}");
+        let files =
+            [("a.yaml", &*root), ("../private.yaml", "get: {summary: CANARY}"), ("circle.yaml", "$ref: circle.yaml")];
+        let error = import(&files, &[]).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("CANARY"), "{error}");
+    }
+    for (text, expected) in [
+        ("kind: Service", "expected a document with `openapi"),
+        ("a: [", "neither YAML nor JSON"),
+        ("swagger: '1.2'", "only version 2.0"),
+    ] {
+        let error = import(&[("a.yaml", text)], &[]).unwrap_err();
+        assert!(error.starts_with("error: a.yaml: ") && error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn swagger_2_is_converted() {
+    let old = "
+swagger: 2.0
+info: {title: Old, version: '1'}
+host: old.example.com
+basePath: /v2
+schemes: [http]
+produces: [application/json]
+securityDefinitions:
+  basic: {type: basic}
+  oauth: {type: oauth2, flow: application, tokenUrl: 'https://example.com/token', scopes: {}}
+parameters: {id: {name: id, in: path, required: true, type: integer, minimum: 1}}
+responses: {Pet: {description: A pet, schema: {$ref: '#/definitions/Pet'}, headers: {ETag: {type: string}}}}
+paths:
+  /pets/{id}:
+    parameters: [{$ref: '#/parameters/id'}]
+    put:
+      parameters:
+      - {name: pet, in: body, required: true, schema: {$ref: 'pet.yaml'}}
+      - {name: tags, in: query, type: array, items: {type: string}}
+      - {name: tabs, in: query, type: array, collectionFormat: tsv}
+      responses: {200: {$ref: '#/responses/Pet'}}
+    post:
+      parameters: [{name: ids, in: formData, required: true, type: array, collectionFormat: multi}]
+definitions:
+  Pet: {discriminator: kind, properties: {name: {type: string, x-nullable: true}}}";
+    let expected = "
+openapi: 3.0.3
+info: {title: Old, version: '1'}
+servers: [{url: 'http://old.example.com/v2'}]
+paths:
+  /pets/{id}:
+    put:
+      parameters:
+      - &id {name: id, in: path, required: true, schema: {type: integer, minimum: 1}}
+      - {name: tags, in: query, style: form, explode: false, schema: {type: array, items: {type: string}}}
+      - {name: tabs, in: query, schema: {type: string}}
+      requestBody: {required: true, content: {application/json: {schema: {$ref: '#/components/schemas/pet'}}}}
+      responses:
+        200:
+          description: A pet
+          content: {application/json: {schema: {$ref: '#/components/schemas/Pet'}}}
+          headers: {ETag: {schema: {type: string}}}
+    post:
+      parameters: [*id]
+      requestBody:
+        required: true
+        content:
+          application/x-www-form-urlencoded:
+            schema: {type: object, required: [ids], properties: {ids: {type: array}}}
+            encoding: {ids: {style: form, explode: true}}
+      responses: {}
+components:
+  schemas:
+    Pet: {discriminator: {propertyName: kind}, properties: {name: {type: string, nullable: true}}}
+    pet: {type: object}
+  securitySchemes:
+    basic: {type: http, scheme: basic}
+    oauth: {type: oauth2, flows: {clientCredentials: {tokenUrl: 'https://example.com/token', scopes: {}}}}";
+    let imported = import(&[("old.yaml", old), ("pet.yaml", "type: object")], &[]).unwrap();
+    assert_eq!(imported.document(), yaml(expected));
+    assert!(imported.err.contains("OpenAPI 3 has no `tsv`"), "{}", imported.err);
+}
+
+#[test]
+fn a_large_document_loses_only_what_it_must() {
+    let large = "x".repeat(3 << 20);
+    let document = |parameter: Value| {
+        let get = json!({"parameters": [parameter], "x-owner": "us"});
+        json!({"openapi": "3.0.0", "servers": [{"url": "http://a"}], "paths": {"/{a}": {"get": get}}}).to_string()
+    };
+    let imported = import(&[("a.json", document(json!({"name": "a", "in": "path", "example": large})))], &[]).unwrap();
+    assert!(
+        imported.err.contains("unused components; examples\n") && imported.text.contains("x-owner"),
+        "{}",
+        imported.err
+    );
+    let described = json!({"name": "a", "in": "path", "x-multi-segment": true, "description": large});
+    let imported = import(&[("a.json", document(described))], &[]).unwrap();
+    assert_eq!(
+        imported.document()["paths"]["/{a}"]["get"],
+        yaml("parameters: [{name: a, in: path, x-multi-segment: true}]")
+    );
+    let error = import(&[("a.json", document(json!({"name": "a", "in": "path", "schema": {"enum": [large]}})))], &[])
+        .unwrap_err();
+    assert!(error.contains("split it into several Services"), "{error}");
+}
+
+#[test]
+fn readmes_examples_of_swagger_2_are_imported() {
+    let Some(root) = skip::tool("openapi/node_modules/@readme/oas-examples/2.0") else { return };
+    let files: Vec<_> = ["json", "yaml"].iter().flat_map(|folder| fs::read_dir(root.join(folder)).unwrap()).collect();
+    assert!(files.len() >= 7);
+    for path in files.into_iter().map(|entry| entry.unwrap().path().display().to_string()) {
+        let imported = import_in(&root, &[&path, "--upstream", "http://127.0.0.1:9"]).unwrap();
+        let document = Document::read(&imported.text).unwrap();
+        assert!(document.warnings().is_empty() && !document.operations().is_empty(), "{path}: {}", imported.err);
+        (0..document.operations().len())
+            .for_each(|index| assert!(document.reference(index).is_example_valid, "{path}: {index}"));
+    }
+}
+
+#[test]
+fn githubs_description_fits_a_config_and_applies() {
+    let Some(root) = skip::tool("openapi/node_modules/@octokit/openapi/generated") else { return };
+    let imported = import_in(&root, &["api.github.com.json"]).unwrap();
+    assert!(
+        imported.err.contains("a Config holds 3 MiB") && !imported.err.contains("descriptions"),
+        "{}",
+        imported.err
+    );
+    assert_eq!(Document::read(&imported.text).unwrap().operations().len(), 1234);
+    let server = Server::start();
+    log_in(&server);
+    let run = server.run_with(&["apply", "-"], &[], imported.out.as_bytes());
+    assert_eq!(run.code, 0, "{}", run.err);
+}
