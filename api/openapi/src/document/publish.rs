@@ -15,10 +15,10 @@ const COPIED_BYTES_MAX: usize = 128 << 20;
 
 pub(super) fn document(document: &Document, url: &str, keeps: &dyn Fn(usize) -> bool) -> Value {
     let mut source = document.source();
-    // They name other hosts, the upstream's credentials, and operations that may be left out.
+    // These and extensions name other hosts, the upstream's credentials, and operations that may be left out.
     walk(&mut source, Position::One(Part::Root), &mut |object, position| match position {
         Position::One(Part::PathItem | Part::Operation) => {
-            object.retain(|key, _| key != "servers" && key != "security")
+            object.retain(|key, _| key != "servers" && key != "security" && !key.starts_with("x-"))
         }
         Position::One(Part::Response) => drop(object.remove("links")),
         _ => {}

@@ -7,6 +7,8 @@ use crate::{Error, walk::circle};
 const EXPANSION_MAX: usize = 50_000;
 /// How deep those may nest.
 const HOPS_MAX: usize = 520;
+/// The most that [`release_hidden`] looks at in one document.
+const WORK_MAX: usize = 20_000_000;
 
 #[derive(Clone, Copy)]
 enum State {
@@ -25,7 +27,13 @@ pub(super) fn run(graph: &mut Graph, is_strict: bool) -> Result<(), Error> {
         search.visit(id, 0, 0)?;
     }
     if graph.nodes.iter().any(|node| node.is_hidden) {
-        (0..graph.nodes.len()).for_each(|id| release_hidden(graph, id));
+        let mut work = 0;
+        for id in 0..graph.nodes.len() {
+            work += release_hidden(graph, id);
+            if work > WORK_MAX {
+                return Err(Error::TooLarge("too many of its schemas extend large ones".to_owned()));
+            }
+        }
     }
     Ok(())
 }
@@ -96,8 +104,9 @@ fn same_value(node: &Node) -> Vec<(Id, bool)> {
     found
 }
 
-/// A hidden member isn't required, even if one part of an `allOf` hides it and another requires it.
-fn release_hidden(graph: &mut Graph, id: Id) {
+/// A hidden member isn't required, even if one part of an `allOf` hides it and another requires it. Returns about how many
+/// rules and members it has looked at.
+fn release_hidden(graph: &mut Graph, id: Id) -> usize {
     let parts = graph.parts(&[id]);
     // A part with a name is also used elsewhere.
     let is_own = |part: Id| part == id || graph[part].notes.as_ref().is_none_or(|notes| notes.name.is_none());
@@ -105,9 +114,14 @@ fn release_hidden(graph: &mut Graph, id: Id) {
         let mut schemas = parts.iter().filter_map(|part| graph[*part].members()?.get(name)?.schema);
         schemas.any(|schema| graph[schema].is_hidden)
     };
-    let mut released = Vec::new();
+    let size: usize = parts.iter().map(|part| graph[*part].rules.len()).sum();
+    let (mut released, mut work) = (Vec::new(), size);
     for part in [id].into_iter().chain(graph[id].bases()).filter(|part| is_own(*part)) {
         let list = graph[part].members().into_iter().flat_map(|members| members.list.iter().enumerate());
+        work += graph[part].rules.len() + size * graph[part].members().map_or(0, |members| members.required);
+        if work > WORK_MAX {
+            return work;
+        }
         released
             .extend(list.filter(|(_, member)| member.is_required && is_hidden(&member.name)).map(|(at, _)| (part, at)));
     }
@@ -118,4 +132,5 @@ fn release_hidden(graph: &mut Graph, id: Id) {
             }
         }
     }
+    work
 }

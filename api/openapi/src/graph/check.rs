@@ -238,9 +238,22 @@ impl<'g> Checker<'g> {
             let is_matched = !members.patterns.is_empty() && self.patterns(members, key, member)?;
             if let Some(id) = known.and_then(|known| known.schema).or(members.others.filter(|_| !is_matched)) {
                 self.check(id, member)?;
+            } else if known.is_none() && !is_matched {
+                self.respelled(members, key, member)?;
             }
         }
         if required == members.required { Ok(()) } else { Err(self.missing(members, value)) }
+    }
+
+    /// Servers written in Go or .NET take `Amount` for `amount`, so it must fit that schema. Go also folds `ſ` and the Kelvin sign.
+    #[inline(never)]
+    fn respelled(&mut self, members: &Members, key: &str, member: Json<'_>) -> Verdict<'g> {
+        self.steps += members.list.len() / 16;
+        let folded = (!key.is_ascii()).then(|| key.replace('ſ', "s").replace('\u{212a}', "k"));
+        let key = folded.as_deref().unwrap_or(key);
+        let mut alike = members.list.iter().take_while(|_| self.steps <= self.steps_max);
+        let schema = alike.find(|known| known.name.eq_ignore_ascii_case(key)).and_then(|known| known.schema);
+        schema.map_or(Ok(()), |id| self.check(id, member))
     }
 
     #[inline(never)]

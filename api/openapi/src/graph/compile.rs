@@ -74,7 +74,7 @@ impl<'v> Compiler<'v> {
             aliases.push(address(schema));
             let Some(next) = schema["$ref"].as_str().filter(|_| members(schema).nth(1).is_none()) else {
                 let id = self.push(Node::of(types::ANY, Vec::new()))?;
-                self.pending.push((id, schema, reference.map_or_else(|| place.to_owned(), place_of)));
+                self.pending.push((id, schema, abridged(reference.map_or_else(|| place.to_owned(), place_of))));
                 break id;
             };
             let found = if aliases.len() > ALIASES_MAX { Err(circle(place)) } else { target(self.root, next, place) };
@@ -292,4 +292,14 @@ impl<'v> Compiler<'v> {
 /// `components.schemas.Order`.
 fn place_of(reference: &str) -> String {
     shown(reference.trim_start_matches(['#', '/']), 200).replace('/', ".").replace("~1", "/")
+}
+
+/// Each pending schema keeps its place, so a deep one must not make all those below it large.
+fn abridged(place: String) -> String {
+    const END_BYTES: usize = 100;
+    if place.len() <= 2 * END_BYTES {
+        return place;
+    }
+    let (head, tail) = (place.floor_char_boundary(END_BYTES), place.ceil_char_boundary(place.len() - END_BYTES));
+    [&place[..head], "…", &place[tail..]].concat()
 }

@@ -122,7 +122,8 @@ impl Operation {
             let names: Vec<_> = body.media.iter().take(SHOWN_MAX).map(|media| shown(&media.name, 100)).collect();
             return Err(of_media_type(format!("must be {}", names.join(" or "))));
         };
-        if body.media[index].schema.is_none() || kind > Kind::Form {
+        // `*/*` with a schema stands for JSON, and many servers read that whatever the request calls it.
+        if body.media[index].schema.is_none() || kind > Kind::Form && body.media[index].kind != Kind::Json {
             return Ok(None);
         }
         let is_foreign = |piece: &[u8]| {

@@ -201,6 +201,13 @@ impl Parameter {
                         Some(keys) if has_keys && keys.starts_with('[') && !request.operation.declares(name) => {
                             texts.push((keys, decode(value)?));
                         }
+                        // Many servers take `Limit` or `limit[]` for `limit`.
+                        _ if split_key(name).0.eq_ignore_ascii_case(&self.name)
+                            && !request.operation.declares(name)
+                            && (name.ends_with(']') && !has_keys || !request.operation.declares(split_key(name).0)) =>
+                        {
+                            return Err(Flaw::new("must be spelled as in the document"));
+                        }
                         _ => {}
                     }
                 }

@@ -170,3 +170,34 @@ fn no_pair_of_schema_and_body_takes_unbounded_time_or_stack() {
     doubling["s0"] = json!({"not": {"items": to("s1")}});
     assert_eq!(check(doubling, format!("[{}1]", "1,".repeat(1000))), COSTLY, "`not` doesn't turn it into a pass");
 }
+
+#[test]
+fn another_spelling_of_a_name_or_a_media_type_avoids_no_check() {
+    let document = crate::read(
+        "  /a:
+    post:
+      parameters: [{name: limit, in: query, schema: {type: integer, maximum: 9}}]
+      requestBody: {content: {'*/*': {schema: {properties: {cents: {maximum: 9}}}}}}",
+    );
+    let verdict = |target: &str, media_type: &'static str, body: &str| {
+        let headers = vec![(http::header::CONTENT_TYPE, http::HeaderValue::from_static(media_type))];
+        let request = octelium_openapi::Outgoing {
+            method: http::Method::POST,
+            target: target.into(),
+            headers,
+            body: body.into(),
+        };
+        crate::admit(&document, &request).err().unwrap_or_default()
+    };
+    assert_eq!(verdict("/a?limit=1&limits=99", "application/json", r#"{"Cents":9,"other":99}"#), "");
+    for target in ["/a?Limit=99", "/a?limit[]=99", "/a?limit=1&LIMIT%5B0%5D=99"] {
+        assert_eq!(verdict(target, "application/json", "{}"), "`query.limit` must be spelled as in the document");
+    }
+    for (media_type, body) in [
+        ("application/json", r#"{"cents":1,"Cents":99}"#),
+        ("application/json", r#"{"centſ":99}"#),
+        ("text/plain", r#"{"cents":99}"#),
+    ] {
+        assert!(verdict("/a", media_type, body).ends_with("must be at most 9"), "{body}");
+    }
+}
