@@ -194,13 +194,18 @@ fn what_can_not_be_bundled_is_refused_by_name() {
     for (reference, expected) in [
         ("https://example.com/a.yaml", "`$ref: https://example.com/a.yaml` is remote"),
         ("../private.yaml", "`$ref: ../private.yaml` leaves the document's folder"),
+        (".keys.yaml", "`$ref: .keys.yaml` leads to a hidden file"),
         ("none.yaml", "`$ref: none.yaml` in"),
         ("circle.yaml#/none", "has no object at `#/none`"),
         ("circle.yaml", "lead into a circle"),
     ] {
         let root = format!("{ORDERS}  /a: {{$ref: '{reference}'}}");
-        let files =
-            [("a.yaml", &*root), ("../private.yaml", "get: {summary: CANARY}"), ("circle.yaml", "$ref: circle.yaml")];
+        let files = [
+            ("a.yaml", &*root),
+            ("../private.yaml", "get: {summary: CANARY}"),
+            (".keys.yaml", "get: {summary: CANARY}"),
+            ("circle.yaml", "$ref: circle.yaml"),
+        ];
         let error = import(&files, &[]).unwrap_err();
         assert!(error.contains(expected) && !error.contains("CANARY"), "{error}");
     }

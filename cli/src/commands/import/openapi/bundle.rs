@@ -47,7 +47,12 @@ pub fn run(document: &mut Value, file: &Path, notes: &mut Vec<String>) -> Result
         *holder = schema;
     }
     if !bundler.files.is_empty() {
+        let [own, cwd] = &bundler.folders;
+        let mut others: Vec<_> = bundler.files.keys().filter(|path| !path.starts_with(own)).collect();
+        others.sort();
         notes.push(format!("bundled {} that the document refers to", count(bundler.files.len(), "file")));
+        let shown = others.iter().map(|path| path.strip_prefix(cwd).unwrap_or(path).display());
+        notes.extend(shown.map(|path| format!("{path} is among them, and is outside the document's folder")));
     }
     Ok(bundler.is_changed)
 }
@@ -196,6 +201,12 @@ impl Bundler {
         ensure!(
             self.folders.iter().any(|folder| path.starts_with(folder)),
             "`$ref: {reference}` leaves the document's folder and the working directory; run the command in a folder that has both files"
+        );
+        // The working directory may be a home directory, with `.docker/config.json` and the like.
+        let is_hidden = |below: &Path| below.iter().any(|part| part.as_encoded_bytes().starts_with(b"."));
+        ensure!(
+            self.folders.iter().any(|folder| path.strip_prefix(folder).is_ok_and(|below| !is_hidden(below))),
+            "`$ref: {reference}` leads to a hidden file or folder, which may hold secrets; copy that file beside the document"
         );
         self.is_changed = true;
         Ok((path, fragment))
