@@ -61,7 +61,7 @@ const UNBOUND: &[&str] = &[
     "x-amz-date",
 ];
 /// Parts of the names of headers whose values the approver doesn't see.
-const SECRET: [&str; 6] = ["authorization", "cookie", "key", "token", "secret", "password"];
+const SECRET: [&str; 7] = ["authorization", "cookie", "api-key", "apikey", "token", "secret", "password"];
 
 /// Whether the request may go on to ask for the approval that this decision demands. A stream of gRPC messages or a batch has
 /// no content that a person could read.
@@ -180,7 +180,8 @@ fn bind(exchange: &Exchange, route: &Route, call: &mut Call, content: &[u8]) -> 
     headers.extend((config != DEFAULT).then_some((&b":configuration"[..], config.as_bytes())));
     for (name, value) in &headers {
         let name = String::from_utf8_lossy(name);
-        let is_secret = SECRET.iter().any(|part| name.contains(part));
+        // Those of a tool's request are its arguments.
+        let is_secret = request.tool.is_none() && SECRET.iter().any(|part| name.contains(part));
         call.headers
             .push(format!("{name}: {}", if is_secret { "(hidden)".into() } else { String::from_utf8_lossy(value) }));
     }

@@ -9,6 +9,7 @@ use octelium_actors::router::{
     Access, Route,
     openapi::{self, Api},
 };
+use octelium_api::json::well_formed;
 use octelium_http::{Detail, Headers};
 use octelium_openapi::{Head, Miss, Operation};
 use octelium_plugins::json_schema::refusal;
@@ -188,7 +189,7 @@ async fn check_body(request: &Request, api: &Api, plan: usize, bytes: &Bytes) ->
     let check = move |bytes: &[u8]| match (&document.operations()[number], bytes) {
         // A chunked body shows only now that it is empty.
         (operation, []) => operation.body_plan(None, false).map(drop),
-        (operation, bytes) => operation.check_body(plan, bytes),
+        (operation, bytes) => operation.check_body(plan, &well_formed(bytes)),
     };
     body::inspect_json(request, bytes, check).await?.map_err(refusal)
 }
