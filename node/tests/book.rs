@@ -35,9 +35,9 @@ macro_rules! pages {
 
 pages! {
     quick_start first_ai_gateway mcp mcp_bridge publish access login scim web_applications tools passkeys paths migrating models providers budgets prices
-    guards policies why testing shadow opa upstreams upstream_credentials upstream_tls headers cors grpc compression direct rate_limiting cache plugins
+    guards policies approvals why testing shadow opa upstreams upstream_credentials upstream_tls headers cors grpc compression direct rate_limiting cache plugins
     lua ext_proc containers behind_nat tunnels certificates troubleshooting administration automate history console backups cluster access_log telemetry metrics rescue
-    configuration octeliumctl explain access_record rotation litellm usage conversations teams
+    configuration octeliumctl explain access_record rotation litellm usage conversations teams api_to_tools openapi
 }
 
 fn page_of(test: &str) -> String {

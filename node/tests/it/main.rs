@@ -8,6 +8,7 @@ mod access_log;
 mod access_matrix;
 mod acme;
 mod addresses;
+mod approvals;
 mod bad_input;
 mod balancing;
 mod bodies;
@@ -56,6 +57,7 @@ mod oauth2;
 mod octeliumctl;
 #[cfg(feature = "opa")]
 mod opa;
+mod openapi;
 mod operating;
 mod people;
 mod plugin_order;

@@ -1,5 +1,6 @@
 # Nothing listens there, so no local model is found.
 export OLLAMA_HOST=127.0.0.1:9
 # There is no network, so another stdio server stands in. node/tests/system/mcp.rs runs the real one.
-printf '#!/bin/sh\nexec python3 /repository/node/tests/mcp/stdio.py\n' >/usr/local/bin/npx
+sed 's/"echo"/"read_file"/' /repository/node/tests/mcp/stdio.py >/usr/local/bin/stdio.py
+printf '#!/bin/sh\nexec python3 /usr/local/bin/stdio.py\n' >/usr/local/bin/npx
 chmod +x /usr/local/bin/npx

@@ -1,0 +1,2 @@
+start_quickstart
+upstream 8000
