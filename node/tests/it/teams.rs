@@ -1,5 +1,6 @@
 //! Teams: `ann` owns `payments` and `vic` views it, `bea` owns `search`.
 
+mod apis;
 mod command_line;
 mod confinement;
 mod isolation;

@@ -152,7 +152,15 @@ async fn teams_wait_for_the_last_old_member_and_then_span_the_nodes() {
     let token = person(&api, "ann", &["payments-leads"]).await;
     let payments = team("payments", json!({ "upstreams": [upstream.address] }));
     let on_resources = resource("Policy", "no-secrets", json!({ "rules": [rule("DENY", "ctx.api.kind == 'Secret'")] }));
-    for (document, feature) in [(&payments, "`spec.team`"), (&on_resources, "`ctx.api`")] {
+    let policy = |rule| resource("Policy", "refunds", json!({ "rules": [rule] }));
+    let asking = policy(json!({ "effect": "ALLOW", "condition": { "matchAny": true }, "approval": {} }));
+    let on_operations = policy(rule("DENY", "ctx.request.openapi.operation == 'refund'"));
+    for (document, feature) in [
+        (&payments, "`spec.team`"),
+        (&on_resources, "`ctx.api`"),
+        (&asking, "approval`"),
+        (&on_operations, "`ctx.request.openapi`"),
+    ] {
         let refusal = api.try_apply(&document.to_string()).await.unwrap_err();
         assert!(refusal.code() == Code::FailedPrecondition && refusal.message().contains(feature), "{refusal:?}");
     }
