@@ -883,6 +883,28 @@ spec:
                                 ordered by priority, DENY before ALLOW; the first whose condition is true decides.
                               items:
                                 properties:
+                                  approval:
+                                    description: "With ALLOW: the request passes once, after a person has agreed to it. Only an ALLOW rule with a lower `priority` exempts from that. Since level 10."
+                                    nullable: true
+                                    properties:
+                                      allowSelf:
+                                        description: "With `group`: the caller's own person counts too, as a member. Default: false, it must be somebody else."
+                                        nullable: true
+                                        type: boolean
+                                      expiresIn:
+                                        description: "How long the person has to answer, and then the caller to repeat the request: from 1 minute to 24 hours. Default: 15 minutes."
+                                        nullable: true
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      group:
+                                        description: "The Group of which one person must agree. Default: the caller's own person."
+                                        nullable: true
+                                        type: string
+                                      requirePasskey:
+                                        description: "The person confirms with a passkey. Default: false."
+                                        nullable: true
+                                        type: boolean
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   condition:
                                     description: For which requests. Required.
                                     nullable: true

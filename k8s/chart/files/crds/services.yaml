@@ -81,6 +81,12 @@ spec:
                       type: string
                     nullable: true
                     type: array
+                  keyHeader:
+                    description: >-
+                      A header in which callers may send their key or token alone, such as
+                      `X-Api-Key`. Since level 10.
+                    nullable: true
+                    type: string
                   maxAge:
                     description: "How long ago the caller may have logged in; at least 1 minute. Default: no limit."
                     nullable: true
@@ -226,6 +232,28 @@ spec:
                                 ordered by priority, DENY before ALLOW; the first whose condition is true decides.
                               items:
                                 properties:
+                                  approval:
+                                    description: "With ALLOW: the request passes once, after a person has agreed to it. Only an ALLOW rule with a lower `priority` exempts from that. Since level 10."
+                                    nullable: true
+                                    properties:
+                                      allowSelf:
+                                        description: "With `group`: the caller's own person counts too, as a member. Default: false, it must be somebody else."
+                                        nullable: true
+                                        type: boolean
+                                      expiresIn:
+                                        description: "How long the person has to answer, and then the caller to repeat the request: from 1 minute to 24 hours. Default: 15 minutes."
+                                        nullable: true
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      group:
+                                        description: "The Group of which one person must agree. Default: the caller's own person."
+                                        nullable: true
+                                        type: string
+                                      requirePasskey:
+                                        description: "The person confirms with a passkey. Default: false."
+                                        nullable: true
+                                        type: boolean
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   condition:
                                     description: For which requests. Required.
                                     nullable: true
@@ -905,6 +933,28 @@ spec:
                       mcp:
                         description: The same as `config.mcp`.
                         nullable: true
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      openapi:
+                        description: The API's description. `spec.config` only. Since level 10.
+                        nullable: true
+                        properties:
+                          allowUnknown:
+                            description: "Passes on requests for which the document has no operation. Default: false, they get 404 or 405."
+                            nullable: true
+                            type: boolean
+                          basePath:
+                            description: "What callers put before the document's paths; `/` for nothing. Default: the path of its first `servers` entry."
+                            nullable: true
+                            type: string
+                          fromConfig:
+                            description: "The Config whose `data.value` has the document: OpenAPI 3.0 or 3.1, in YAML or JSON. Required."
+                            nullable: true
+                            type: string
+                          isShadow:
+                            description: "Refuses nothing. Access records say what would have been refused. Default: false."
+                            nullable: true
+                            type: boolean
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       path:
@@ -3480,6 +3530,10 @@ spec:
                         description: "Accepts requests whatever their `Origin`, which opens local clients to web pages. `spec.config` only. Default: false."
                         nullable: true
                         type: boolean
+                      enableToolSearch:
+                        description: "Lists only two tools: one finds among those that the caller may use, and one calls. `spec.config` only. Default: false. Since level 10."
+                        nullable: true
+                        type: boolean
                       endpoint:
                         description: "The only path that is served: absolute, canonical, at most 256 bytes, not under `/.well-known/`. `spec.config` only. Default: any path in mode MCP, `/mcp` in `http.mcp`."
                         nullable: true
@@ -3664,6 +3718,18 @@ spec:
                             description: >-
                               Taken off the path's beginning, if it is there. Starts with `/`; at most 512
                               bytes.
+                            nullable: true
+                            type: string
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      pins:
+                        description: >-
+                          Hides and refuses each tool whose definition isn't among these. `spec.config`
+                          only. Since level 10.
+                        nullable: true
+                        properties:
+                          fromConfig:
+                            description: The Config that `octeliumctl mcp pin` has printed. Required.
                             nullable: true
                             type: string
                         type: object
@@ -4289,7 +4355,7 @@ spec:
                             config:
                               description: >-
                                 The named configuration that has its `upstream`, `tls`, `auth`, `header` and
-                                `path`. Required.
+                                `path`. Required without `service`.
                               nullable: true
                               type: string
                             forwardHeaders:
@@ -4299,7 +4365,11 @@ spec:
                               nullable: true
                               type: array
                             prefix:
-                              description: "What the names of its tools and prompts begin with: at most 32 letters, digits, `_` and `-`; `\"\"` for nothing. Default: the configuration's name and `_`."
+                              description: "What the names of its tools and prompts begin with: at most 32 letters, digits, `_` and `-`; `\"\"` for nothing. Default: the name of the configuration or Service, and `_`."
+                              nullable: true
+                              type: string
+                            service:
+                              description: "In place of `config`: a Service with `http.openapi`, whose operations become tools. A call is a request of the same caller to that Service. Since level 10."
                               nullable: true
                               type: string
                             tools:
@@ -5394,6 +5464,23 @@ spec:
                             mcp:
                               description: The same as `config.mcp`.
                               nullable: true
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            openapi:
+                              nullable: true
+                              properties:
+                                allowUnknown:
+                                  nullable: true
+                                  type: boolean
+                                basePath:
+                                  nullable: true
+                                  type: string
+                                fromConfig:
+                                  nullable: true
+                                  type: string
+                                isShadow:
+                                  nullable: true
+                                  type: boolean
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             path:
@@ -7394,6 +7481,9 @@ spec:
                             disableOriginCheck:
                               nullable: true
                               type: boolean
+                            enableToolSearch:
+                              nullable: true
+                              type: boolean
                             endpoint:
                               nullable: true
                               type: string
@@ -7526,6 +7616,14 @@ spec:
                                   nullable: true
                                   type: string
                                 removePrefix:
+                                  nullable: true
+                                  type: string
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            pins:
+                              nullable: true
+                              properties:
+                                fromConfig:
                                   nullable: true
                                   type: string
                               type: object
@@ -8030,6 +8128,9 @@ spec:
                                     nullable: true
                                     type: array
                                   prefix:
+                                    nullable: true
+                                    type: string
+                                  service:
                                     nullable: true
                                     type: string
                                   tools:
