@@ -76,7 +76,8 @@ impl Reader<'_> {
             self.run(&place, &format!("install -D -m 644 {path} {name}"))?;
             path = name.to_owned();
         }
-        let code = if block.language != "yaml" || (block.has_key("kind") && self.is_applied_later(block)) {
+        let is_only_saved = block.language != "yaml" || block.has_key("openapi");
+        let code = if is_only_saved || (block.has_key("kind") && self.is_applied_later(block)) {
             String::new()
         } else if block.has_key("kind") {
             format!("octeliumctl apply - <{path}")

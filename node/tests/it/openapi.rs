@@ -24,8 +24,10 @@ fn config(text: &str) -> Value {
 
 /// `more` is laid over its spec.
 fn orders(upstream: &Upstream, more: Value) -> Value {
-    let described = json!({ "config": { "http": { "openapi": { "fromConfig": "orders-openapi" } } } });
-    service("orders", &upstream.url(), with(described, more))
+    with(
+        service("orders", &upstream.url(), settings(json!({ "fromConfig": "orders-openapi" }))),
+        json!({ "spec": more }),
+    )
 }
 
 fn settings(openapi: Value) -> Value {

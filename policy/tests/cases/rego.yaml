@@ -21,7 +21,7 @@
 - {rego: "http := input.ctx.request.http\nresult := data.octelium.eval.http.bodyMap.age", is: 20, reads: request body_map}
 - {rego: "http := input.ctx.request.http\nresult := http.path if http := {\"path\": 1}", is: 1, reads: ""}
 - {rego: 'result := input.ctx.request.http[k].age if k := "bodyMap"', is: 20, reads: request headers query body body_map}
-- {rego: "f(r) := r.http.bodyMap.age\nresult := f(input.ctx.request)", is: 20, reads: request headers query body body_map}
+- {rego: "f(r) := r.http.bodyMap.age\nresult := f(input.ctx.request)", is: 20, reads: request headers query body body_map operation}
 - {rego: 'result := object.get(input, ["ctx", "request", "ip"], "")', is: 10.1.2.3, reads: request}
 - {rego: 'result := object.get(input, ["ctx", "request", "http", "headers", "x-custom-header"], "")', is: this-value, reads: request headers}
 - {rego: 'result := object.get(input.ctx, ["request", "http", "headers", k], 7) if k := "x-absent"', is: 7, reads: request headers}
@@ -31,7 +31,7 @@
 - {rego: 'result := object.get(input, ["ctx", "user", "nope"], 1)', is: 1, reads: user}
 - {rego: 'result := object.get(input, ["ctx", "request", "ip", "deeper"], 1)', is: 1, reads: request}
 - {rego: 'result := object.get(input.ctx.request.grpc, "method", 1)', fails: no such key, reads: request}
-- {rego: 'result := object.get(input, [k, "request", "ip"], "") if k := "ctx"', is: 10.1.2.3, reads: &all request headers query body body_map texts arguments annotations session user groups device claims service namespace upstream}
+- {rego: 'result := object.get(input, [k, "request", "ip"], "") if k := "ctx"', is: 10.1.2.3, reads: &all request headers query body body_map texts arguments annotations operation session user groups device claims service namespace upstream}
 - {rego: "ip := input.ctx.request.ip\nresult := [ip, x] if x := ip with input.ctx.request.ip as 1", is: [10.1.2.3, 1], reads: *all}
 - {rego: 'result := time.clock([time.now_ns(), "Europe/Berlin"])', is: [4, 4, 5], reads: now}
 - {rego: 'result := count({uuid.rfc4122("a"), uuid.rfc4122("a"), uuid.rfc4122("b")})', is: 2, reads: now}

@@ -336,7 +336,14 @@ fn inline(name: &str, spec: policy::Spec) -> InlinePolicy {
 }
 
 fn rule(name: &str, condition: Condition, effect: rule::Effect, priority: i32) -> Rule {
-    Rule { name: name.to_owned(), condition: Some(condition), effect: effect.into(), priority, is_shadow: false, approval: None }
+    Rule {
+        name: name.to_owned(),
+        condition: Some(condition),
+        effect: effect.into(),
+        priority,
+        is_shadow: false,
+        approval: None,
+    }
 }
 
 fn any_request() -> Condition {

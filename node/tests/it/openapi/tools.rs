@@ -76,7 +76,8 @@ async fn a_call_is_a_request_of_the_same_caller_with_the_credential_of_the_api()
         assert!(failure(&client, "orders_touchOrder", json!({ "id": id })).await.contains("id"), "{id:?}");
     }
     for id in ["export", "EXPORT"] {
-        assert_eq!(error(&client.call("orders_getOrder", json!({ "id": id })).await).0, 400, "another operation");
+        let answer = client.call("orders_getOrder", json!({ "id": id })).await;
+        assert!(mcp::response(&answer).to_string().contains("another operation"), "{id}");
     }
     assert_eq!(error(&client.call("orders_nothing", json!({})).await).1, -32602);
     assert_eq!(upstream.seen().len(), sent);
