@@ -123,7 +123,7 @@ async fn definitions(client: &Rc<Client>) -> Result<PreviewToolsResponse, String
     );
     match all.iter().map(String::len).sum::<usize>() {
         0 => Err(format!("no server has listed a tool. {}", warnings.join("; "))),
-        ..=DEFINITIONS_BYTES_MAX => Ok(PreviewToolsResponse {
+        1..=DEFINITIONS_BYTES_MAX => Ok(PreviewToolsResponse {
             definitions: all.into_iter().collect(),
             pinned: client.pins().map(|pins| pins.definitions.clone()).unwrap_or_default(),
             warnings,

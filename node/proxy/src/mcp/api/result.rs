@@ -75,5 +75,5 @@ async fn read(client: &Client, response: &mut Response) -> Result<Bytes, Rejecti
     let bytes = buffer::whole(&mut response.body, BODY_BYTES_MAX, reserve).await?;
     let Some(coding) = Coding::of_body(&response.headers)?.filter(|_| !bytes.is_empty()) else { return Ok(bytes) };
     let _turn = share::turn(client.request.owner()).await;
-    Ok(compression::decode(coding, bytes, BODY_BYTES_MAX, reserve()).await?)
+    compression::decode(coding, bytes, BODY_BYTES_MAX, reserve()).await
 }
