@@ -7,7 +7,7 @@ mod step;
 mod tally;
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::VecDeque,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,16 +23,11 @@ pub use self::{
 /// The seconds of a step, and how many such steps are kept.
 pub const RESOLUTIONS: [(u64, usize); 3] = [(5, 60), (60, 60), (900, 96)];
 
-/// What workers have counted, and what they know of upstreams.
+/// What workers have counted.
 pub struct Traffic {
     tiers: Mutex<[Tier; RESOLUTIONS.len()]>,
-    /// For each worker.
-    avoided: Mutex<Vec<Avoided>>,
     began: Instant,
 }
-
-/// The origins of the endpoints that load balancers pass over, each with the reason.
-pub type Avoided = BTreeSet<(String, &'static str)>;
 
 /// The steps of one length. Times are Unix seconds.
 #[derive(Default)]
@@ -58,7 +53,7 @@ impl Tier {
 
 impl Default for Traffic {
     fn default() -> Self {
-        Self { tiers: Mutex::default(), avoided: Mutex::default(), began: Instant::now() }
+        Self { tiers: Mutex::default(), began: Instant::now() }
     }
 }
 
@@ -93,20 +88,6 @@ impl Traffic {
     /// How long it has been counting.
     pub fn age(&self) -> Duration {
         self.began.elapsed()
-    }
-
-    /// Sets what one worker avoids now.
-    pub fn set_avoided(&self, worker: usize, avoided: Avoided) {
-        let mut all = self.avoided.lock();
-        if all.len() <= worker {
-            all.resize_with(worker + 1, Avoided::default);
-        }
-        all[worker] = avoided;
-    }
-
-    /// What any worker avoids.
-    pub fn avoided(&self) -> Avoided {
-        self.avoided.lock().iter().flatten().cloned().collect()
     }
 }
 

@@ -1,10 +1,17 @@
 //! Compiles where the requests of a configuration go, and how long they may take.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    sync::Arc,
+    time::Duration,
+};
 
 use octelium_api::{
     config::{self, UpstreamUrl},
-    core::service::spec::{Config, Mode, config::upstream::KubernetesService},
+    core::service::spec::{
+        Config, Mode,
+        config::upstream::{KubernetesService, Type},
+    },
     duration, meta,
     validate::Violation,
 };
@@ -72,10 +79,11 @@ fn url_of(KubernetesService { name, namespace, port, scheme, .. }: &KubernetesSe
 /// How requests get to these endpoints; `None` if each is sent once to the only one.
 pub(super) fn compile(
     config: &Config,
+    mode: Mode,
     endpoints: &[(Arc<Upstream>, u32)],
     path: &str,
     violations: &mut Vec<Violation>,
-) -> Option<Box<Delivery>> {
+) -> Option<Arc<Delivery>> {
     let retry = http_of(config).and_then(|http| http.retry.as_ref()).map(Retry::compile).transpose();
     let retry = retry.unwrap_or_else(|message| {
         violations.push(Violation { path: format!("{path}.http.retry"), message });
@@ -89,22 +97,34 @@ pub(super) fn compile(
     let has_user = endpoints.iter().any(|(upstream, _)| upstream.user.is_some());
     // A request is sent again with a person's renewed token.
     let may_repeat = retry.is_some() || super::user_token::UserClient::of(config).is_some();
-    if endpoints.len() < 2 && !may_repeat && kubernetes.is_none() && !has_user {
+    let health_check = HealthCheck::of(config);
+    // An MCP session keeps to one endpoint of a list, and its requests tell how that is doing.
+    let is_list =
+        matches!(config.upstream.as_ref().and_then(|upstream| upstream.r#type.as_ref()), Some(Type::Loadbalance(_)));
+    let is_watched = !endpoints.is_empty() && (health_check.is_some() || mode == Mode::Mcp && is_list);
+    if endpoints.len() < 2 && !may_repeat && kubernetes.is_none() && !has_user && !is_watched {
         return None;
     }
+    let group = BuildHasherDefault::<DefaultHasher>::default().hash_one((
+        endpoints.first().map(|(first, _)| (first.scheme, &first.tls, &first.client_certificate)),
+        kubernetes.map(|service| (&service.namespace, &service.name, &service.port)),
+        health_check.as_ref().map(|check| (&check.probe, check.interval, check.timeout)),
+    ));
     let share = |(index, (one, weight)): (usize, &(Arc<Upstream>, u32))| {
         // An endpoint that is listed twice draws two lots.
         let repeats = endpoints[..index].iter().filter(|(other, _)| Arc::ptr_eq(one, other)).count();
         Share::new(&format!("{}:{} {} {repeats}", one.host, one.port, one.user.as_deref().unwrap_or_default()), *weight)
     };
-    Some(Box::new(Delivery {
+    Some(Arc::new(Delivery {
         endpoints: endpoints.iter().map(|(upstream, _)| upstream.clone()).collect(),
         shares: endpoints.iter().enumerate().map(share).collect(),
         is_weighted: endpoints.windows(2).any(|pair| pair[0].1 != pair[1].1),
         sticky_to,
         kubernetes: kubernetes.cloned(),
         retry,
-        health_check: HealthCheck::of(config).map(Arc::new),
+        health_check,
+        group,
+        noted_at: 0.into(),
     }))
 }
 

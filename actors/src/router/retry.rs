@@ -22,6 +22,8 @@ pub struct Retry {
     pub statuses: Box<[StatusCode]>,
     /// Whether it is repeated after all statuses from 500 on.
     pub server_errors: bool,
+    /// The retries that 100 requests earn.
+    pub budget_percent: u32,
 }
 
 impl Retry {
@@ -50,6 +52,7 @@ impl Retry {
             elapsed_max: time(&block.max_elapsed_time, Duration::from_secs(10))?,
             statuses: statuses.collect::<Result<_, _>>()?,
             server_errors: block.retry_on_server_errors,
+            budget_percent: block.budget_percent.unwrap_or(20),
         })
     }
 }

@@ -8,7 +8,13 @@ use crate::{
         Spec,
         spec::{
             Mode,
-            config::upstream::loadbalance::{Endpoint, GrpcHealthCheck},
+            config::{
+                Upstream,
+                upstream::{
+                    Type,
+                    loadbalance::{Endpoint, GrpcHealthCheck},
+                },
+            },
         },
     },
     duration,
@@ -17,6 +23,7 @@ use crate::{
 const ENDPOINTS_MAX: usize = 100;
 const WEIGHT_MAX: u32 = 1_000_000;
 const CHECKED_SERVICE_BYTES_MAX: usize = 256;
+const CHECKED_PATH_BYTES_MAX: usize = 1024;
 const CHECK_INTERVALS: RangeInclusive<Duration> = duration::MIN..=Duration::from_secs(60);
 
 pub(super) fn check(path: &str, endpoints: &[Endpoint], spec: &Spec, parse: url::Parse, report: &mut Report) {
@@ -64,6 +71,32 @@ pub(super) fn check(path: &str, endpoints: &[Endpoint], spec: &Spec, parse: url:
                  Service listens"
             );
             report.add(&path, message);
+        }
+    }
+}
+
+/// Checks the `healthCheck` of an upstream, if it has one.
+pub(super) fn http_health_check(path: &str, upstream: &Upstream, report: &mut Report) {
+    let Some(check) = &upstream.health_check else { return };
+    let balance = if let Some(Type::Loadbalance(balance)) = &upstream.r#type { Some(balance) } else { None };
+    if !upstream.user.is_empty() || balance.is_some_and(|list| list.endpoints.iter().any(|one| !one.user.is_empty())) {
+        report.add(path, "endpoints with a `user` can't be checked; leave out one or the other");
+    }
+    if balance.is_some_and(|balance| balance.grpc_health_check.is_some()) {
+        report.add(path, "there is a `grpcHealthCheck` too; leave out one or the other");
+    }
+    if check.path.starts_with('/') && check.path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#') {
+        report.length(&format!("{path}.path"), &check.path, CHECKED_PATH_BYTES_MAX);
+    } else {
+        report.add(&format!("{path}.path"), "needs a path like `/health`, in ASCII without spaces and `#`");
+    }
+    for (member, time, milliseconds, range) in [
+        ("interval", &check.interval, 100..=300_000, "must be from 100 milliseconds to 5 minutes"),
+        ("timeout", &check.timeout, 10..=60_000, "must be from 10 milliseconds to 1 minute"),
+    ] {
+        if time.is_some_and(|time| duration::to_std(&time).is_none_or(|time| !milliseconds.contains(&time.as_millis())))
+        {
+            report.add(&format!("{path}.{member}"), range);
         }
     }
 }

@@ -5,10 +5,14 @@ use crate::core::service::spec::config::http::Retry;
 
 const ATTEMPTS_MAX: u32 = 100;
 const STATUSES_MAX: usize = 64;
+const BUDGET_PERCENT_MAX: u32 = 10_000;
 
 pub(super) fn check(path: &str, retry: &Retry, report: &mut Report) {
     if retry.max_retries > ATTEMPTS_MAX {
         report.add(&format!("{path}.maxRetries"), format!("{} is too many; at most {ATTEMPTS_MAX}", retry.max_retries));
+    }
+    if let Some(percent) = retry.budget_percent.filter(|percent| *percent > BUDGET_PERCENT_MAX) {
+        report.add(&format!("{path}.budgetPercent"), format!("is {percent}; at most {BUDGET_PERCENT_MAX}"));
     }
     for (member, duration) in [
         ("initialInterval", &retry.initial_interval),

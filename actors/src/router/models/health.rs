@@ -82,10 +82,15 @@ impl Health {
         self.update(model, Cooling::succeeded);
     }
 
-    /// It failed after `took`.
-    pub fn failed(&self, cause: Cause, took: Duration, Outage { model, caller, asked }: Outage) {
+    /// Counts a failure that doesn't cool it.
+    pub fn count_failure(&self, cause: Cause) {
         self.failures.fetch_add(1, Relaxed);
         self.last_failure.store(Some(Arc::new(cause)));
+    }
+
+    /// It failed after `took`.
+    pub fn failed(&self, cause: Cause, took: Duration, Outage { model, caller, asked }: Outage) {
+        self.count_failure(cause);
         let Some(model) = model else {
             self.whole.failed(caller, asked);
             if self.whole.affects_everybody() {

@@ -6,14 +6,20 @@ use std::{
 };
 
 use http::header;
-use octelium_actors::router::{Delivery, EffectiveConfig, Route, Routes};
+use octelium_actors::router::{
+    Delivery, EffectiveConfig, Route, Routes,
+    balancing::{self, Caller, Standing},
+    health_check::Probe,
+};
 use octelium_http::{Body, Request, Response, TimeLimit};
 use octelium_http1::SendError;
 
 use super::{
     Forwarder,
     destinations::{Destination, Destinations},
-    ending, record,
+    ending,
+    health::{self, Observation},
+    record,
     recording::Recording,
     tunnel,
     upstream_auth::Credential,
@@ -27,6 +33,9 @@ const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 const RECONNECT_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 /// How often a request is sent again after a Session may have got it. The request itself may be the cause.
 const RESENDS_MAX: usize = 2;
+
+/// How often a call looks whether the first health check has ended.
+const FIRST_CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 /// What all attempts of a request share.
 pub(super) struct Attempt<'a> {
@@ -100,27 +109,37 @@ impl Forwarder {
                 Err(error) => return Ok(Err(SendError::Connect(error))),
             };
             let destinations = Destination::of_pods(upstream, &pods);
-            return self.try_each(exchange, attempt, destinations, replayable, &mut Resends::default()).await;
+            return self.try_each(exchange, attempt, delivery, destinations, replayable, &mut Resends::default()).await;
         }
-        let unhealthy = match self.monitor(delivery, attempt.routes)? {
-            Some(monitor) => in_flight::or_revoked(exchange, pin!(monitor.unhealthy())).await?,
-            None => 0,
-        };
+        while awaits_first_check(attempt.route, delivery) {
+            in_flight::or_revoked(exchange, pin!(tokio::time::sleep(FIRST_CHECK_PAUSE))).await?;
+        }
         let (began, mut pause, mut resends) = (Instant::now(), RECONNECT_PAUSES.0, Resends::default());
         loop {
             let serving = self.sessions.connections().serving(&attempt.route.uid).cloned();
             let serving = serving.as_ref().map_or(&[][..], |serving| serving);
-            let destinations = match self.destinations(exchange, attempt.route, delivery, unhealthy, serving) {
+            let destinations = match self.destinations(exchange, attempt.route, delivery, serving) {
                 Ok(destinations) => destinations,
                 Err(error) => return Ok(Err(SendError::Connect(error))),
             };
-            let sent = self.try_each(exchange, attempt, destinations, replayable, &mut resends).await?;
+            let sent = self.try_each(exchange, attempt, delivery, destinations, replayable, &mut resends).await?;
             let is_disconnected = matches!(&sent, Err(SendError::Connect(error)) if tunnel::is_disconnected(error));
             if !(is_disconnected || resends.is_due) || began.elapsed() + pause > RECONNECT_WAIT {
                 return Ok(sent);
             }
             in_flight::or_revoked(exchange, pin!(tokio::time::sleep(pause))).await?;
             pause = (2 * pause).min(RECONNECT_PAUSES.1);
+        }
+    }
+
+    /// One of the fittest destinations: the first if they are ordered, or else a random one that isn't busy.
+    fn choose(&self, destinations: &[Destination<'_>], is_ordered: bool) -> Option<usize> {
+        let best = destinations.iter().map(|destination| destination.standing.rank()).min()?;
+        let mut fittest =
+            destinations.iter().enumerate().filter(|(_, destination)| destination.standing.rank() == best);
+        match is_ordered {
+            true => fittest.next().map(|(index, _)| index),
+            false => self.endpoints.choose(fittest.map(|(index, destination)| (index, destination.key()))),
         }
     }
 
@@ -132,6 +151,7 @@ impl Forwarder {
         &self,
         exchange: &mut Exchange,
         attempt: &Attempt<'_>,
+        delivery: &Delivery,
         mut destinations: Destinations<'_>,
         replayable: &ReplayableRequest,
         resends: &mut Resends,
@@ -139,19 +159,31 @@ impl Forwarder {
         // Enough time for one upstream that doesn't answer, and for another one.
         let limit = attempt.config.upstream.as_ref().and_then(|upstream| upstream.timeouts.connect());
         let connect_by = Instant::now() + limit.map_or(self.connect_timeout, TimeLimit::time) * 3 / 2;
-        let mut now = Instant::now();
         let mut failure = None;
         // Weights are kept whatever the load, or a canary that fails fast would attract requests.
-        let is_weighted = attempt.config.delivery.as_ref().is_some_and(|delivery| delivery.is_weighted);
-        let key = exchange.outcome.headers.sticky.or_else(|| is_weighted.then(|| self.endpoints.random.next()));
+        let is_weighted = delivery.is_weighted;
+        let prefix = exchange.outcome.prefix.filter(|_| exchange.outcome.headers.sticky.is_none());
+        let key =
+            exchange.outcome.headers.sticky.or(prefix).or_else(|| is_weighted.then(|| self.endpoints.random.next()));
+        let (table, tie) = (&attempt.route.balancing().table, exchange.outcome.headers.sticky.or(prefix));
+        let id = exchange.request.owner().caller;
+        // A prefix yields to a recent failure, so that a retry goes elsewhere.
+        let is_sticky = exchange.outcome.headers.sticky.is_some();
+        let caller = Caller { id, key: tie.unwrap_or_else(|| self.endpoints.random.next()), is_sticky };
+        let standings =
+            table.standings(delivery, destinations.iter().map(|one| one.identity(delivery)), caller, balancing::now());
+        destinations.iter_mut().zip(standings).for_each(|(destination, standing)| destination.standing = standing);
         if let Some(key) = key {
             destinations.sort_by_cached_key(|destination| destination.rank(key));
         }
-        while let Some((index, guard)) = match key {
-            Some(_) => self.endpoints.choose_first(destinations.len(), |at| destinations[at].key(), now),
-            None => self.endpoints.choose(destinations.len(), |at| destinations[at].key(), now),
-        } {
+        if let Some(prefix) = prefix {
+            let best = destinations.iter().map(|destination| destination.standing.rank()).min();
+            self.defer_overloaded(&mut destinations, prefix, |destination| Some(destination.standing.rank()) == best);
+        }
+        while let Some(index) = self.choose(&destinations, key.is_some()) {
             let destination = destinations.remove(index);
+            let guard = self.endpoints.count(destination.key());
+            exchange.outcome.load = prefix.map(|prefix| self.count_load(&destination, prefix));
             resends.is_due = false;
             let upstream = destination.upstream;
             exchange.request.upstream_session = destination.via.map(|serving| serving.session.clone());
@@ -173,24 +205,22 @@ impl Forwarder {
             exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
             let replay = || replayable.body();
             let sending = pin!(self.send_once(destination, attempt.routes, request, &replay));
-            let sent = in_flight::or_revoked(exchange, sending).await??;
+            let observation = Observation::begin(table, delivery, destination, caller.id);
+            // Set beforehand, as a model's time limit drops this future.
+            exchange.outcome.has_spare_endpoint = destinations.iter().any(|other| other.standing.is_well());
+            let sent = in_flight::or_revoked(exchange, pin!(observation.watch(sending, &destinations))).await??;
+            exchange.outcome.has_spare_endpoint &= observation.end(&sent);
             exchange.request.timeline.end(ending(&sent));
-            now = Instant::now();
             match &sent {
-                Ok(_) => {
-                    guard.answered();
-                    exchange.outcome.endpoint = Some(guard);
-                }
+                Ok(_) => exchange.outcome.endpoint = Some(guard),
                 Err(SendError::Connect(_) | SendError::ConnectTimeout(_)) => {
-                    guard.unreachable(now);
                     failure = Some(sent);
-                    if now < connect_by {
+                    if Instant::now() < connect_by {
                         continue;
                     }
                     break;
                 }
                 Err(SendError::Closed | SendError::Reset(_) | SendError::Io(_)) => {
-                    guard.broken(now);
                     let is_safe = replayable.is_whole() && replayable.head.is_repeatable();
                     if destination.via.is_some() && is_safe && resends.count < RESENDS_MAX {
                         *resends = Resends { count: resends.count + 1, is_due: true };
@@ -204,4 +234,11 @@ impl Forwarder {
         }
         Ok(failure.unwrap_or(Err(SendError::Closed)))
     }
+}
+
+/// Whether a call waits, because no endpoint has passed its `grpcHealthCheck` and some are still to be asked.
+fn awaits_first_check(route: &Route, delivery: &Delivery) -> bool {
+    let anybody = Caller { id: 0, key: 0, is_sticky: true };
+    delivery.health_check.as_ref().is_some_and(|check| matches!(check.probe, Probe::Grpc(_)))
+        && health::standings(route, delivery, anybody).into_iter().min().is_some_and(Standing::is_pending)
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use octelium_actors::{
-    router::{Delivery, Route, Share, Upstream, share},
+    router::{Delivery, Route, Share, Upstream, balancing::Standing, share},
     sessions::Serving,
 };
 use smallvec::SmallVec;
@@ -19,13 +19,27 @@ pub(super) struct Destination<'a> {
     pub(super) via: Option<&'a Serving>,
     /// Set if the upstream is a Kubernetes Service.
     pub(super) pod: Option<&'a Pod>,
-    share: &'a Share,
+    pub(super) share: &'a Share,
+    /// How fit it is for the request.
+    pub(super) standing: Standing,
 }
 
 pub(super) type Destinations<'a> = SmallVec<[Destination<'a>; 4]>;
 
 impl<'a> Destination<'a> {
-    /// What its load and its failures are kept under.
+    pub(super) fn new(upstream: &'a Arc<Upstream>, pod: Option<&'a Pod>, share: &'a Share) -> Self {
+        Self { upstream, via: None, pod, share, standing: Standing::default() }
+    }
+
+    /// What its health is kept under, and its key.
+    pub(super) fn identity(self, delivery: &Delivery) -> (u64, &'a str) {
+        (
+            delivery.id_of(self.share) ^ self.via.map_or(0, |serving| crate::share::key(&serving.listener.key)),
+            self.key(),
+        )
+    }
+
+    /// What its load is kept under.
     pub(super) fn key(self) -> &'a Arc<str> {
         match (self.via, self.pod) {
             (Some(serving), _) => &serving.listener.key,
@@ -41,12 +55,22 @@ impl<'a> Destination<'a> {
 
     /// A destination for each pod of the upstream.
     pub(super) fn of_pods(upstream: &'a Arc<Upstream>, pods: &'a [Pod]) -> Destinations<'a> {
-        pods.iter().map(|pod| Self { upstream, via: None, pod: Some(pod), share: &pod.share }).collect()
+        pods.iter().map(|pod| Self::new(upstream, Some(pod), &pod.share)).collect()
+    }
+
+    /// A destination for each listed endpoint, none of which is reached through a Session yet.
+    pub(super) fn of_endpoints(delivery: &'a Delivery) -> Destinations<'a> {
+        delivery
+            .endpoints
+            .iter()
+            .zip(&delivery.shares)
+            .map(|(upstream, share)| Self::new(upstream, None, share))
+            .collect()
     }
 }
 
 impl Forwarder {
-    /// The destinations of a request. `unhealthy` has a bit for each endpoint to leave out.
+    /// The destinations of a request.
     ///
     /// # Errors
     /// If there is none, because no Session serves the endpoints that may.
@@ -55,19 +79,18 @@ impl Forwarder {
         exchange: &Exchange,
         route: &Route,
         delivery: &'a Delivery,
-        unhealthy: u128,
         serving: &'a [Serving],
     ) -> std::io::Result<Destinations<'a>> {
         let mut all = Destinations::new();
         let now = std::cell::LazyCell::new(Now::read);
-        let endpoints = delivery.endpoints.iter().zip(&delivery.shares).enumerate();
-        for (_, (upstream, share)) in endpoints.filter(|(index, _)| unhealthy & (1 << index) == 0) {
+        for (upstream, share) in delivery.endpoints.iter().zip(&delivery.shares) {
+            let direct = Destination::new(upstream, None, share);
             if upstream.user.is_none() {
-                all.push(Destination { upstream, via: None, pod: None, share });
+                all.push(direct);
                 continue;
             }
             let sessions = serving.iter().filter(|serving| serving.serves(route, upstream, now.unix));
-            all.extend(sessions.map(|serving| Destination { upstream, via: Some(serving), pod: None, share }));
+            all.extend(sessions.map(|serving| Destination { via: Some(serving), ..direct }));
         }
         if all.is_empty() {
             let Upstream { user, host, port, .. } = &*delivery.endpoints[0];

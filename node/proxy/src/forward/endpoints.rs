@@ -1,180 +1,89 @@
-//! Chooses among upstreams that serve the same, by what one worker knows of their load and failures.
-//!
-//! The outcomes of requests tell how an endpoint is doing. An endpoint that can't be reached is ejected, for a
-//! second at first. After that, single requests try it until one is answered.
+//! Chooses among upstreams that serve the same, by the requests that one worker has at each.
 
 use std::{
     cell::{Cell, RefCell},
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     rc::Rc,
     sync::Arc,
-    time::{Duration, Instant},
 };
 
-use octelium_actors::sessions::Listener;
-
-use super::health::Monitors;
 use crate::random::Random;
 
-/// How long an endpoint is ejected after its first failure. The time doubles with each further failure, until it
-/// answers.
-const EJECTION_FIRST: Duration = Duration::from_secs(1);
-/// The longest ejection.
-const EJECTION_MAX: Duration = Duration::from_secs(30);
-/// Connections that must break off in a row before the endpoint is ejected: a single one may be the fault of its
-/// request.
-const BROKEN_MAX: u32 = 3;
 /// Endpoints that are kept before unused ones are dropped.
 const KNOWN_MAX: usize = 1024;
 
-/// All endpoints that were used, by pool key: Services that share connections share what is known of an endpoint.
+/// All endpoints that were used, by pool key: Services that share connections share the count.
 #[derive(Default)]
 pub struct Endpoints {
     /// Chooses endpoints, and spreads retries.
     pub(super) random: Random,
-    /// The health checks that run.
-    pub(super) monitors: Monitors,
-    known: RefCell<HashMap<Arc<str>, Rc<Endpoint>>>,
+    known: RefCell<HashMap<Arc<str>, EndpointGuard>>,
     tidy_at: Cell<usize>,
 }
 
-#[derive(Default)]
-struct Endpoint {
-    /// Requests whose response isn't complete.
-    in_flight: Cell<u32>,
-    /// Failures since it last answered.
-    failures: Cell<u32>,
-    /// Connections that broke off before a response, since it last answered.
-    broken: Cell<u32>,
-    ejected_until: Cell<Option<Instant>>,
-}
+/// Counts a request at its endpoint until it is dropped.
+#[derive(Clone, Default)]
+pub struct EndpointGuard(Rc<()>);
 
-impl Endpoint {
-    fn is_ejected(&self, now: Instant) -> bool {
-        self.ejected_until.get().is_some_and(|until| now < until)
-    }
-
-    fn eject(&self, now: Instant) {
-        let doubled = self.failures.get().saturating_sub(1).min(8);
-        self.ejected_until.set(Some(now + (EJECTION_FIRST * (1 << doubled)).min(EJECTION_MAX)));
+impl EndpointGuard {
+    fn holders(&self) -> usize {
+        Rc::strong_count(&self.0)
     }
 }
 
 impl Endpoints {
-    /// Chooses the endpoint for a request: of two random ones the one with fewer requests in flight. If all are
-    /// ejected, it is the one whose ejection ends first.
-    ///
-    /// `key` returns the key of each of the `count` endpoints. `None` if there are none.
-    pub fn choose<'k>(
-        &self,
-        count: usize,
-        key: impl Fn(usize) -> &'k Arc<str>,
-        now: Instant,
-    ) -> Option<(usize, EndpointGuard)> {
-        let known = |index: usize| (index, self.endpoint(key(index), now));
-        let any = |but: Option<usize>| {
-            let from = (self.random.next() as usize).checked_rem(count)?;
-            let mut others = (from..count).chain(0..from);
-            others.find_map(|index| Some(known(index)).filter(|(_, one)| Some(index) != but && !one.is_ejected(now)))
-        };
-        let (index, endpoint) = match any(None) {
-            Some(one) => match any(Some(one.0)) {
-                Some(other) if other.1.in_flight.get() < one.1.in_flight.get() => other,
-                _ => one,
-            },
-            None => (0..count).map(known).min_by_key(|(_, endpoint)| endpoint.ejected_until.get())?,
-        };
-        Some((index, EndpointGuard::new(endpoint, now)))
+    /// Of two random candidates, the one with fewer requests in flight. Each is a number and a key. `None` if there are none.
+    pub(super) fn choose<'k>(&self, candidates: impl Iterator<Item = (usize, &'k Arc<str>)> + Clone) -> Option<usize> {
+        let count = candidates.clone().count();
+        let first = (self.random.next() as usize).checked_rem(count)?;
+        let second = (first + 1 + self.random.next() as usize % (count - 1).max(1)) % count;
+        let known = self.known.borrow();
+        let both = [first, second].into_iter().filter_map(|at| candidates.clone().nth(at));
+        both.min_by_key(|(_, key)| known.get(*key).map_or(1, EndpointGuard::holders)).map(|(number, _)| number)
     }
 
-    /// The same, but it is the first that isn't ejected, whatever its load.
-    pub fn choose_first<'k>(
-        &self,
-        count: usize,
-        key: impl Fn(usize) -> &'k Arc<str>,
-        now: Instant,
-    ) -> Option<(usize, EndpointGuard)> {
-        let all = || (0..count).map(|index| (index, self.endpoint(key(index), now)));
-        let first = all().find(|(_, endpoint)| !endpoint.is_ejected(now));
-        let (index, endpoint) = first.or_else(|| all().min_by_key(|(_, endpoint)| endpoint.ejected_until.get()))?;
-        Some((index, EndpointGuard::new(endpoint, now)))
-    }
-
-    /// The origins of the endpoints that this worker avoids now, each with the reason: `ejected` or `health_check`.
-    /// Connected Sessions are left out: they come and go.
-    pub fn avoided(&self, now: Instant) -> BTreeSet<(String, &'static str)> {
-        // A pool key begins with the origin.
-        let origin = |pool_key: &str| pool_key.split(' ').next().unwrap_or_default().to_owned();
-        let (known, monitors) = (self.known.borrow(), self.monitors.borrow());
-        let ejected =
-            known.iter().filter(|(key, endpoint)| endpoint.is_ejected(now) && !key.starts_with(Listener::KEY_PREFIX));
-        let failing = monitors.values().flat_map(|monitor| monitor.failing());
-        let failing = failing.map(|upstream| (origin(&upstream.pool_key), "health_check"));
-        ejected.map(|(key, _)| (origin(key), "ejected")).chain(failing).collect()
-    }
-
-    fn endpoint(&self, key: &Arc<str>, now: Instant) -> Rc<Endpoint> {
+    /// Counts a request.
+    pub(super) fn count(&self, key: &Arc<str>) -> EndpointGuard {
         let mut known = self.known.borrow_mut();
-        if let Some(endpoint) = known.get(key) {
-            return endpoint.clone();
+        if let Some(guard) = known.get(key) {
+            return guard.clone();
         }
         if known.len() >= self.tidy_at.get() {
-            known.retain(|_, endpoint| Rc::strong_count(endpoint) > 1 || endpoint.is_ejected(now));
+            known.retain(|_, guard| guard.holders() > 1);
             self.tidy_at.set(KNOWN_MAX.max(2 * known.len()));
         }
         known.entry(key.clone()).or_default().clone()
     }
 }
 
-/// Counts a request at its endpoint until it is dropped, and takes note of its outcome.
-pub struct EndpointGuard {
-    endpoint: Rc<Endpoint>,
-    /// The endpoint's failures when the request began.
-    failures: u32,
-}
-
-impl EndpointGuard {
-    fn new(endpoint: Rc<Endpoint>, now: Instant) -> Self {
-        endpoint.in_flight.set(endpoint.in_flight.get() + 1);
-        let failures = endpoint.failures.get();
-        if failures > 0 {
-            // Only this request tries the endpoint again. Others avoid it until the outcome is known.
-            endpoint.eject(now);
-        }
-        Self { endpoint, failures }
-    }
-
-    /// The endpoint answered, with any status.
-    pub fn answered(&self) {
-        self.endpoint.failures.set(0);
-        self.endpoint.broken.set(0);
-        self.endpoint.ejected_until.set(None);
-    }
-
-    /// There was no connection.
-    pub fn unreachable(&self, now: Instant) {
-        // Requests that were at the endpoint together count as one failure.
-        if self.endpoint.failures.get() == self.failures {
-            self.endpoint.failures.set(self.failures + 1);
-            self.endpoint.eject(now);
-        }
-    }
-
-    /// The connection broke off before an answer.
-    pub fn broken(&self, now: Instant) {
-        let broken = self.endpoint.broken.get().saturating_add(1);
-        self.endpoint.broken.set(broken);
-        if broken >= BROKEN_MAX {
-            self.unreachable(now);
-        }
-    }
-}
-
-impl Drop for EndpointGuard {
-    fn drop(&mut self) {
-        self.endpoint.in_flight.set(self.endpoint.in_flight.get() - 1);
-    }
-}
-
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_less_busy_of_two_is_next() {
+        let (endpoints, keys) = (Endpoints::default(), ["a", "b"].map(Arc::<str>::from));
+        let send = || endpoints.choose(keys.iter().enumerate()).map(|at| (at, endpoints.count(&keys[at]))).unwrap();
+        let mut sent = Vec::new();
+        for round in 1..50 {
+            sent.extend([send(), send()]);
+            assert_eq!(sent.iter().filter(|(at, _)| *at == 0).count(), round);
+        }
+        sent.retain(|(at, _)| *at == 1);
+        sent.extend((1..50).map(|_| send()));
+        assert!(sent[49..].iter().all(|(at, _)| *at == 0));
+        assert_eq!(endpoints.choose(keys.iter().enumerate().skip(1)), Some(1));
+        assert_eq!(endpoints.choose(keys.iter().enumerate().skip(2)), None);
+    }
+
+    #[test]
+    fn what_nobody_uses_is_forgotten() {
+        let endpoints = Endpoints::default();
+        let _busy = endpoints.count(&"busy".into());
+        for number in 0..10_000 {
+            endpoints.count(&number.to_string().into());
+        }
+        let known = endpoints.known.borrow();
+        assert!(known.len() <= KNOWN_MAX && known.contains_key("busy"), "{}", known.len());
+    }
+}

@@ -1,108 +1,123 @@
-//! Runs the health checks of one worker. They begin with a configuration's first call, so that Services without calls
-//! cost nothing.
+//! Learns from the outcomes of requests how their endpoints are doing. `octelium_actors::router::balancing` has the rules.
 
-use std::{
-    cell::{Cell, RefCell},
-    collections::HashMap,
-    rc::Rc,
-    sync::{Arc, Weak},
-    time::Duration,
+use std::{cell::Cell, pin::Pin, sync::Arc, time::Duration};
+
+use octelium_actors::router::{
+    Delivery, Route,
+    balancing::{Begun, Caller, Endpoint, Fault, Standing, Table, now},
 };
+use octelium_http::Response;
+use octelium_http1::SendError;
+use tokio::time::timeout;
 
-use futures_util::future::join_all;
-use octelium_actors::router::{Delivery, HealthCheck, Routes, Upstream};
-use tokio::{
-    sync::Notify,
-    time::{sleep, timeout},
-};
+use super::destinations::Destination;
+use crate::grpc;
 
-use super::Forwarder;
-use crate::{grpc, respond::Rejection};
+/// A caller that leaves sooner says nothing about the endpoint.
+const GIVEN_UP_MS: u64 = 100;
+/// A request counts as failed when it has waited for so long, and [`OVERDUE_FACTOR`] times as long as recent responses took.
+const OVERDUE: Duration = Duration::from_secs(5);
+const OVERDUE_FACTOR: u64 = 4;
 
-/// How long a monitor runs. The next call starts another, with the client certificates of that time.
-const LIFETIME: Duration = Duration::from_secs(300);
-/// Configurations that one worker monitors at once. Further ones are balanced without health checks.
-const MONITORS_MAX: usize = 1024;
-
-/// The running monitors, by the address of their [`HealthCheck`].
-pub(super) type Monitors = Rc<RefCell<HashMap<usize, Rc<Monitor>>>>;
-
-/// The results of one configuration's health checks, with a bit for each endpoint.
-pub(super) struct Monitor {
-    /// Tells whether the configuration still exists, and keeps its address from being reused.
-    check: Weak<HealthCheck>,
-    endpoints: Box<[Arc<Upstream>]>,
-    unchecked: Cell<u128>,
-    serving: Cell<u128>,
-    changed: Notify,
+/// The standing of each of a configuration's listed endpoints; empty if all are well.
+pub(crate) fn standings(route: &Route, delivery: &Delivery, caller: Caller) -> Vec<Standing> {
+    let all = delivery.shares.iter().zip(&delivery.endpoints);
+    let all = all.map(|(share, upstream)| (delivery.id_of(share), &*upstream.pool_key));
+    route.balancing().table.standings(delivery, all, caller, now())
 }
 
-impl Monitor {
-    /// The endpoints to pass over. None is if none is serving: the check itself may be at fault.
-    ///
-    /// A new monitor makes this wait until one endpoint is serving, or all have been checked.
-    pub(super) async fn unhealthy(&self) -> u128 {
-        while self.serving.get() == 0 {
-            if self.unchecked.get() == 0 {
-                return 0;
+/// What is wrong with the endpoint if a request fails like this; `None` if that is the caller's fault.
+pub(super) fn fault_of(error: &SendError) -> Option<Fault> {
+    Some(match error {
+        SendError::Connect(_) | SendError::ConnectTimeout(_) => Fault::Unreachable,
+        SendError::HeadTimeout(_) => Fault::Silent,
+        SendError::Closed | SendError::Reset(_) | SendError::Io(_) => Fault::Broken,
+        SendError::Framing(_) => Fault::Malformed,
+        SendError::RequestBody(_) => return None,
+    })
+}
+
+/// One request at one endpoint, until its response begins. If it is dropped before, the caller or a time limit has ended the wait.
+pub(super) struct Observation<'a> {
+    table: &'a Table,
+    delivery: &'a Delivery,
+    endpoint: Arc<Endpoint>,
+    begun: Begun,
+    is_counted: Cell<bool>,
+}
+
+impl<'a> Observation<'a> {
+    pub(super) fn begin(table: &'a Table, delivery: &'a Delivery, destination: Destination<'_>, caller: u64) -> Self {
+        let now = now();
+        let endpoint = table.get(delivery, destination.identity(delivery), now);
+        let begun = table.begin(&endpoint, caller, now);
+        Self { table, delivery, endpoint, begun, is_counted: Cell::new(false) }
+    }
+
+    /// Waits for `sending`. If the endpoint answers nothing meanwhile, unlike the `others`, that counts as a failure: a time limit
+    /// may be minutes away.
+    pub(super) async fn watch<T>(
+        &self,
+        mut sending: Pin<&mut impl Future<Output = T>>,
+        others: &[Destination<'_>],
+    ) -> T {
+        let began = self.begun.at;
+        while !others.is_empty() && !self.is_counted.get() && !self.endpoint.has_answered_since(began) {
+            if let Ok(sent) = timeout(OVERDUE, sending.as_mut()).await {
+                return sent;
             }
-            self.changed.notified().await;
+            let others = others.iter().filter_map(|other| self.table.find(other.identity(self.delivery).0));
+            if let Some(slowest) =
+                others.filter(|other| other.has_answered_since(began)).map(|other| other.slowest_ms()).max()
+            {
+                self.fail_if_silent_for(OVERDUE_FACTOR * slowest.max(self.endpoint.slowest_ms()));
+            }
         }
-        !self.serving.get()
+        sending.await
     }
 
-    /// The endpoints that failed their last check.
-    pub(super) fn failing(&self) -> impl Iterator<Item = &Arc<Upstream>> {
-        let failed = !self.serving.get() & !self.unchecked.get();
-        self.endpoints.iter().enumerate().filter(move |(index, _)| failed & (1 << index) != 0).map(|(_, one)| one)
+    /// Takes note of the outcome, and returns whether it is the endpoint's fault.
+    pub(super) fn end(self, sent: &Result<Response, SendError>) -> bool {
+        let fault = match sent {
+            // These two are about the request.
+            Ok(response) if response.status.is_server_error() && !matches!(response.status.as_u16(), 501 | 505) => {
+                Some(Fault::Status(response.status.as_u16()))
+            }
+            Ok(response) if self.is_grpc() && grpc::status::is_unavailable(&response.headers) => {
+                Some(Fault::NotServing)
+            }
+            Ok(_) => {
+                self.is_counted.set(true);
+                self.table.answered(&self.endpoint, self.begun, now());
+                None
+            }
+            Err(error) => fault_of(error),
+        };
+        fault.inspect(|fault| self.fail(*fault)).is_some()
     }
 
-    /// Checks one endpoint for as long as its configuration exists.
-    async fn watch(&self, index: usize, is_serving: impl AsyncFn(&str) -> bool) {
-        let bit = 1 << index;
-        while let Some(check) = self.check.upgrade().map(Arc::unwrap_or_clone) {
-            let result = if is_serving(&check.service).await { bit } else { 0 };
-            self.serving.set(self.serving.get() & !bit | result);
-            self.unchecked.set(self.unchecked.get() & !bit);
-            self.changed.notify_waiters();
-            sleep(check.interval).await;
+    fn is_grpc(&self) -> bool {
+        self.delivery.endpoints.first().is_some_and(|upstream| upstream.is_grpc)
+    }
+
+    fn fail(&self, fault: Fault) {
+        // Only the end of a long wait shows that there was no connection.
+        if !self.is_counted.replace(true) || fault == Fault::Unreachable {
+            self.table.failed(&self.endpoint, fault, self.begun, now());
+        }
+    }
+
+    fn fail_if_silent_for(&self, milliseconds: u64) {
+        if now() >= self.begun.at + milliseconds && !self.endpoint.has_answered_since(self.begun.at) {
+            self.fail(Fault::Silent);
         }
     }
 }
 
-impl Forwarder {
-    /// The monitor of these endpoints, which is started if need be; `None`: they aren't checked.
-    pub(super) fn monitor(&self, delivery: &Delivery, routes: &Routes) -> Result<Option<Rc<Monitor>>, Rejection> {
-        let Some(check) = &delivery.health_check else { return Ok(None) };
-        let key = Arc::as_ptr(check).addr();
-        let mut running = self.endpoints.monitors.borrow_mut();
-        let found = running.get(&key).cloned();
-        if found.is_some() || running.len() >= MONITORS_MAX {
-            return Ok(found);
+impl Drop for Observation<'_> {
+    fn drop(&mut self) {
+        if !self.is_counted.get() {
+            self.fail_if_silent_for(GIVEN_UP_MS.max(self.endpoint.slowest_ms()));
         }
-        let mut endpoints = Vec::new();
-        for upstream in &delivery.endpoints {
-            endpoints.push((upstream.clone(), self.dialer.client_certificates.get(upstream, routes, &self.secrets)?));
-        }
-        let monitor = Rc::new(Monitor {
-            check: Arc::downgrade(check),
-            endpoints: delivery.endpoints.clone(),
-            unchecked: Cell::new((1 << endpoints.len()) - 1),
-            serving: Cell::new(0),
-            changed: Notify::new(),
-        });
-        running.insert(key, monitor.clone());
-        let (pool, dialer, monitors) = (self.http2.clone(), self.dialer.clone(), self.endpoints.monitors.clone());
-        tokio::task::spawn_local(async move {
-            let watches = endpoints.iter().enumerate().map(|(index, (upstream, certificate))| {
-                let (pool, connector) = (&pool, dialer.with_certificate(upstream, certificate.clone()));
-                monitor.watch(index, async move |service| {
-                    grpc::health::is_serving(pool, &connector, upstream, service).await
-                })
-            });
-            timeout(LIFETIME, join_all(watches)).await.ok();
-            monitors.borrow_mut().remove(&key);
-        });
-        Ok(running.get(&key).cloned())
     }
 }

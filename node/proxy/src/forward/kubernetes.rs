@@ -30,9 +30,10 @@ impl Port {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Pod {
     pub address: SocketAddr,
-    /// What its connections, its load and its failures are kept under.
+    /// What its connections and its load are kept under.
     pub key: Arc<str>,
     pub share: Share,
 }

@@ -1,10 +1,10 @@
 //! Repeats failed requests, as the configuration's `retry` says.
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use chrono::DateTime;
 use http::{StatusCode, header};
-use octelium_actors::router::{Delivery, Retry, UpstreamAuth};
+use octelium_actors::router::{Delivery, Retry, UpstreamAuth, balancing};
 use octelium_http::{Request, Response};
 use octelium_http1::SendError;
 use tokio::time::{Instant, sleep};
@@ -26,7 +26,7 @@ impl Forwarder {
         &self,
         exchange: &mut Exchange,
         attempt: &Attempt<'_>,
-        delivery: &Delivery,
+        delivery: &Arc<Delivery>,
         mut request: Request,
     ) -> Result<Result<Response, SendError>, Rejection> {
         let (personal, mut is_renewed) = (attempt.config.user_token(), false);
@@ -35,6 +35,13 @@ impl Forwarder {
             request.body = body::buffer_for_retry(exchange, attempt.route, request.body).await?;
         }
         let mut replayable = ReplayableRequest::new(exchange, request, delivery);
+        attempt.route.balancing().note(delivery);
+        let budget = delivery.retry.as_ref().map(|retry| {
+            let (budget, caller) =
+                (attempt.route.balancing().retry_budget(&attempt.config.name), exchange.request.owner().caller);
+            budget.earn(caller, retry.budget_percent, balancing::now());
+            (budget, caller)
+        });
         let began = Instant::now();
         let (mut attempts, mut pause) = (0, Duration::ZERO);
         loop {
@@ -64,6 +71,13 @@ impl Forwarder {
             let asked = sent.as_ref().ok().and_then(|response| response.headers.get(header::RETRY_AFTER));
             let wait = self.jitter(pause).max(asked.and_then(retry_after).unwrap_or_default());
             if attempts >= retry.attempts_max || began.elapsed() + wait > retry.elapsed_max {
+                return Ok(sent);
+            }
+            if budget.is_some_and(|(budget, caller)| !budget.spend(caller, balancing::now())) {
+                tracing::debug!(
+                    service = attempt.route.reference.name,
+                    "a request isn't retried: `budgetPercent` is used up"
+                );
                 return Ok(sent);
             }
             let is_refused = sent.as_ref().is_ok_and(|response| response.status == StatusCode::UNAUTHORIZED);

@@ -139,6 +139,11 @@ pub(crate) fn is_unauthenticated(headers: &Headers) -> bool {
     Status::from_headers(headers).is_some_and(|status| status.code == UNAUTHENTICATED)
 }
 
+/// Whether the head of an upstream's response says that it can't serve now.
+pub(crate) fn is_unavailable(headers: &Headers) -> bool {
+    Status::from_headers(headers).is_some_and(|status| status.code == UNAVAILABLE)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -273,16 +273,21 @@ impl Client {
         self.kept_greeting(server, Self::discovery_key, |_| true, make).await
     }
 
-    /// Begins a session at the first of the server's endpoints that can be reached, in the order of their lots.
+    /// Begins a session at the first of the server's endpoints that can be reached, by their health and then by their lots.
     pub(super) async fn initialize(self: &Rc<Self>, server: &Arc<Server>, params: &str) -> Greeted {
         let sticky_to = server.config.sticky_to();
         let key = sticky_to.and_then(|expression| self.with_context(|context| sticky_key(expression, context)));
         let key =
             key.or_else(|| server.needs_caller.load(Relaxed).then(|| octelium_actors::router::share::key(self.user())));
-        let key = key.unwrap_or_else(|| self.proxy.random.next());
+        let (id, is_sticky, key) =
+            (self.request.owner().caller, key.is_some(), key.unwrap_or_else(|| self.proxy.random.next()));
+        let caller = octelium_actors::router::balancing::Caller { id, key, is_sticky };
+        let standings =
+            server.config.delivery.as_ref().map(|all| crate::forward::health::standings(&self.route, all, caller));
+        let standings = standings.into_iter().flatten().chain(std::iter::repeat_with(Default::default));
         let shares = server.config.delivery.iter().flat_map(|delivery| &delivery.shares);
-        let mut lots: Vec<_> =
-            shares.zip(&server.replicas).map(|(share, (number, _))| (share.lot(key), *number)).collect();
+        let lots = shares.zip(standings).map(|(share, standing)| (standing.rank(), share.lot(key)));
+        let mut lots: Vec<_> = lots.zip(&server.replicas).map(|(lot, (number, _))| (lot, *number)).collect();
         lots.sort_unstable();
         let mut replicas: Vec<_> = lots.into_iter().rev().map(|(_, number)| number).collect();
         let version = self.call.session.get().map_or(LEGACY, |session| session.version);
