@@ -23,7 +23,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.octelium_upstream }} can't be reached, or fails its health check."
+          summary: "{{ $labels.octelium_upstream }} can't be reached, keeps failing, or fails its health check."
       - alert: OcteliumRateLimitTripped
         # The first refusal makes the series, so a first burst shows no increase.
         expr: >-

@@ -1,4 +1,4 @@
-//! Shows how the targets of models are doing on all nodes.
+//! Shows how endpoints and the targets of models are doing on all nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -9,12 +9,14 @@ use octelium_actors::{
     Views,
     router::{
         Route,
+        balancing::{Condition, Report},
         models::{ModelRoute, Target},
     },
+    slots,
 };
 use octelium_api::{
     Kind,
-    control::{ListTargetsRequest, ListTargetsResponse, TargetState},
+    control::{EndpointState, ListTargetsRequest, ListTargetsResponse, TargetState},
 };
 use prost::Message;
 
@@ -47,9 +49,10 @@ pub(crate) fn targets_of(route: &Route) -> impl Iterator<Item = (&ModelRoute, &T
 }
 
 /// The targets of a Service, as this node sees them.
-pub(crate) fn states_of(route: &Route) -> impl Iterator<Item = TargetState> {
-    targets_of(route).map(|(model, target)| {
+pub(crate) fn states_of(views: &Views, route: &Route) -> impl Iterator<Item = TargetState> {
+    targets_of(route).map(move |(model, target)| {
         let (health, cooling) = (&target.health, target.health.cooling());
+        let (running, waiting) = views.slots.count(slots::pool(&route.uid, &target.config.name));
         TargetState {
             service: route.reference.name.clone(),
             name: model.name.to_string(),
@@ -61,8 +64,25 @@ pub(crate) fn states_of(route: &Route) -> impl Iterator<Item = TargetState> {
             cooling_nodes: cooling.is_some().into(),
             cooling_milliseconds: cooling.unwrap_or_default().as_millis() as u64,
             last_failure: health.last_failure.load().as_deref().map_or("", |cause| cause.name()).to_owned(),
+            max_concurrent: target.max_concurrent.into(),
+            running,
+            waiting,
         }
     })
+}
+
+fn endpoint_state(Report { config, origin, condition }: Report) -> EndpointState {
+    EndpointState {
+        config: config.to_string(),
+        origin,
+        unhealthy_nodes: matches!(condition, Condition::Unhealthy(_)).into(),
+        ejected_nodes: matches!(condition, Condition::Ejected(_) | Condition::EjectedForOne(_)).into(),
+        recovering_nodes: (condition == Condition::Recovering).into(),
+        cause: match condition {
+            Condition::EjectedForOne(fault) => format!("{fault}, for one caller"),
+            _ => condition.fault().map(|fault| fault.to_string()).unwrap_or_default(),
+        },
+    }
 }
 
 /// Answers another node's question for targets; `None` if it is another question.
@@ -70,30 +90,35 @@ pub(crate) fn answer(views: &Views, scope: &Scope, question: &[u8]) -> Option<Ve
     let uid = question.strip_prefix(QUESTION)?;
     let routes = views.routes.load_full();
     let asked =
-        routes.hosts.values().filter(|route| route.llm.is_some() && (uid.is_empty() || route.uid.as_bytes() == uid));
+        routes.hosts.values().filter(|route| uid.is_empty() && route.llm.is_some() || route.uid.as_bytes() == uid);
     let asked = asked.filter(|route| scope.has(&route.reference.name));
     let by_name: BTreeMap<_, _> = asked.map(|route| (&route.reference.name, route)).collect();
-    let targets = by_name.values().flat_map(|route| states_of(route)).take(ROWS_MAX).collect();
-    Some(ListTargetsResponse { targets, nodes: 1, silent_nodes: 0 }.encode_to_vec())
+    let targets = by_name.values().flat_map(|route| states_of(views, route)).take(ROWS_MAX).collect();
+    let reports = by_name.values().filter(|_| !uid.is_empty()).flat_map(|route| route.balancing().reports());
+    let endpoints = reports.take(ROWS_MAX).map(endpoint_state).collect();
+    Some(ListTargetsResponse { targets, endpoints, nodes: 1, silent_nodes: 0 }.encode_to_vec())
 }
 
-/// The targets of a Service, or of all, summed over the nodes that answer.
+/// The targets and endpoints of a Service, or the targets of all, summed over the nodes that answer.
 ///
 /// # Errors
-/// If there is no such Service, or it serves no models.
+/// If there is no such Service.
 pub(crate) async fn targets(
     inner: &Inner,
     scope: &Scope,
     request: &ListTargetsRequest,
 ) -> Result<ListTargetsResponse, Rejection> {
-    let route = (!request.service.is_empty()).then(|| find(inner, scope, &request.service)).transpose()?;
-    let (uid, mut silent) = (route.as_ref().map_or("", |route| &route.uid), BTreeSet::new());
+    let uid = match &*request.service {
+        "" => String::new(),
+        name => scope::find(&inner.store.state(), scope, Kind::Service, name, "service")?.uid().to_owned(),
+    };
+    let (mut silent, mut endpoints) = (BTreeSet::new(), BTreeMap::new());
     let question = scope::limit(scope, [QUESTION, uid.as_bytes()].concat());
     let answers = inner.store.replica.inspect(&question, &mut silent).await;
     let mut all = ListTargetsResponse { silent_nodes: silent.len() as u64, ..ListTargetsResponse::default() };
     // Older nodes name no Service.
     let is_same = |one: &TargetState, other: &TargetState| {
-        (route.is_some() || one.service == other.service)
+        (!uid.is_empty() || one.service == other.service)
             && (&one.name, &one.config, &one.model) == (&other.name, &other.config, &other.model)
     };
     for node in answers.into_iter().filter_map(|answer| ListTargetsResponse::decode(answer).ok()) {
@@ -105,8 +130,24 @@ pub(crate) async fn targets(
                 _ => all.targets.push(target),
             }
         }
+        // An endpoint may be listed twice.
+        let own: BTreeMap<_, _> =
+            node.endpoints.into_iter().map(|one| ((one.config.clone(), one.origin.clone()), one)).collect();
+        for (key, endpoint) in own {
+            endpoints.entry(key).and_modify(|sum| add_endpoint(sum, &endpoint)).or_insert(endpoint);
+        }
     }
+    all.endpoints = endpoints.into_values().take(ROWS_MAX).collect();
     Ok(all)
+}
+
+fn add_endpoint(sum: &mut EndpointState, node: &EndpointState) {
+    sum.unhealthy_nodes += node.unhealthy_nodes;
+    sum.ejected_nodes += node.ejected_nodes;
+    sum.recovering_nodes += node.recovering_nodes;
+    if sum.cause.is_empty() {
+        sum.cause.clone_from(&node.cause);
+    }
 }
 
 fn add(sum: &mut TargetState, node: TargetState) {
@@ -115,6 +156,8 @@ fn add(sum: &mut TargetState, node: TargetState) {
     sum.first_content_microseconds = ((weighted(sum) + weighted(&node)) / u128::from(attempts.max(1))) as u64;
     sum.attempts = attempts;
     sum.failures += node.failures;
+    sum.running += node.running;
+    sum.waiting += node.waiting;
     sum.cooling_nodes += node.cooling_nodes;
     sum.cooling_milliseconds = sum.cooling_milliseconds.max(node.cooling_milliseconds);
     if !node.last_failure.is_empty() {

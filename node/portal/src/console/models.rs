@@ -78,10 +78,18 @@ struct Target {
     link: String,
     /// The class of its state, and the word for it.
     state: (&'static str, &'static str),
+    /// Like `3/8, 12 waiting`; empty without `maxConcurrent`.
+    slots: String,
     last_failure: String,
     first_token: String,
     attempts: String,
     failures: String,
+}
+
+impl Rows<Target> {
+    fn have_slots(&self) -> bool {
+        self.rows.iter().any(|target| !target.slots.is_empty())
+    }
 }
 
 struct Tool {
@@ -196,6 +204,11 @@ impl Target {
                 0 => ("good", "Ready"),
                 cooling if cooling < nodes => ("warn", "Left out on some nodes"),
                 _ => ("bad", "Left out"),
+            },
+            slots: match (target.max_concurrent, target.waiting) {
+                (0, _) => String::new(),
+                (slots, 0) => format!("{}/{slots}", target.running),
+                (slots, waiting) => format!("{}/{slots}, {waiting} waiting", target.running),
             },
             last_failure: target.last_failure.clone(),
             first_token: chart::micros(target.first_content_microseconds),

@@ -1,8 +1,15 @@
 //! The metrics of the node itself: their names, what they mean, where they come from.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::atomic::Ordering,
+    time::Duration,
+};
 
-use octelium_actors::{membership::envelope::DropReason, rate_limiter::counters::WaitOutcome, supervisor::Restarts};
+use octelium_actors::{
+    membership::envelope::DropReason, rate_limiter::counters::WaitOutcome, router::balancing::Condition,
+    supervisor::Restarts,
+};
 use octelium_proxy::{admission::AdmissionError, counts::CLASSES, respond::Code};
 use octelium_telemetry::metrics::{Descriptor, Family, Point, SERIES_DEFAULT, Value};
 use opentelemetry_semantic_conventions::attribute as semconv;
@@ -15,6 +22,7 @@ impl Sources {
         let mut out = Out(self.telemetry.registry.collect());
         self.requests(&mut out);
         self.workers(&mut out);
+        self.endpoints(&mut out);
         self.tunnels(&mut out);
         self.actors(&mut out);
         self.restarts(&mut out);
@@ -116,12 +124,26 @@ impl Sources {
         out.gauges("octelium.upstream.pool.connections", "Connections that are ready for a request", &pooled);
         let opened = all.iter().map(|of| of.opened).sum();
         out.counter("octelium.upstream.connections.opened", "TCP connections that workers opened", opened);
-        let mut avoided = BTreeMap::new();
-        for (origin, reason) in all.iter().flat_map(|of| &of.avoided) {
-            *avoided.entry([("octelium.upstream", origin.as_str()), ("octelium.reason", *reason)]).or_default() += 1.0;
+    }
+
+    fn endpoints(&self, out: &mut Out) {
+        let routes = self.views.routes.load_full();
+        let (mut seen, mut avoided) = (HashSet::new(), BTreeMap::<_, HashSet<_>>::new());
+        for route in routes.hosts.values().filter(|route| seen.insert(&route.uid)) {
+            for report in route.balancing().reports() {
+                let reason = match report.condition {
+                    Condition::Ready | Condition::Recovering => continue,
+                    Condition::Unhealthy(_) => "health_check",
+                    Condition::Ejected(_) => "ejected",
+                    Condition::EjectedForOne(_) => "one_caller",
+                };
+                avoided.entry((report.origin, reason)).or_default().insert(&route.uid);
+            }
         }
-        let avoided: Vec<_> = avoided.into_iter().take(SERIES_DEFAULT).collect();
-        out.gauges("octelium.upstream.unhealthy", "Workers that avoid an endpoint of a load balancer", &avoided);
+        let points = avoided.iter().take(SERIES_DEFAULT).map(|((origin, reason), services)| {
+            ([("octelium.upstream", origin.as_str()), ("octelium.reason", *reason)], whole(services.len()))
+        });
+        out.gauges("octelium.upstream.unhealthy", "Services that avoid an endpoint", &points.collect::<Vec<_>>());
     }
 
     fn tunnels(&self, out: &mut Out) {

@@ -1,9 +1,6 @@
 //! What workers publish of themselves once a second: nobody else can read their pools.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 use octelium_proxy::forward::Forwarder;
 use parking_lot::Mutex;
@@ -19,7 +16,6 @@ pub(super) struct Figures {
     pub idle_http1: usize,
     pub open_http2: usize,
     pub opened: u64,
-    pub avoided: BTreeSet<(String, &'static str)>,
 }
 
 impl WorkerGauges {
@@ -30,7 +26,6 @@ impl WorkerGauges {
             idle_http1: forwarder.pool.idle(),
             open_http2: forwarder.http2.connections(),
             opened: forwarder.dialer.opened(),
-            avoided: forwarder.endpoints.avoided(Instant::now()),
         };
     }
 

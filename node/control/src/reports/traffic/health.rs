@@ -5,7 +5,13 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
 };
 
-use octelium_actors::{Views, router::Route, traffic::Avoided};
+use octelium_actors::{
+    Views,
+    router::{
+        Route,
+        balancing::{Condition, Fault, Report},
+    },
+};
 use octelium_api::control::{
     ListServiceHealthRequest, ListServiceHealthResponse, ServiceHealth, service_health::State,
 };
@@ -25,15 +31,17 @@ const PROBLEMS_MAX: usize = 4;
 
 /// What this node leaves out, of these Services or of all.
 pub(super) fn problems(views: &Views, scope: &Scope, services: &[String]) -> Vec<Problem> {
-    let (routes, avoided) = (views.routes.load_full(), views.traffic.avoided());
+    let (routes, mut seen) = (views.routes.load_full(), HashSet::new());
     let wanted: HashSet<&String> = services.iter().collect();
-    let may_have = |route: &Route| (route.llm.is_some() || !avoided.is_empty()) && scope.has(&route.reference.name);
     let asked = routes
         .hosts
         .values()
-        .filter(|route| may_have(route) && (wanted.is_empty() || wanted.contains(&route.reference.name)));
+        .filter(|route| {
+            scope.has(&route.reference.name) && (wanted.is_empty() || wanted.contains(&route.reference.name))
+        })
+        .filter(|route| seen.insert(&route.uid));
     let all = asked.flat_map(|route| {
-        let sentences: BTreeSet<_> = endpoints(route, &avoided).chain(targets(route)).collect();
+        let sentences: BTreeSet<_> = endpoints(route).chain(targets(views, route)).collect();
         sentences
             .into_iter()
             .take(PROBLEMS_MAX)
@@ -42,20 +50,20 @@ pub(super) fn problems(views: &Views, scope: &Scope, services: &[String]) -> Vec
     all.take(ROWS_MAX * PROBLEMS_MAX).collect()
 }
 
-fn endpoints(route: &Route, avoided: &Avoided) -> impl Iterator<Item = String> {
-    let endpoints =
-        route.configs().filter_map(|config| config.delivery.as_ref()).flat_map(|delivery| &delivery.endpoints);
-    endpoints.filter_map(move |upstream| {
-        // A pool key begins with the origin.
-        let origin = upstream.pool_key.split(' ').next()?;
-        let (_, reason) = avoided.range((origin.to_owned(), "")..).next().filter(|(known, _)| known == origin)?;
-        let fault = if *reason == "ejected" { "can't be reached" } else { "fails its health check" };
-        Some(format!("The endpoint {origin} {fault}."))
+fn endpoints(route: &Route) -> impl Iterator<Item = String> {
+    route.balancing().reports().filter_map(|Report { origin, condition, .. }| {
+        Some(match condition {
+            Condition::Ready | Condition::Recovering => return None,
+            Condition::Ejected(Fault::Unreachable) => format!("The endpoint {origin} can't be reached."),
+            Condition::Unhealthy(fault) => format!("The endpoint {origin} fails its health check ({fault})."),
+            Condition::Ejected(fault) => format!("The endpoint {origin} is ejected ({fault})."),
+            Condition::EjectedForOne(fault) => format!("The endpoint {origin} is ejected for one caller ({fault})."),
+        })
     })
 }
 
-fn targets(route: &Route) -> impl Iterator<Item = String> {
-    let cooling = models::states_of(route).filter(|target| target.cooling_nodes > 0);
+fn targets(views: &Views, route: &Route) -> impl Iterator<Item = String> {
+    let cooling = models::states_of(views, route).filter(|target| target.cooling_nodes > 0);
     cooling.map(|target| format!("The target {}/{} is left out after a failure.", target.config, target.model))
 }
 
