@@ -6,6 +6,7 @@ pub(crate) mod answered_budget;
 pub(crate) mod answered_window;
 pub(crate) mod budget;
 pub(crate) mod certified;
+pub(crate) mod concurrent;
 mod credited_once;
 pub(crate) mod equal_states;
 pub(crate) mod happened;

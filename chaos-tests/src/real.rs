@@ -12,6 +12,7 @@ pub(crate) mod nodes;
 mod pebble;
 pub(crate) mod relay;
 pub(crate) mod servers;
+mod slots;
 mod upgrade;
 
 use std::{
@@ -27,7 +28,7 @@ use tokio::time::Instant;
 
 use self::{
     faults::Faults, features::Features, history::History, load::World, network::Network, nodes::Nodes, pebble::Pebble,
-    relay::Relay, servers::Servers,
+    relay::Relay, servers::Servers, slots::Slots,
 };
 
 /// So long all is quiet at the end, and then every node is asked.
@@ -65,6 +66,9 @@ pub struct Options {
     /// Only coding agents call, and spend budgets under kills, restarts and partitions
     #[arg(long, conflicts_with_all = ["other_binary", "loopback", "regions"])]
     agents: bool,
+    /// Only a model with `maxConcurrent` is called, while the leader and a follower are killed, paused and cut off in turn
+    #[arg(long, conflicts_with_all = ["other_binary", "upgrade_from", "agents", "loopback", "regions"])]
+    slots: bool,
     /// All nodes on loopback, without namespaces: the network isn't cut
     #[arg(long)]
     loopback: bool,
@@ -161,7 +165,7 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
         0 => Ok(ExitCode::SUCCESS),
         _ => {
             println!(
-                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}{}",
+                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}{}{}",
                 options.minutes,
                 options
                     .upgrade_from
@@ -169,7 +173,8 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
                     .map(|old| format!(" --upgrade-from {}", old.display()))
                     .unwrap_or_default(),
                 if options.regions { " --regions" } else { "" },
-                if options.agents { " --agents" } else { "" }
+                if options.agents { " --agents" } else { "" },
+                if options.slots { " --slots" } else { "" }
             );
             Ok(ExitCode::FAILURE)
         }
@@ -191,8 +196,11 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     }
     println!("{count} nodes, seed {seed}, {} minutes", options.minutes);
     let length = Duration::from_secs_f64(options.minutes * 60.0);
-    if options.agents {
-        let made = Box::pin(agents::run(&world, nodes, length, seed)).await;
+    if options.agents || options.slots {
+        let made = match options.slots {
+            true => Box::pin(slots::run(&world, nodes, length, seed)).await,
+            false => Box::pin(agents::run(&world, nodes, length, seed)).await,
+        };
         fs::write(directory.join("history.txt"), history.text())?;
         made?;
         return Ok(report(history.workloads(agents::PROMISE), &history.judge(REVOKED_WITHIN, agents::PROMISE)));
@@ -216,6 +224,7 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     let features = Features::new(world.clone(), servers, pebble, data, length).await?;
     let (mut callers, mut faults) = (world.begin(seed), Faults::new(&history, tools, seed));
     features.begin_common(&mut callers, seed);
+    let mut slots = None;
     let made = Box::pin(async {
         if options.upgrade_from.is_some() {
             upgrade::run(&features, nodes, &mut faults, length / 2).await?;
@@ -223,6 +232,7 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
         }
         if has_new {
             features.begin_new(&mut callers, seed).await?;
+            slots = Some(Slots::begin(&world, nodes, &mut callers, seed).await?);
         }
         faults.until(nodes, until).await
     })
@@ -236,8 +246,8 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
 
     tokio::time::sleep(QUIET).await;
     callers.shutdown().await;
-    if has_new {
-        Box::pin(features.finish_new()).await;
+    if let Some(slots) = &slots {
+        Box::pin(async { tokio::join!(features.finish_new(), slots.finish()) }).await;
     }
     if nodes.healed(EQUAL_WITHIN, 0.0).await.is_none() {
         history.inner.lock().broken.push("heal: at the end the nodes don't agree on the state".to_owned());

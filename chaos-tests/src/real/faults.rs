@@ -21,6 +21,8 @@ use crate::sim::Random;
 const HEAL_WITHIN: Duration = Duration::from_secs(30);
 /// By then the room that a log has ahead is used up, and what is kept for this.
 const DISK_FULL_FOR: Duration = Duration::from_secs(30);
+/// By then the leader has given the slots of a silent node to others.
+const LONG_CUT_FOR: Duration = Duration::from_secs(12);
 /// So many log entries a node may be behind while load goes on.
 const LAG_MAX: f64 = 50.0;
 const CUTS: [Fault; 4] = [Fault::Cut(Cut::Both), Fault::Cut(Cut::Deaf), Fault::Cut(Cut::Mute), Fault::NoGossip];
@@ -38,6 +40,8 @@ pub enum Fault {
     Pause,
     /// Other nodes aren't heard, or don't hear it.
     Cut(Cut),
+    /// The same, for longer than the lease of its slots.
+    LongCut(Cut),
     /// No gossip reaches or leaves it.
     NoGossip,
     /// What it sends to other nodes takes its time.
@@ -66,6 +70,9 @@ impl fmt::Display for Fault {
             Self::Cut(Cut::Both) => "cut off",
             Self::Cut(Cut::Deaf) => "deaf",
             Self::Cut(Cut::Mute) => "mute",
+            Self::LongCut(Cut::Both) => "long cut off",
+            Self::LongCut(Cut::Deaf) => "long deaf",
+            Self::LongCut(Cut::Mute) => "long mute",
             Self::NoGossip => "no gossip",
             Self::Slow => "slow link",
             Self::Lossy => "lossy link",
@@ -109,6 +116,7 @@ impl Tools {
                 .push(format!("{} ({needs})", some.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))),
         };
         add(nodes.network.can_cut(), &CUTS, "it needs network namespaces, veth and iptables");
+        add(nodes.network.can_cut(), &[Fault::LongCut(Cut::Both)], "it needs network namespaces, veth and iptables");
         add(nodes.network.can_slow(), &[Fault::Slow], "it needs tc with htb and u32");
         add(nodes.network.can_lose(), &[Fault::Lossy], "it needs iptables' statistic match");
         add(
@@ -177,11 +185,13 @@ impl<'a> Faults<'a> {
         let began = history.now();
         // Open-ended, until it is known when it ended.
         history.inner.lock().faults.push((began, u64::MAX));
+        history.inner.lock().stopping = matches!(fault, Fault::Pause | Fault::Restart | Fault::Upgrade).then_some(node);
         let felt = two(nodes, history, tools, random, (fault, node), beside).await.with_context(|| match beside {
             None => format!("{fault}, node {node}"),
             Some((other, its)) => format!("{fault}, node {node}, and {other}, node {its}"),
         })?;
         let ended = history.now();
+        history.inner.lock().stopping = None;
         let healed = nodes.healed(HEAL_WITHIN, LAG_MAX).await;
         let now = history.now();
         let mut inner = history.inner.lock();
@@ -243,7 +253,7 @@ async fn two(
 /// Begins a fault of the network, which callers of the node don't feel.
 fn disturb(nodes: &Nodes, fault: Fault, node: usize) -> Result<()> {
     match fault {
-        Fault::Cut(cut) => nodes.network.cut(node, cut),
+        Fault::Cut(cut) | Fault::LongCut(cut) => nodes.network.cut(node, cut),
         Fault::NoGossip => nodes.network.cut_gossip(node),
         Fault::Slow => nodes.network.slow(node),
         Fault::Lossy => nodes.network.lose(node),
@@ -274,9 +284,9 @@ async fn one(
             sleep(a_while).await;
             nodes.signal(node, "CONT")?;
         }
-        Fault::Cut(_) | Fault::NoGossip | Fault::Slow | Fault::Lossy => {
+        Fault::Cut(_) | Fault::LongCut(_) | Fault::NoGossip | Fault::Slow | Fault::Lossy => {
             disturb(nodes, fault, node)?;
-            sleep(a_while).await;
+            sleep(if matches!(fault, Fault::LongCut(_)) { LONG_CUT_FOR } else { a_while }).await;
             nodes.network.mend(node)?;
             return Ok(Vec::new());
         }

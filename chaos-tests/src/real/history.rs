@@ -8,12 +8,14 @@ use tokio::time::Instant;
 use super::{
     load::{DAILY_LIMIT, LIMIT, WINDOW},
     nodes::VIEW_AGE_MAX,
+    slots,
 };
 use crate::invariants::{
     answered::{self, Excuse, Failed},
     answered_budget::{Books, Crash, ModelCall, Promise, Run},
     answered_window::{self, Span},
     certified::{self, Certificates},
+    concurrent::{self, Arrival},
     happened::Deeds,
     held_back::{self, Attempt},
     kept::{self, Claim},
@@ -56,6 +58,8 @@ pub struct Inner {
     pub redeemed: Vec<Redeemed>,
     pub tool_calls: Vec<ToolCall>,
     pub model_calls: Vec<ModelCall>,
+    /// At the model with few slots.
+    pub arrivals: Vec<Arrival>,
     pub rotations: Vec<Rotated>,
     /// Tries of new features during an upgrade.
     pub attempts: Vec<Attempt>,
@@ -68,6 +72,9 @@ pub struct Inner {
     pub upgrades: Vec<u64>,
     /// The node whose wall clock is off now.
     pub wrong_clock: Option<usize>,
+    /// The node that is frozen or drains now. The model with few slots ends its long calls, since a frozen node can't close
+    /// them when its lease ends, and one that drains would wait for them.
+    pub stopping: Option<usize>,
     /// When which node was under a fault that its callers may feel.
     pub excuses: Vec<Excuse>,
     /// When any node was under any fault.
@@ -135,6 +142,7 @@ impl History {
         broken.extend(tool_calls::broken(&inner.tool_calls));
         broken.extend(inner.budgets(budgets).iter().flat_map(Run::broken));
         broken.extend(inner.certificates.iter().flat_map(certified::broken));
+        broken.extend(concurrent::broken(&inner.arrivals, slots::CAP));
         broken.extend(rotated::broken(&inner.rotations));
         broken.extend(held_back::broken(&inner.attempts));
         broken.extend(inner.deeds.broken(faults.last().map_or(0, |(_, to)| *to)));
@@ -160,6 +168,7 @@ impl History {
         lines.extend(inner.redeemed.iter().map(|redeemed| format!("{redeemed:?}")));
         lines.extend(inner.tool_calls.iter().enumerate().map(|(number, call)| format!("{number} {call:?}")));
         lines.extend(inner.model_calls.iter().enumerate().map(|(number, call)| format!("{number} {call:?}")));
+        lines.extend(inner.arrivals.iter().map(|arrival| format!("{arrival:?}")));
         lines.extend(inner.books.iter().map(|books| format!("{books:?}")));
         lines.extend(inner.rotations.iter().map(|one| format!("rotation {}: {}", one.id, one.progress)));
         lines.extend(inner.attempts.iter().map(|attempt| format!("{attempt:?}")));
@@ -213,6 +222,10 @@ impl History {
         rows.extend(inner.budgets(budgets).iter().flat_map(Run::summary));
         rows.extend(inner.certificates.as_ref().map(|Certificates { served, orders, invalid }| {
             ("certificates by ACME", format!("{}, with {orders} orders, {invalid} of them invalid", served.len()))
+        }));
+        rows.extend((!inner.arrivals.is_empty()).then(|| {
+            let (count, peak) = (inner.arrivals.len(), concurrent::peak(&inner.arrivals));
+            ("calls that got a slot", format!("{count}, at most {peak} of {} at once", slots::CAP))
         }));
         let refused = inner.attempts.iter().filter(|attempt| attempt.old > 0 && attempt.is_conclusive()).count();
         rows.extend((refused > 0).then(|| ("new features refused with the reason", refused.to_string())));

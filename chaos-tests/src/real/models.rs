@@ -17,7 +17,7 @@ use super::{
     history::History,
     load::{ANSWER_WITHIN, World},
     nodes::{DOMAIN, HTTP},
-    patiently,
+    patiently, slots,
 };
 use crate::{
     invariants::answered_budget::{self, Books, End, ModelCall},
@@ -123,7 +123,7 @@ impl Callers {
 
     async fn read_books(&self) -> Result<Books> {
         let mut books = Books::default();
-        for row in usage(&self.world).await?.rows {
+        for row in usage(&self.world).await?.rows.into_iter().filter(|row| row.names[1] != slots::MODEL) {
             let user = row.names[0].trim_start_matches("visitor-").parse().ok();
             let names = user.zip(row.names[1].trim_start_matches("model-").parse().ok());
             let names = names.with_context(|| format!("usage has a row for {:?}", row.names))?;
