@@ -153,6 +153,7 @@ serviceMonitor:
 rbac:
   create: true
 # For `workloadIdentity`, annotate it as your cloud says, and list the upstreams in settings.workloadIdentityHosts.
+# On GKE, also set settings.googleMetadataHost to metadata.google.internal.
 serviceAccount:
   annotations: {}
 

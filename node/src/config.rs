@@ -239,9 +239,17 @@ impl Settings {
             bail!("proxyProtocolFrom: name the load balancers of the listeners with proxyProtocol=true");
         }
         let trusted_hops = parse_networks("trustedHops", self.trusted_hops)?;
-        let workload =
-            Workload::new(&self.workload_identity_hosts.unwrap_or_default(), |name| std::env::var(name).ok())
-                .map_err(|fault| anyhow!("workloadIdentityHosts: {fault}"))?;
+        if let Some(host) = &self.google_metadata_host {
+            Workload::google_metadata_url(host).map_err(|fault| anyhow!("googleMetadataHost: {fault}"))?;
+        }
+        let variable = |name: &str| {
+            self.google_metadata_host
+                .clone()
+                .filter(|_| name == "GCE_METADATA_HOST")
+                .or_else(|| std::env::var(name).ok())
+        };
+        let workload = Workload::new(&self.workload_identity_hosts.unwrap_or_default(), variable)
+            .map_err(|fault| anyhow!("workloadIdentityHosts: {fault}"))?;
         if self.container_socket.is_some() && (cluster.is_some() || kubernetes.is_some()) {
             bail!(
                 "containerSocket: only this machine reaches its containers; leave out clusterListen and kubernetesRelease"

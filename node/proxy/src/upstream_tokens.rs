@@ -4,6 +4,7 @@
 mod aws;
 mod fetch;
 mod google;
+mod metadata;
 mod workload;
 
 use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};

@@ -174,6 +174,9 @@ pub struct Settings {
     /// Upstreams that may get the node's own identity at a cloud (`workloadIdentity`), comma-separated
     #[arg(long, env = "OCTELIUM_NODE_WORKLOAD_IDENTITY_HOSTS", value_delimiter = ',', value_name = "HOST")]
     pub workload_identity_hosts: Option<Vec<String>>,
+    /// The metadata server that gives the node's identity on GKE. Without it or GCE_METADATA_HOST, none is asked
+    #[arg(long, env = "OCTELIUM_NODE_GOOGLE_METADATA_HOST", value_name = "HOST")]
+    pub google_metadata_host: Option<String>,
     /// Timeout for the TLS handshake, and for a PROXY header [default: 10s]
     #[arg(long, env = "OCTELIUM_NODE_HANDSHAKE_TIMEOUT", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]

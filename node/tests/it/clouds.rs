@@ -17,10 +17,12 @@ use serde_json::{Value, json};
 use crate::{
     sigv4,
     support::{
+        api::soon_over,
         cluster::Cluster,
         http::{Answer, Connection, get},
         manifest::{merge, secret, service, text},
         process::Process,
+        until,
         upstream::{Seen, Upstream, answer},
     },
 };
@@ -221,4 +223,69 @@ async fn x3_the_pods_identity_goes_only_to_listed_hosts() {
         serde_json::from_slice::<Value>(&asked.body).unwrap(),
         json!({ "scope": ["a", "b"], "lifetime": "3600s" })
     );
+}
+
+#[tokio::test]
+async fn the_agents_of_eks_and_gke_give_the_pods_identity() {
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let (upstream, unused, directory) = (Upstream::ok().await, Upstream::ok().await, tempfile::tempdir().unwrap());
+    let eks = Upstream::start(|seen| {
+        // The first key has so little life left that another is soon needed.
+        let is_first = seen.header("authorization") == Some("first");
+        let ends = if is_first { soon_over().to_string() } else { "2100-01-01T00:00:00Z".to_owned() };
+        let key =
+            json!({ "AccessKeyId": "AKID", "SecretAccessKey": "temporary", "Token": "session/+=", "Expiration": ends });
+        answer("200 OK", &[], key.to_string())
+    })
+    .await;
+    let gke = Upstream::start(|seen| match seen.target.ends_with("denied") {
+        true => answer("403 Forbidden", &[], "Unable to generate access token"),
+        false => answer("200 OK", &[], r#"{"access_token":"of-gke","expires_in":3599,"token_type":"Bearer"}"#),
+    })
+    .await;
+    let (pod, uri) = (directory.path().join("token").display().to_string(), format!("{}/v1/credentials", eks.url()));
+    fs::write(&pod, "first\n").unwrap();
+    let environment = [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", uri.as_str()),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &pod),
+        ("GCE_METADATA_HOST", &unused.address.to_string()),
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", ""),
+        ("GOOGLE_APPLICATION_CREDENTIALS", ""),
+    ];
+    let arguments = ["--workload-identity-hosts", &upstream.url(), "--google-metadata-host", &gke.address.to_string()];
+    let node = Process::start(directory.path(), &arguments, &environment).await.unwrap();
+    let api = node.api().await;
+    let of_pod = |name: &str, cloud: Value| with_auth(name, &upstream, json!({ "workloadIdentity": cloud }));
+    api.apply(&[
+        of_pod("aws", json!({ "aws": { "region": "eu-central-1", "service": "bedrock" } })),
+        of_pod("google", json!({ "google": { "scopes": ["a", "b"] } })),
+        of_pod("denied", json!({ "google": { "scopes": ["denied"] } })),
+    ])
+    .await;
+    let token = api.caller("alice").await;
+    assert_eq!([&eks, &gke].map(Upstream::connections), [0; 2]);
+
+    for _ in 0..2 {
+        assert_eq!(call(node.http, "google", &token).await.short(), (200, ""));
+        assert_eq!(upstream.only().header("authorization"), Some("Bearer of-gke"));
+    }
+    let asked = gke.only();
+    assert_eq!((asked.method.as_str(), asked.header("metadata-flavor")), ("GET", Some("Google")));
+    assert_eq!(asked.target, "/computeMetadata/v1/instance/service-accounts/default/token?scopes=a%2Cb");
+    assert_eq!(call(node.http, "denied", &token).await.short(), (502, "TOKEN_UNAVAILABLE"));
+    assert_eq!(unused.connections(), 0);
+
+    assert_eq!(call(node.http, "aws", &token).await.short(), (200, ""));
+    assert_signed_with_session(&upstream.only());
+    let asked = eks.only();
+    assert_eq!(
+        (&*asked.method, &*asked.target, asked.header("authorization")),
+        ("GET", "/v1/credentials", Some("first"))
+    );
+    fs::write(&pod, "second").unwrap();
+    until("a key for the pod's new token", async || {
+        call(node.http, "aws", &token).await;
+        eks.seen().into_iter().find(|seen| seen.header("authorization") == Some("second"))
+    })
+    .await;
 }

@@ -79,6 +79,11 @@ impl Dialer {
         }
     }
 
+    /// One that reaches every host directly.
+    pub(crate) fn without_proxy(&self) -> Self {
+        Self::new(Egress { proxy: None, ..self.egress.clone() })
+    }
+
     /// Uses `config` for upstreams without TLS settings, which are all that [`crate::outbound`] dials.
     pub fn with_default_tls(self, config: Arc<rustls::ClientConfig>) -> Self {
         self.tls.borrow_mut().insert(Tls::default(), config.into());

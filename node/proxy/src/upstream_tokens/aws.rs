@@ -24,7 +24,19 @@ const ERRORS: [&str; 8] = [
 
 impl TokenFetcher {
     pub(super) async fn assume_role(&self, owner: &str, workload: &Workload) -> Result<IssuedToken, FetchError> {
-        let token = read(workload.required("AWS_WEB_IDENTITY_TOKEN_FILE")?).await?;
+        // In the order of the AWS SDKs.
+        let path = match ["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI"]
+            .map(|name| workload.optional(name))
+        {
+            [Some(path), _] => path,
+            [None, Some(uri)] => return self.by_pod_identity(owner, workload, uri).await,
+            [None, None] => {
+                let cause =
+                    "the node's environment has no AWS_WEB_IDENTITY_TOKEN_FILE or AWS_CONTAINER_CREDENTIALS_FULL_URI";
+                return Err(cause.to_owned().into());
+            }
+        };
+        let token = read(path).await?;
         let seconds = LIFETIME_ASKED.as_secs().to_string();
         let fields = [
             ("Action", "AssumeRoleWithWebIdentity"),
@@ -57,19 +69,26 @@ fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once(&format!("</{name}>"))?.0.trim())
 }
 
+/// A temporary key, if it has all parts and they can stand in headers.
+pub(super) fn access_key([id, secret, session]: [Option<&str>; 3]) -> Option<AccessKey> {
+    let is_id = |id: &&str| {
+        (1..=128).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    };
+    Some(AccessKey {
+        id: id.filter(is_id)?.into(),
+        secret: sensitive("", secret?)?,
+        session: Some(sensitive("", session?)?),
+    })
+}
+
 fn key(fetched: &Fetched) -> Result<IssuedToken, FetchError> {
     let xml = str::from_utf8(&fetched.body).unwrap_or_default();
     if !fetched.status.is_success() {
         let code = element(xml, "Code");
         return Err(refusal(fetched, ERRORS.into_iter().find(|known| Some(*known) == code)));
     }
-    let key = element(xml, "Credentials").and_then(|xml| {
-        let id = element(xml, "AccessKeyId")?;
-        let is_id =
-            (1..=128).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        let [secret, session] = ["SecretAccessKey", "SessionToken"].map(|name| sensitive("", element(xml, name)?));
-        Some(AccessKey { id: is_id.then(|| id.into())?, secret: secret?, session: Some(session?) })
-    });
+    let key = element(xml, "Credentials")
+        .and_then(|xml| access_key(["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| element(xml, name))));
     let key = key.ok_or_else(|| format!("answered {} without a key", fetched.status.as_u16()))?;
     Ok(IssuedToken { value: Issued::Key(key), lifetime: LIFETIME_ASKED, in_body: false })
 }

@@ -91,7 +91,15 @@ impl TokenFetcher {
         workload: &Workload,
         scope: &str,
     ) -> Result<IssuedToken, FetchError> {
-        let path = workload.required("GOOGLE_APPLICATION_CREDENTIALS")?;
+        // In the order of Google's libraries.
+        let path = match ["GOOGLE_APPLICATION_CREDENTIALS", "GCE_METADATA_HOST"].map(|name| workload.optional(name)) {
+            [Some(path), _] => path,
+            [None, Some(host)] => return self.by_google_metadata(owner, host, scope).await,
+            [None, None] => {
+                let cause = "the node has neither GOOGLE_APPLICATION_CREDENTIALS nor the setting `googleMetadataHost`";
+                return Err(cause.to_owned().into());
+            }
+        };
         let account = serde_json::from_str::<ExternalAccount>(&read(path).await?).ok();
         let account = account
             .filter(|account| account.credential_source.format["type"] != "json")

@@ -18,7 +18,9 @@ pub struct Workload {
     variables: HashMap<&'static str, String>,
 }
 
-const VARIABLES: [&str; 12] = [
+const VARIABLES: [&str; 15] = [
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
     "AWS_DEFAULT_REGION",
     "AWS_ENDPOINT_URL",
     "AWS_ENDPOINT_URL_STS",
@@ -30,6 +32,7 @@ const VARIABLES: [&str; 12] = [
     "AZURE_CLIENT_ID",
     "AZURE_FEDERATED_TOKEN_FILE",
     "AZURE_TENANT_ID",
+    "GCE_METADATA_HOST",
     "GOOGLE_APPLICATION_CREDENTIALS",
 ];
 
