@@ -1,6 +1,7 @@
-//! The IdentityProviders that issue tokens for programs, and the Users that such tokens can lead to. This is a part of the view
-//! of Sessions. Signatures are checked elsewhere: everything here takes claims that were verified.
+//! The IdentityProviders that issue tokens or certificates for programs, and the Users that these can lead to. This is a part of
+//! the view of Sessions. Signatures are checked elsewhere: everything here takes claims that were verified.
 
+mod authority;
 mod bearer;
 mod rules;
 
@@ -20,6 +21,7 @@ use octelium_api::{
 use octelium_consensus::{State, Stored};
 
 pub use self::{
+    authority::{Authority, AuthorityError, certificate_settings},
     bearer::{Bearer, SigningKey},
     rules::{Refused, Vouched, Why},
 };
@@ -43,9 +45,9 @@ enum UserKey {
     Identity(String, String),
 }
 
-/// A provider of type `oidcIdentityToken`, compiled.
+/// A provider of type `oidcIdentityToken` or `clientCertificate`, compiled.
 pub struct Issuer {
-    /// Its settings.
+    /// Its settings for tokens; empty if it is one for certificates.
     pub block: OidcIdentityToken,
     /// Disabled or locked.
     pub is_off: bool,
@@ -54,6 +56,8 @@ pub struct Issuer {
     /// The names of the Secrets in its `tls`.
     pub secrets: Vec<String>,
     provider: Resource,
+    /// `None` if it is one for tokens.
+    authorities: Option<Vec<Authority>>,
     /// `None` if they don't compile.
     rules: Option<rules::Rules>,
     /// The cluster's `defaultState` for the Sessions of HUMAN and of WORKLOAD Users.
@@ -74,7 +78,12 @@ pub fn takes_assertions(stored: &Stored) -> bool {
 
 impl Issuer {
     fn compile(stored: &Arc<Stored>, default_states: [i32; 2]) -> Option<Self> {
-        let (spec, block, is_off) = settings(&stored.object)?;
+        let (certificates, empty) = (certificate_settings(&stored.object), OidcIdentityToken::default());
+        let (spec, block, is_off) =
+            settings(&stored.object).or_else(|| certificates.map(|(spec, _, is_off)| (spec, &empty, is_off)))?;
+        let authorities = certificates.map(|(_, block, _)| {
+            block.trusted_c_as.iter().flat_map(|pem| Authority::read_all(pem)).flatten().collect()
+        });
         let source = match &block.r#type {
             // They can be long.
             Some(oidc_identity_token::Type::JwksContent(_)) => stored.object.resource_version().to_owned(),
@@ -87,6 +96,7 @@ impl Issuer {
             source,
             secrets: secrets.map(|secret| secret.name).collect(),
             provider: Resource::new(stored.clone()),
+            authorities,
             rules: rules::Rules::compile(spec),
             default_states,
         })
@@ -101,17 +111,32 @@ impl Issuer {
     pub fn name(&self) -> &str {
         self.object().name()
     }
+
+    /// Whether it is of type `clientCertificate`.
+    pub fn is_for_certificates(&self) -> bool {
+        self.authorities.is_some()
+    }
+
+    /// The CAs that it trusts.
+    pub fn authorities(&self) -> &[Authority] {
+        self.authorities.as_deref().unwrap_or_default()
+    }
 }
 
 impl Issuers {
-    /// The one of this name.
+    /// The issuer of tokens of this name.
     pub fn get(&self, name: &str) -> Option<&Arc<Issuer>> {
-        self.by_name.get(name)
+        self.by_name.get(name).filter(|issuer| !issuer.is_for_certificates())
     }
 
-    /// All, by name.
+    /// The issuer of certificates of this name.
+    pub fn of_certificates(&self, name: &str) -> Option<&Arc<Issuer>> {
+        self.by_name.get(name).filter(|issuer| issuer.is_for_certificates())
+    }
+
+    /// All issuers of tokens, by name.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Issuer>> {
-        self.by_name.values()
+        self.by_name.values().filter(|issuer| !issuer.is_for_certificates())
     }
 
     /// How many Users have an identity at the provider of this name.
@@ -127,7 +152,7 @@ impl Issuers {
         let all = state.list(Kind::IdentityProvider).filter_map(|stored| {
             let name = stored.object.name();
             let is_same = |known: &&Arc<Issuer>| *known.object() == stored.object && known.default_states == states;
-            let known = self.get(name).filter(is_same).cloned();
+            let known = self.by_name.get(name).filter(is_same).cloned();
             Some((name.to_owned(), known.or_else(|| Issuer::compile(stored, states).map(Arc::new))?))
         });
         (self.by_name, self.index) = (Arc::new(all.collect()), state.index());

@@ -1,4 +1,5 @@
-//! The Session of a bearer JWT. It is in no view and no log: only the workers that have seen the token hold it.
+//! The Session of a bearer JWT, or of a client certificate, which counts as a token here. It is in no view and no log: only the
+//! workers that have seen the token hold it.
 
 use std::sync::{
     Arc,
@@ -21,7 +22,7 @@ use octelium_policy::{Reads, Value};
 use prost_types::Timestamp;
 use uuid::Builder;
 
-use super::{Issuer, Issuers, Refused, UserKey, Vouched, Why, rules::text};
+use super::{Authority, Issuer, Issuers, Refused, UserKey, Vouched, Why, rules::text};
 use crate::{
     sessions::{
         SessionEntry, Sessions,
@@ -108,7 +109,7 @@ impl Issuers {
         let of_cluster = issuer.default_states[usize::from(user.kind != user::spec::Type::Human)];
         let state = own.into_iter().chain([of_cluster]).find(|state| *state != 0).unwrap_or(State::Active.into());
         let shown = Some(status::Authentication { info: Some(info), set_at: proof.at, ..Default::default() });
-        let name = format!("{}-jwt", user.reference.name);
+        let name = format!("{}-{}", user.reference.name, if issuer.is_for_certificates() { "cert" } else { "jwt" });
         let object = Object::from(Session {
             api_version: "core/v1".to_owned(),
             kind: "Session".to_owned(),
@@ -157,7 +158,7 @@ impl Issuers {
     pub fn is_current(&self, session: &SessionEntry) -> bool {
         let Some(Bearer { issuer, claims, found_by, .. }) = session.bearer.as_deref() else { return false };
         let user = self.users.get(self.identity(issuer, claims).as_ref().unwrap_or(found_by));
-        self.get(issuer.name()).is_some_and(|present| Arc::ptr_eq(present, issuer))
+        self.by_name.get(issuer.name()).is_some_and(|present| Arc::ptr_eq(present, issuer))
             && user.is_some_and(|user| Arc::ptr_eq(user, &session.user))
     }
 
@@ -177,9 +178,14 @@ impl Issuers {
             let place = block.r#type.clone().filter(|_| block.issuer.is_empty());
             (place, block.issuer.clone(), block.audience.clone(), block.audience_claim.clone())
         };
-        let issuer = self.get(bearer.issuer.name()).filter(|now| trust(&now.block) == trust(&bearer.issuer.block));
+        let issuer =
+            self.by_name.get(bearer.issuer.name()).filter(|now| trust(&now.block) == trust(&bearer.issuer.block));
         let issuer = issuer.filter(|now| now.block.allow_id_tokens || !bearer.issuer.block.allow_id_tokens);
         let issuer = issuer.ok_or_else(|| Why::NotAdmitted.because("the provider is gone, or takes other tokens"))?;
+        let is_trusted = |authority: &Authority| authority.fingerprint == bearer.key.fingerprint;
+        if issuer.is_for_certificates() && !issuer.authorities().iter().any(is_trusted) {
+            return Err(Why::NotAdmitted.because("the provider no longer trusts the certificate's CA"));
+        }
         let renewed =
             self.session(issuer, bearer.key.clone(), bearer.claims.clone(), session.expires_unix, now_unix_nanos)?;
         match renewed.uid == session.uid {

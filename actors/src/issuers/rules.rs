@@ -171,7 +171,8 @@ impl Issuers {
         let user = self.users.get(&found_by).cloned();
         let user = user.ok_or_else(|| Why::NoUser.because("no User has the address that `emailEval` gives"))?;
         if user.kind != user::spec::Type::Workload && !issuer.block.is_bearer_only {
-            let cause = format!("User `{}` is HUMAN, which needs `isBearerOnly`", user.reference.name);
+            let why = if issuer.is_for_certificates() { "no certificate stands for" } else { "needs `isBearerOnly`" };
+            let cause = format!("User `{}` is HUMAN, which {why}", user.reference.name);
             return Err(Why::NotAdmitted.because(cause));
         }
 
@@ -180,7 +181,10 @@ impl Issuers {
         let by = Some(ObjectReference { resource_version: String::new(), ..issuer.object().reference() });
         let details = info::IdentityProvider {
             identity_provider_ref: by.clone(),
-            r#type: status::Type::OidcIdentityToken.into(),
+            r#type: match issuer.is_for_certificates() {
+                true => status::Type::ClientCertificate.into(),
+                false => status::Type::OidcIdentityToken.into(),
+            },
             identifier: identifier(claims).to_owned(),
             ..Default::default()
         };

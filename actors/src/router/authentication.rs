@@ -16,6 +16,8 @@ use super::{Access, Route};
 pub struct Authentication {
     /// Names of the IdentityProviders whose JWTs count.
     pub bearer_providers: Arc<[String]>,
+    /// Names of those whose client certificates count.
+    pub certificate_providers: Arc<[String]>,
     /// Whether a token may come as the password of HTTP Basic.
     pub allows_basic: bool,
     /// The header in which a token may come alone.
@@ -33,6 +35,7 @@ impl Authentication {
         let age_max = block.max_age.as_ref().and_then(duration::to_std);
         Self {
             bearer_providers: block.bearer_providers.as_slice().into(),
+            certificate_providers: block.certificate_providers.as_slice().into(),
             allows_basic: block.allow_basic,
             key_header: block.key_header.parse().ok(),
             allows_oauth_clients: block.allow_o_auth_clients,

@@ -12,7 +12,7 @@ use crate::{
 
 /// Each adds three redirects to a log-in, and Chromium follows 19.
 const ALSO_MAX: usize = 3;
-const BEARER_PROVIDERS_MAX: usize = 16;
+const PROVIDERS_MAX: usize = 16;
 const IDENTITIES_MAX: usize = 100;
 const RULES_MAX: usize = 256;
 const DEVICES_MAX: u32 = 1000;
@@ -30,16 +30,18 @@ pub(super) fn service(spec: &service::Spec, report: &mut Report) {
     if block.allow_o_auth_clients && !spec.is_public {
         report.add("spec.authentication.allowOAuthClients", "OAuth clients have no tunnel; set `isPublic`");
     }
-    if report.count("spec.authentication.bearerProviders", block.bearer_providers.len(), BEARER_PROVIDERS_MAX) {
-        for (index, provider) in block.bearer_providers.iter().enumerate() {
-            report.plain_name(&format!("spec.authentication.bearerProviders[{index}]"), provider);
+    for (field, providers) in
+        [("bearerProviders", &block.bearer_providers), ("certificateProviders", &block.certificate_providers)]
+    {
+        let path = format!("spec.authentication.{field}");
+        if report.count(&path, providers.len(), PROVIDERS_MAX) {
+            for (index, provider) in providers.iter().enumerate() {
+                report.plain_name(&format!("{path}[{index}]"), provider);
+            }
         }
-    }
-    if !block.bearer_providers.is_empty() && !spec.is_public {
-        report.add(
-            "spec.authentication.bearerProviders",
-            "needs `isPublic`: other Services are only for connected clients",
-        );
+        if !providers.is_empty() && !spec.is_public {
+            report.add(&path, "needs `isPublic`: other Services are only for connected clients");
+        }
     }
     if !block.key_header.is_empty() {
         headers::key_name("spec.authentication.keyHeader", &block.key_header, report);
@@ -115,7 +117,7 @@ pub(super) fn rechecks(spec: &identity_provider::Spec, report: &mut Report) {
     ] {
         values::check_duration(path, time.as_ref(), report);
         let Some(time) = time.as_ref().and_then(duration::to_std) else { continue };
-        if matches!(spec.r#type, Some(identity_provider::spec::Type::OidcIdentityToken(_))) {
+        if super::provider::is_for_programs(spec) {
             report.add(path, "only the log-ins of people are rechecked");
         } else if !(Time::from_secs(1)..=max).contains(&time) {
             report.add(path, range);

@@ -33,7 +33,7 @@ const OWN_PARAMETERS: [&str; 11] = [
 
 pub(super) fn check(spec: &Spec, report: &mut Report) {
     match &spec.r#type {
-        None => report.add("spec", "needs one of github, oidc, oidcIdentityToken"),
+        None => report.add("spec", "needs one of github, oidc, oidcIdentityToken, clientCertificate"),
         Some(Type::Oidc(block)) => {
             client("spec.oidc", spec, report);
             oidc(block, spec, report);
@@ -46,12 +46,28 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
         }
         Some(Type::OidcIdentityToken(block)) => {
             identity_token(block, spec, report);
-            user_rules(block, spec, report);
+            not_for_people(spec, report);
+            user_rules(Some(block), spec, report);
+        }
+        Some(Type::ClientCertificate(block)) => {
+            let path = "spec.clientCertificate.trustedCAs";
+            service::trusted_cas(path, &block.trusted_c_as, report);
+            if block.trusted_c_as.is_empty() {
+                report.add(path, "missing: the certificates of the CAs that sign the callers' certificates");
+            }
+            if spec.tls.is_some() {
+                report.add("spec.tls", "is for a provider that the gateway calls; use `clientCertificate.trustedCAs`");
+            }
+            not_for_people(spec, report);
+            user_rules(None, spec, report);
         }
         Some(Type::Saml(_)) => {}
     }
-    if !spec.user_rules.is_empty() && !matches!(spec.r#type, Some(Type::OidcIdentityToken(_))) {
-        report.add("spec.userRules", "needs `oidcIdentityToken`; people are found by their identity or address");
+    if !spec.user_rules.is_empty() && !is_for_programs(spec) {
+        report.add(
+            "spec.userRules",
+            "needs `oidcIdentityToken` or `clientCertificate`; people are found by their identity or address",
+        );
     }
     report.length("spec.displayName", &spec.display_name, TEXT_BYTES_MAX);
     if spec.display_name.chars().any(char::is_control) {
@@ -76,12 +92,16 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     }
     if let Some(token) = login::scim_token(spec) {
         report.plain_name("spec.scim.token.fromSecret", token);
-        if matches!(spec.r#type, Some(Type::OidcIdentityToken(_))) {
+        if is_for_programs(spec) {
             report.add("spec.scim", "needs `oidc` or `github`, through which people log in");
         }
     }
     super::login::rechecks(spec, report);
     rules(spec, report);
+}
+
+pub(super) fn is_for_programs(spec: &Spec) -> bool {
+    matches!(spec.r#type, Some(Type::OidcIdentityToken(_) | Type::ClientCertificate(_)))
 }
 
 fn client(path: &str, spec: &Spec, report: &mut Report) {
@@ -145,6 +165,9 @@ fn identity_token(block: &OidcIdentityToken, spec: &Spec, report: &mut Report) {
     if spec.tls.is_some() && matches!(block.r#type, Some(Keys::JwksContent(_) | Keys::Kubernetes(_))) {
         report.add("spec.tls", "needs `issuerURL` or `jwksURL`");
     }
+}
+
+fn not_for_people(spec: &Spec, report: &mut Report) {
     let for_people = [
         ("createUsers", spec.create_users),
         ("groupRules", !spec.group_rules.is_empty()),
@@ -155,7 +178,8 @@ fn identity_token(block: &OidcIdentityToken, spec: &Spec, report: &mut Report) {
     }
 }
 
-fn user_rules(block: &OidcIdentityToken, spec: &Spec, report: &mut Report) {
+/// `block` is `None` for certificates.
+fn user_rules(block: Option<&OidcIdentityToken>, spec: &Spec, report: &mut Report) {
     if !report.count("spec.userRules", spec.user_rules.len(), RULES_MAX) {
         return;
     }
@@ -167,7 +191,9 @@ fn user_rules(block: &OidcIdentityToken, spec: &Spec, report: &mut Report) {
             Some(user_rule::Type::EmailEval(text)) => {
                 let path = format!("{path}.emailEval");
                 access::expression(&path, text, access::EXPRESSION_BYTES_MAX, report);
-                if !block.is_bearer_only {
+                if block.is_none() {
+                    report.add(&path, "a certificate stands only for a WORKLOAD User; name it in `user`");
+                } else if block.is_some_and(|block| !block.is_bearer_only) {
                     report.add(&path, "needs `isBearerOnly`: a person's access token must not start a Session");
                 } else if spec.disable_email_as_identity {
                     report.add(&path, "contradicts `disableEmailAsIdentity`");

@@ -61,6 +61,10 @@ pub fn references(object: &Object) -> Vec<Reference> {
         }
         Object::Service(service) => {
             let blocks = service.spec.iter().filter_map(|spec| spec.authentication.as_ref());
+            for (index, provider) in blocks.clone().flat_map(|block| &block.certificate_providers).enumerate() {
+                let path = format!("spec.authentication.certificateProviders[{index}]");
+                add(&mut list, &path, Kind::IdentityProvider, provider);
+            }
             for (index, provider) in blocks.flat_map(|block| &block.bearer_providers).enumerate() {
                 let path = format!("spec.authentication.bearerProviders[{index}]");
                 add(&mut list, &path, Kind::IdentityProvider, provider);

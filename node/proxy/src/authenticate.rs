@@ -1,5 +1,5 @@
-//! Finds the Session of an access token, a JWT, a cookie or a tunnel. Each worker verifies a token once and keeps it in a bounded cache. Whether it
-//! is still valid is looked up in the view of Sessions on every request.
+//! Finds the Session of an access token, a JWT, a cookie, a certificate or a tunnel. Each worker verifies a token once and keeps it in a bounded
+//! cache. Whether it is still valid is looked up in the view of Sessions on every request.
 
 use std::{borrow::Cow, cell::RefCell, rc::Rc, sync::Arc};
 
@@ -20,7 +20,7 @@ use octelium_tokens::{
 
 use super::{
     bearer::{self, BearerTokens},
-    browser,
+    browser, certificate,
     exchange::{Caller, Exchange, Request},
     respond::{Code, Rejection},
     share,
@@ -47,6 +47,7 @@ pub struct TokenVerifier {
     sealing: Arc<SealingKey>,
     inner: RefCell<Inner>,
     pub(crate) bearer: BearerTokens,
+    certificates: BearerTokens,
 }
 
 /// Token keys by name, sealed, as in the view of routes.
@@ -102,7 +103,12 @@ impl<'a> Sources<'a> {
 impl TokenVerifier {
     /// With an empty cache.
     pub fn new(sealing: Arc<SealingKey>) -> Self {
-        Self { sealing, inner: RefCell::default(), bearer: BearerTokens::default() }
+        Self {
+            sealing,
+            inner: RefCell::default(),
+            bearer: BearerTokens::default(),
+            certificates: BearerTokens::default(),
+        }
     }
 
     /// Whether `text` is a token of this cluster, of any kind, valid or not.
@@ -218,6 +224,13 @@ pub fn identify(
     }
     view_age.check()?;
     let request = &exchange.request;
+    if let Some(providers) = certificate::providers(request)
+        && let Some(session) = of_certificate(request, providers, routes, sessions, verifier, now_unix)?
+    {
+        // A browser sends it unasked, as it does a cookie.
+        accept(exchange, with_its_token(session), true, sessions, now_unix)?;
+        return certificate::check_site(&exchange.request);
+    }
     let mut is_cookie = false;
     let found = match &request.peer.tunnel {
         Some(tunnel) => of_tunnel(tunnel.connection, sessions, now_unix).map_err(str::to_owned),
@@ -237,6 +250,31 @@ pub fn identify(
     };
     let found = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
     accept(exchange, found, is_cookie, sessions, now_unix)
+}
+
+/// The Session of the connection's certificate; `None` if the request's own credential decides. A key that isn't meant for the
+/// gateway doesn't: SDKs for models insist on sending one.
+fn of_certificate(
+    request: &Request,
+    providers: &Arc<[String]>,
+    routes: &Routes,
+    sessions: &Sessions,
+    verifier: &TokenVerifier,
+    now_unix: i64,
+) -> Result<Option<Arc<SessionEntry>>, Rejection> {
+    let is_jwt = |text: &str| bearer_providers(request).is_some() && bearer::is_jwt(text);
+    let missing = match shown(&request.headers, Sources::of(request, routes)) {
+        Ok(Shown::Token(text)) if !is_jwt(&text) && !verifier.is_ours(&text, routes) => None,
+        Ok(_) => return Ok(None),
+        Err(cause) => Some(cause),
+    };
+    let session = certificate::identify(request, providers, (&verifier.certificates, &sessions.issuers()), now_unix)?;
+    let Some(cause) = missing.filter(|_| session.is_none()) else { return Ok(session) };
+    let lack = match request.peer.certificate.get() {
+        Some(_) => "no client certificate",
+        None => "a client certificate needs TLS to the node itself, from an address outside `trustedHops`",
+    };
+    Err(Rejection::new(Code::Unauthenticated, format!("{cause}, and {lack}")))
 }
 
 /// The Service's `bearerProviders`, if it has any.

@@ -36,7 +36,7 @@ const WINDOW_SECONDS: i64 = 10;
 const ADDRESSES_MAX: usize = 1 << 16;
 const REFUSALS_MAX: usize = 1024;
 
-/// One worker's cache.
+/// One worker's cache. That for certificates has the digests of their chains as its tokens.
 #[derive(Default)]
 pub(crate) struct BearerTokens(RefCell<Inner>);
 
@@ -62,6 +62,15 @@ struct Known {
     verified_unix: i64,
     /// The index of the view that it was last compared with.
     index: Cell<u64>,
+}
+
+/// A token that is being verified.
+pub(crate) struct Attempt<'a> {
+    providers: &'a Arc<[String]>,
+    text: &'a str,
+    address: u64,
+    key: u64,
+    moment: (i64, u64),
 }
 
 impl Inner {
@@ -123,6 +132,55 @@ impl BearerTokens {
             known.session.clone()
         })
     }
+
+    /// Permits verifying a token. `moment` is the Unix time and the index of the view of issuers.
+    ///
+    /// # Errors
+    /// If it was just refused, or too many of its address were.
+    pub(crate) fn begin<'a>(
+        &self,
+        ip: &str,
+        providers: &'a Arc<[String]>,
+        text: &'a str,
+        moment: (i64, u64),
+    ) -> Result<Attempt<'a>, Rejection> {
+        let (address, key) = (share::address_key(ip), share::key((providers, text)));
+        let inner = &mut *self.0.borrow_mut();
+        if let Some(refusal) = inner.refusals(moment).get(&key) {
+            return Err(refusal.clone());
+        }
+        let is_exceeded = inner.failures(moment.0).get(&address).is_some_and(|count| *count >= FAILURES_MAX);
+        if is_exceeded && inner.known(text, providers).is_none() {
+            let cause = "too many JWTs or certificates from this address were refused, so new ones aren't verified for a few seconds";
+            return Err(Rejection::new(Code::RateLimited, cause));
+        }
+        Ok(Attempt { providers, text, address, key, moment })
+    }
+
+    /// Remembers how that has ended.
+    pub(crate) fn end(
+        &self,
+        Attempt { providers, text, address, key, moment }: Attempt<'_>,
+        verified: Result<Arc<SessionEntry>, Rejection>,
+    ) -> Result<Arc<SessionEntry>, Rejection> {
+        let inner = &mut *self.0.borrow_mut();
+        match &verified {
+            Ok(session) => {
+                let (providers, session) = (providers.clone(), session.clone());
+                inner.keep(text, Known { providers, session, verified_unix: moment.0, index: Cell::new(moment.1) });
+            }
+            Err(rejection) => {
+                inner.forget(text, providers);
+                inner.refusals(moment).insert(key, rejection.clone());
+                // The issuer's outage is no fault of the caller.
+                if rejection.code == Code::Unauthenticated {
+                    let failures = inner.failures(Now::read().unix);
+                    failures.insert(address, failures.get(&address).map_or(1, |count| count + 1));
+                }
+            }
+        }
+        verified
+    }
 }
 
 /// Whether it is the Session of a JWT whose key is withdrawn.
@@ -145,39 +203,11 @@ pub(crate) async fn verify(
     text: &str,
     now: Now,
 ) -> Result<Arc<SessionEntry>, Rejection> {
-    let (cache, address) = (&proxy.token_verifier.bearer.0, share::address_key(&exchange.request.peer.ip));
-    let (key, moment) = (share::key((providers, text)), (now.unix, proxy.views.sessions.issuers().index));
-    {
-        let inner = &mut *cache.borrow_mut();
-        if let Some(refusal) = inner.refusals(moment).get(&key) {
-            return Err(refusal.clone());
-        }
-        let is_exceeded = inner.failures(now.unix).get(&address).is_some_and(|count| *count >= FAILURES_MAX);
-        if is_exceeded && inner.known(text, providers).is_none() {
-            let cause = "too many JWTs from this address were refused, so new ones aren't verified for a few seconds";
-            return Err(Rejection::new(Code::RateLimited, cause));
-        }
-    }
+    let (cache, moment) = (&proxy.token_verifier.bearer, (now.unix, proxy.views.sessions.issuers().index));
+    let attempt = cache.begin(&exchange.request.peer.ip, providers, text, moment)?;
     // It may wait for keys, and its caller is still a stranger.
     exchange.charge()?;
-    let verified = proxy.built_in.verify_jwt(providers, text).await;
-    let inner = &mut *cache.borrow_mut();
-    match &verified {
-        Ok(session) => {
-            let (providers, session) = (providers.clone(), session.clone());
-            inner.keep(text, Known { providers, session, verified_unix: now.unix, index: Cell::new(moment.1) });
-        }
-        Err(rejection) => {
-            inner.forget(text, providers);
-            inner.refusals(moment).insert(key, rejection.clone());
-            // The issuer's outage is no fault of the caller.
-            if rejection.code == Code::Unauthenticated {
-                let failures = inner.failures(Now::read().unix);
-                failures.insert(address, failures.get(&address).map_or(1, |count| count + 1));
-            }
-        }
-    }
-    verified
+    cache.end(attempt, proxy.built_in.verify_jwt(providers, text).await)
 }
 
 /// Hides a JWT from rules, plugins and upstreams, unless a configuration may pass `Authorization` on. With its `text`,
@@ -196,16 +226,25 @@ pub(crate) fn hide(headers: &mut Headers, route: &Route, text: Option<&str>) {
     }
 }
 
-/// The Session of a JWT as it is now, for a request in flight.
+/// The Session of a JWT or certificate as it is now, for a request in flight.
 pub(crate) fn renew(
     session: &Arc<SessionEntry>,
     route: &Route,
     issuers: &Issuers,
     now: Now,
 ) -> Result<Arc<SessionEntry>, Rejection> {
-    let listed = route.authentication.as_deref().map_or(&[][..], |block| &block.bearer_providers);
-    if !session.bearer.as_ref().is_some_and(|bearer| listed.iter().any(|name| name == bearer.issuer.name())) {
-        return Err(Rejection::new(Code::AccessWithdrawn, "`bearerProviders` no longer lists the token's provider"));
+    let issuer = session.bearer.as_ref().map(|bearer| &bearer.issuer);
+    let (listed, cause) = match (route.authentication.as_deref(), issuer.is_some_and(|it| it.is_for_certificates())) {
+        (block, true) => (
+            block.map(|it| &it.certificate_providers),
+            "`certificateProviders` doesn't list the certificate's provider",
+        ),
+        (block, false) => {
+            (block.map(|it| &it.bearer_providers), "`bearerProviders` no longer lists the token's provider")
+        }
+    };
+    if !listed.zip(issuer).is_some_and(|(listed, issuer)| listed.iter().any(|name| name == issuer.name())) {
+        return Err(Rejection::new(Code::AccessWithdrawn, cause));
     }
     issuers.renew(session, now.unix_nanos).map_err(|refused| Rejection::new(Code::SessionRevoked, refused.cause))
 }

@@ -97,8 +97,7 @@ pub(crate) fn check(request: &Request, session: &SessionEntry) -> Result<(), Rej
             Some(_) => request.cors.as_ref().is_some_and(|cors| cors.may_act()),
         };
         if !is_trusted {
-            let cause =
-                "a page of another origin has sent the person's cookie, and `cors` doesn't allow it with credentials";
+            let cause = "a page of another origin has sent the browser's cookie or certificate, and `cors` doesn't allow it with credentials";
             return Err(Rejection::new(Code::OriginDenied, cause));
         }
     }

@@ -46,6 +46,7 @@ impl Connection {
             is_tls,
             is_https: is_tls || client_address::is_https(headers),
             tls_name: OnceCell::new(),
+            certificate: OnceCell::new(),
             tunnel: None,
             service_host: self.peer.service_host.clone(),
             is_redirected: self.peer.is_redirected,

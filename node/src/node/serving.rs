@@ -162,7 +162,7 @@ fn worker_parts(
             .map(|region| region.object.reference().into()),
         telemetry: sources.telemetry.clone(),
         gauges: sources.workers.clone(),
-        tls: Tls::new(plane.resolver.clone(), &config.domain, config.handshake_timeout),
+        tls: Tls::new(plane.resolver.clone(), sources.views.clone(), &config.domain, config.handshake_timeout),
         limits: config.limits.clone(),
         http2: config.http2.clone(),
         pool,

@@ -150,6 +150,7 @@ impl Request {
             is_tls: *is_tls,
             is_https: *is_https,
             tls_name: OnceCell::new(),
+            certificate: OnceCell::new(),
             tunnel: None,
             service_host: None,
             is_redirected: false,

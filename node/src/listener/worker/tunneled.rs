@@ -88,6 +88,7 @@ fn serve_or_refuse(server: &Rc<Server>, Private { stream, address, peer }: Priva
             is_tls: false,
             is_https: false,
             tls_name: OnceCell::new(),
+            certificate: OnceCell::new(),
             tunnel,
             service_host: None,
             is_redirected: false,

@@ -107,6 +107,12 @@ impl Connection {
         Self { io: Box::new(stream), buffer: Vec::new() }
     }
 
+    /// Over a stream that is open already.
+    #[allow(dead_code, reason = "the bench `scale` shares this file")]
+    pub fn over(io: impl Io + 'static) -> Self {
+        Self { io: Box::new(io), buffer: Vec::new() }
+    }
+
     /// From an address of its own.
     #[allow(dead_code, reason = "the bench `scale` shares this file")]
     pub async fn plain_from(source: [u8; 4], address: SocketAddr) -> Self {

@@ -1,13 +1,16 @@
 //! What `apply` refuses in an issuer's settings, beyond their form: keys that can't be used, rules that don't compile, and rules
 //! that let in strangers.
 
-use octelium_actors::issuers::settings;
+use octelium_actors::issuers::{Authority, certificate_settings, settings};
 use octelium_api::{
     Object,
     core::{
         Condition,
         condition::Type as Test,
-        identity_provider::spec::{oidc_identity_token::Type, user_rule},
+        identity_provider::{
+            Spec,
+            spec::{oidc_identity_token::Type, user_rule},
+        },
         login_context::Assertion,
     },
     validate::Violation,
@@ -61,8 +64,16 @@ const SHARED: [Shared; 2] = [
 ];
 
 pub(super) fn check(object: &Object) -> Vec<Violation> {
-    let Some((spec, block, _)) = settings(object) else { return Vec::new() };
     let mut found = Vec::new();
+    if let Some((spec, block, _)) = certificate_settings(object) {
+        for (index, pem) in block.trusted_c_as.iter().enumerate() {
+            let path = format!("spec.clientCertificate.trustedCAs[{index}]");
+            let error = Authority::read_all(pem).find_map(Result::err);
+            found.extend(error.map(|error| Violation { path, message: error.to_string() }));
+        }
+        check_rules(spec, None, &mut found);
+    }
+    let Some((spec, block, _)) = settings(object) else { return found };
     if let Some(Type::JwksContent(text)) = &block.r#type
         && let Err(error) = Keys::parse(text.as_bytes())
     {
@@ -74,6 +85,11 @@ pub(super) fn check(object: &Object) -> Vec<Violation> {
         let Some(admission) = &spec.admission else { return true };
         LoginCondition::compile::<Assertion>(admission, "").is_ok_and(|it| shared.admits_strangers(admission, &it))
     });
+    check_rules(spec, shared, &mut found);
+    found
+}
+
+fn check_rules(spec: &Spec, shared: Option<&Shared>, found: &mut Vec<Violation>) {
     for (index, rule) in spec.user_rules.iter().enumerate() {
         if let Some(user_rule::Type::EmailEval(text)) = &rule.r#type
             && let Err(errors) = LoginText::compile::<Assertion>(text, &format!("spec.userRules[{index}].emailEval"))
@@ -93,7 +109,6 @@ pub(super) fn check(object: &Object) -> Vec<Violation> {
             _ => {}
         }
     }
-    found
 }
 
 impl Shared {

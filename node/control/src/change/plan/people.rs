@@ -55,6 +55,7 @@ pub(super) fn derive_provider(provider: &mut IdentityProvider) {
         Some(spec::Type::Github(_)) => status::Type::Github,
         Some(spec::Type::Oidc(_)) => status::Type::Oidc,
         Some(spec::Type::OidcIdentityToken(_)) => status::Type::OidcIdentityToken,
+        Some(spec::Type::ClientCertificate(_)) => status::Type::ClientCertificate,
         _ => status::Type::Unknown,
     };
     provider.status.get_or_insert_default().set_type(r#type);
@@ -131,15 +132,25 @@ impl Plan {
     }
 
     /// `bearerProviders` names issuers of tokens, and no provider for people: its ID tokens prove nothing to an API.
+    /// `certificateProviders` names issuers of certificates.
     pub(super) fn check_bearer_providers(&self, found: &mut Vec<Violation>) {
         for put in self.puts() {
             let Object::Service(service) = &put.object else { continue };
             let blocks = service.spec.iter().filter_map(|spec| spec.authentication.as_ref());
-            for (index, name) in blocks.flat_map(|block| &block.bearer_providers).enumerate() {
-                if self.by_name(Kind::IdentityProvider, name).is_some_and(|it| issuers::settings(it).is_none()) {
-                    let path = format!("{}spec.authentication.bearerProviders[{index}]", put.path);
-                    found
-                        .push(Violation::at(path, format!("`{name}` is for people; add one with `oidcIdentityToken`")));
+            for (index, name) in blocks.clone().flat_map(|block| &block.bearer_providers).enumerate() {
+                let Some(provider) = self.by_name(Kind::IdentityProvider, name) else { continue };
+                let message = match issuers::certificate_settings(provider) {
+                    Some(_) => format!("`{name}` is for certificates; list it in `certificateProviders`"),
+                    None if issuers::settings(provider).is_some() => continue,
+                    None => format!("`{name}` is for people; add one with `oidcIdentityToken`"),
+                };
+                found.push(Violation::at(format!("{}spec.authentication.bearerProviders[{index}]", put.path), message));
+            }
+            for (index, name) in blocks.flat_map(|block| &block.certificate_providers).enumerate() {
+                let provider = self.by_name(Kind::IdentityProvider, name);
+                if provider.is_some_and(|it| issuers::certificate_settings(it).is_none()) {
+                    let path = format!("{}spec.authentication.certificateProviders[{index}]", put.path);
+                    found.push(Violation::at(path, format!("`{name}` isn't of type `clientCertificate`")));
                 }
             }
         }

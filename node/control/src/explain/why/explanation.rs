@@ -100,6 +100,9 @@ impl Case {
         if self.is_assumed || censor.shows("Session") {
             all.scopes = session.scopes.iter().filter_map(scope::text).collect();
         }
+        if self.record.as_ref().is_some_and(|record| record.session_suffix() == Some("-cert")) && self.is_assumed {
+            all.notes.push("The caller was identified by a client certificate.".to_owned());
+        }
         if !self.is_assumed && censor.shows("Session") {
             all.session.clone_from(&session.reference.name);
             let key = session.status().and_then(key_of).and_then(|uid| self.state.get(Kind::Credential, uid));

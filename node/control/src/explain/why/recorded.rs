@@ -32,6 +32,11 @@ pub struct Recorded {
 }
 
 impl Recorded {
+    /// What follows the User's name in that of its Session.
+    pub(super) fn session_suffix(&self) -> Option<&str> {
+        self.text("/entry/common/sessionRef/name").strip_prefix(self.user())
+    }
+
     /// `None` if the line is no record.
     pub fn parse(line: &[u8]) -> Option<Self> {
         let json: Json = serde_json::from_slice(line).ok()?;
@@ -257,9 +262,8 @@ impl World {
         match &case.session {
             Some(_) => {
                 case.seen.unknown.extend(["session", "device", "claims"]);
-                // The Session of a JWT is never stored, and has no policies or scopes.
-                let is_jwt = record.text("/entry/common/sessionRef/name").strip_suffix("-jwt") == Some(record.user());
-                case.lost = (!is_jwt).then_some("session");
+                // The Session of a JWT or certificate is never stored, and has no policies or scopes.
+                case.lost = (!matches!(record.session_suffix(), Some("-jwt" | "-cert"))).then_some("session");
             }
             None if !record.user().is_empty() => case.seen.refusal = unauthenticated("the User is gone"),
             None if record.text("/error/code") == Code::Unauthenticated.text() => {

@@ -182,6 +182,7 @@ impl Provider {
             is_tls: true,
             is_https: true,
             tls_name: OnceCell::new(),
+            certificate: OnceCell::new(),
             tunnel: None,
             service_host: None,
             is_redirected: false,
