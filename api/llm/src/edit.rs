@@ -30,6 +30,18 @@ pub fn apply_exactly(object: Json<'_>, changes: &Changes) -> Vec<u8> {
     copy(object, changes, |key, changes| changes.iter().position(|(name, _)| key == name.as_bytes()))
 }
 
+/// `object` without these members in any spelling, and with them at its end, except those of no bytes. Another value counts as `{}`.
+pub fn with(object: Json<'_>, members: &[(&str, &[u8])]) -> Vec<u8> {
+    let mut out = apply(object, &members.iter().map(|(name, _)| (*name, Change::Remove)).collect());
+    out.pop();
+    for (name, value) in members.iter().filter(|(_, value)| !value.is_empty()) {
+        let comma: &[u8] = if out.trim_ascii_end() == b"{" { b"" } else { b"," };
+        [comma, b"\"", name.as_bytes(), b"\":", value].iter().for_each(|part| out.extend_from_slice(part));
+    }
+    out.push(b'}');
+    out
+}
+
 /// Finds the change that is for a key.
 type Matches<N> = fn(&[u8], &Changes<N>) -> Option<usize>;
 

@@ -4,6 +4,7 @@
 //! that all other bytes reach the provider as the caller sent them.
 
 mod alias;
+pub mod amend;
 pub mod batch;
 pub mod edit;
 pub mod end_user;
@@ -20,6 +21,7 @@ mod overrides;
 pub mod price;
 mod prompt;
 mod reading;
+mod reasoning;
 pub mod references;
 mod refusal;
 mod rewrite;
@@ -35,6 +37,7 @@ pub use self::{
     overrides::{OverrideError, Overrides},
     prompt::{Invalid, Prompt},
     reading::{FinishReason, Reading, Units, Usage},
+    reasoning::Reasoning,
     refusal::Refusal,
     rewrite::Rewrite,
     stream::Stream,

@@ -7,6 +7,7 @@ mod tools;
 
 use std::{borrow::Cow, ops::Range, sync::Arc};
 
+pub(crate) use self::tools::camel_case;
 use self::{content::Content, spelling::named_members};
 use crate::{
     Endpoint, Protocol, Recognized, Units, end_user, form,

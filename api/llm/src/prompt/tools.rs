@@ -83,7 +83,7 @@ impl<'a> Reader<'a, '_> {
 }
 
 /// Gemini takes `google_search` for `googleSearch`, and policies see one name for both.
-fn camel_case(key: &[u8]) -> String {
+pub(crate) fn camel_case(key: &[u8]) -> String {
     let mut is_upper = false;
     let letter = |sign: char| {
         let follows_underscore = std::mem::replace(&mut is_upper, sign == '_');
