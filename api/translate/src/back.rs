@@ -137,7 +137,7 @@ impl Back {
             Cause::Credential => (502, "the provider has refused the gateway's credential or account"),
             Cause::Overloaded if self.caller == Endpoint::Messages => (529, &*failure.message),
             Cause::Overloaded => (503, &*failure.message),
-            Cause::RateLimited => (429, &*failure.message),
+            Cause::RateLimited | Cause::QueueFull => (429, &*failure.message),
             Cause::Timeout => (504, &*failure.message),
             Cause::NotFound => (404, &*failure.message),
             Cause::Connect | Cause::ServerError => (502, &*failure.message),
@@ -151,7 +151,7 @@ impl Back {
         let code = match cause {
             Cause::ContextTooLong => "context_length_exceeded",
             Cause::ContentFilter => "content_filter",
-            Cause::RateLimited => "rate_limit_exceeded",
+            Cause::RateLimited | Cause::QueueFull => "rate_limit_exceeded",
             Cause::Overloaded => "overloaded",
             Cause::Timeout => "timeout",
             Cause::NotFound => "model_not_found",

@@ -8,7 +8,7 @@ use crate::{
     request::{Part, Request},
 };
 
-const BUDGET_MIN: u64 = 1024;
+pub const BUDGET_MIN: u64 = 1024;
 
 /// The value of `thinking`; empty if there is none. `has_lost` is what [`Request::settle`] has returned.
 pub fn thinking(request: &Request<'_>, model: Parameters, limit: u64, has_lost: bool, losses: &mut Losses) -> Vec<u8> {

@@ -16,7 +16,7 @@ use crate::{
     embeddings::{self, Form},
     fit, gemini, invoke,
     losses::Losses,
-    messages, needs_translation,
+    messages, needs_translation, needs_translation_to_reason, reasoning,
     request::Request,
     responses::{self, write_request::SHARED},
     way::{takes_responses, way},
@@ -47,6 +47,7 @@ pub fn request(route: &Recognized, body: &[u8], target: &Target<'_>) -> Result<T
     match way(route, target.provider)? {
         Way::Translated => {}
         Way::Same if needs_translation(route, target.provider, target.model, body) => {}
+        Way::Same if needs_translation_to_reason(route, target.provider, body, target.reasoning) => {}
         _ => return Err(Refused { param: "model".into(), message: "this request needs no translation".into() }),
     }
     let (body, mut losses) = (Json::new(body), Losses::new(target.unsupported));
@@ -54,13 +55,23 @@ pub fn request(route: &Recognized, body: &[u8], target: &Target<'_>) -> Result<T
         (_, E::Embeddings | E::EmbedContent, _) => to_embeddings,
         (P::Anthropic, _, P::Anthropic) => to_vertex,
         (P::Anthropic, _, P::Bedrock) if invoke::takes(body, target) => to_invoke,
-        _ => through_inner_form,
+        _ => {
+            let translated = through_inner_form(route, body, target, &mut losses)?;
+            return Ok(Translated { dropped: losses.finish()?, ..translated });
+        }
     };
-    let translated = translate(route, body, target, &mut losses);
+    let set = |amount| reasoning::apply(amount, route.endpoint, body.raw(), target.provider, target.model);
+    let with_reasoning = target.reasoning.map(set).transpose()?.flatten();
+    let translated = translate(route, with_reasoning.as_deref().map_or(body, Json::new), target, &mut losses);
     Ok(Translated { dropped: losses.finish()?, ..translated })
 }
 
-fn through_inner_form(route: &Recognized, body: Json<'_>, target: &Target<'_>, losses: &mut Losses) -> Translated {
+fn through_inner_form(
+    route: &Recognized,
+    body: Json<'_>,
+    target: &Target<'_>,
+    losses: &mut Losses,
+) -> Result<Translated, Refused> {
     use {Endpoint as E, Protocol as P};
     let protocol = target.provider.protocol;
     let is_chat_to_responses = route.endpoint == E::ChatCompletions && protocol == P::OpenAi;
@@ -75,6 +86,9 @@ fn through_inner_form(route: &Recognized, body: Json<'_>, target: &Target<'_>, l
         _ => messages::read_request::read(body, losses),
     };
     request.is_stream |= route.is_stream;
+    if let Some(amount) = target.reasoning.filter(|_| !matches!(route.endpoint, E::CountTokens | E::Compact)) {
+        reasoning::set(&mut request.thinking, amount, target.provider, target.model)?;
+    }
     let endpoint = match protocol {
         _ if route.endpoint == E::CountTokens => E::CountTokens,
         P::OpenAi if is_chat_to_responses || takes_responses(&request, target.provider) => E::Responses,
@@ -98,7 +112,7 @@ fn through_inner_form(route: &Recognized, body: Json<'_>, target: &Target<'_>, l
     }
     let mut back = Back::new(route, endpoint, target);
     (back.aliases, back.shape) = (request.aliases, request.shape);
-    Translated::new(target, endpoint, request.is_stream, written, Some(back))
+    Ok(Translated::new(target, endpoint, request.is_stream, written, Some(back)))
 }
 
 fn to_embeddings(route: &Recognized, body: Json<'_>, target: &Target<'_>, losses: &mut Losses) -> Translated {

@@ -19,6 +19,7 @@ mod invoke;
 mod losses;
 mod messages;
 mod out;
+pub mod reasoning;
 mod replay;
 mod request;
 mod response;
@@ -36,5 +37,5 @@ pub use self::{
     replay::{Lossy, to_stream, to_whole},
     stream::Stream,
     target::{ANTHROPIC_VERSION, Provider, Refused, Target, Unsupported},
-    way::{Way, needs_translation, way},
+    way::{Way, needs_translation, needs_translation_to_reason, way},
 };

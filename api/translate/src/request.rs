@@ -182,7 +182,7 @@ impl<'a> Part<'a> {
 }
 
 /// The efforts, with the budgets of tokens that stand for them.
-const EFFORTS: [(&str, u64); 6] =
+pub const EFFORTS: [(&str, u64); 6] =
     [("minimal", 1024), ("low", 1024), ("medium", 2048), ("high", 4096), ("xhigh", 8192), ("max", 16384)];
 
 #[derive(Default)]

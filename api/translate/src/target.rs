@@ -1,7 +1,7 @@
 //! Where a request goes.
 
 use octelium_llm::{
-    Protocol, catalog,
+    Protocol, Reasoning, catalog,
     json::{self, Json},
     model::Facts,
 };
@@ -57,6 +57,8 @@ pub struct Target<'a> {
     pub output_max: Option<u64>,
     /// The maximum where the provider requires one and the caller names none.
     pub default_output_max: Option<u64>,
+    /// How much the model reasons, whatever the caller asks for.
+    pub reasoning: Option<&'a Reasoning>,
     /// Who asks. The caller's own value is never passed on.
     pub caller_id: Option<&'a str>,
     /// What happens to what it can't do.

@@ -1,6 +1,6 @@
 //! Whether a request is translated, and into which of OpenAI's two APIs.
 
-use octelium_llm::{Endpoint, Protocol, Recognized, json::Json};
+use octelium_llm::{Endpoint, Protocol, Reasoning, Recognized, json::Json};
 
 use crate::{
     Provider, Refused, embeddings,
@@ -65,6 +65,19 @@ pub fn needs_translation(route: &Recognized, provider: Provider, model: &str, bo
         Endpoint::EmbedContent => provider.is_vertex && !embeddings::fits_vertex(Json::new(body), model),
         _ => false,
     }
+}
+
+/// Whether a request of Chat needs Responses for its tools, because the operator has the model reason.
+pub fn needs_translation_to_reason(
+    route: &Recognized,
+    provider: Provider,
+    body: &[u8],
+    amount: Option<&Reasoning>,
+) -> bool {
+    amount.is_some_and(|amount| *amount != Reasoning::Off)
+        && route.endpoint == Endpoint::ChatCompletions
+        && limits_tools(provider)
+        && Json::new(body).pick(["tools", "functions"]).into_iter().any(is_filled)
 }
 
 /// Whether a request of another protocol becomes one of Responses instead of Chat.

@@ -22,6 +22,11 @@ const EFFORT_FIELDS: [(&str, &str); 7] = [
     ("qwen.", r#""reasoning_config":"$""#),
 ];
 
+/// The member that tells such a model its effort, with `$` for that.
+pub fn effort_field(model: &str) -> Option<&'static str> {
+    EFFORT_FIELDS.iter().find(|(part, _)| model.contains(part)).map(|(_, template)| *template)
+}
+
 pub fn write(out: &mut Vec<u8>, request: &mut Request<'_>, target: &Target<'_>, losses: &mut Losses) {
     put!(out, "{");
     let has_lost = prompt(out, request, target, losses);
@@ -39,10 +44,9 @@ pub fn write(out: &mut Vec<u8>, request: &mut Request<'_>, target: &Target<'_>, 
         names = claude::sampling(request, &thinking, ["temperature", "topP", ""]);
         text_member(&mut config, "effort", claude::effort(request, model, losses).unwrap_or_default().as_bytes());
     } else {
-        let template = EFFORT_FIELDS.iter().find(|(part, _)| target.model.contains(part));
-        match (request.thinking.openai_effort(), template) {
+        match (request.thinking.openai_effort(), effort_field(target.model)) {
             (Some("none"), _) if model.can_skip_reasoning.is_none() => losses.hint("thinking"),
-            (Some(effort), Some((_, template))) => put!(&mut fields, template, effort),
+            (Some(effort), Some(template)) => put!(&mut fields, template, effort),
             (None, _) if request.thinking.is_on.is_none() => {}
             _ => losses.hint("thinking"),
         }

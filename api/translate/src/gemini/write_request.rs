@@ -14,8 +14,8 @@ const IDS: Ids = Ids { bytes_max: 256, is_plain: false };
 /// `skip_thought_signature_validator`, which Google documents for calls that another model has made.
 pub const NO_SIGNATURE: &[u8] = b"c2tpcF90aG91Z2h0X3NpZ25hdHVyZV92YWxpZGF0b3I=";
 /// The budgets that all models of Gemini 2.5 take.
-const BUDGET_MIN: u64 = 512;
-const BUDGET_MAX: u64 = 24576;
+pub const BUDGET_MIN: u64 = 512;
+pub const BUDGET_MAX: u64 = 24576;
 
 /// Models before Gemini 3 think with a budget, and need neither IDs nor signatures of calls.
 fn is_older(target: &Target<'_>) -> bool {

@@ -36,6 +36,7 @@ pub fn target(protocol: Protocol) -> Target<'static> {
         wants_array: false,
         output_max: None,
         default_output_max: None,
+        reasoning: None,
         caller_id: None,
         unsupported: Unsupported::Auto,
         now: 1,
