@@ -53,6 +53,8 @@ pub struct McpService {
     pub rejects_unknown_methods: bool,
     /// The largest request.
     pub request_bytes_max: usize,
+    /// The largest event of a server's stream.
+    pub event_bytes_max: usize,
     /// Whether foreign web pages are refused.
     pub checks_origin: bool,
     /// Whether a denied tool call gets a result in place of an error.
@@ -144,6 +146,10 @@ pub(super) fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Resu
             rejects_unknown_methods: protocol.reject_unknown_methods,
             request_bytes_max: match block.limits.map_or(0, |limits| limits.max_request_bytes) {
                 0 => 1 << 20,
+                bytes => bytes as usize,
+            },
+            event_bytes_max: match block.limits.map_or(0, |limits| limits.max_stream_event_bytes) {
+                0 => 32 << 20,
                 bytes => bytes as usize,
             },
             checks_origin: !block.disable_origin_check,

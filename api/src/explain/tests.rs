@@ -72,7 +72,13 @@ fn what_is_not_served_is_said() {
         ("Service.spec.config.http", None),
         ("Service.spec.region", Some("regions are not supported yet")),
         // Below what isn't served nothing is, also what would be elsewhere.
-        ("Service.spec.config.llm.plugins.semanticRouter.minSimilarity", Some("semantic routing is not supported yet")),
+        (
+            "Service.spec.config.llm.plugins.semanticRouter.minSimilarity",
+            Some(
+                "caching and routing by similarity (similar prompts can need different answers; see prompts.md in the manual) \
+                 are not supported yet",
+            ),
+        ),
         ("IdentityProvider.spec.displayName", None),
         ("Region.status.index", None),
         ("Service.spec", None),

@@ -19,6 +19,7 @@ use crate::{
 const SERVERS_MAX: usize = 64;
 const TOOLS_MAX: usize = 1000;
 const REQUEST_BYTES_MAX: u32 = 16 << 20;
+const EVENT_BYTES_MAX: u32 = 32 << 20;
 
 /// The configurations that `servers` name.
 pub(super) fn servers(spec: &Spec) -> HashSet<&str> {
@@ -125,6 +126,10 @@ fn settings(path: &str, block: &Mcp, report: &mut Report) {
     let bytes = block.limits.map_or(0, |limits| limits.max_request_bytes);
     if bytes > REQUEST_BYTES_MAX {
         report.add(&format!("{path}.limits.maxRequestBytes"), format!("is {bytes}; at most {REQUEST_BYTES_MAX}"));
+    }
+    let bytes = block.limits.map_or(0, |limits| limits.max_stream_event_bytes);
+    if bytes > EVENT_BYTES_MAX {
+        report.add(&format!("{path}.limits.maxStreamEventBytes"), format!("is {bytes}; at most {EVENT_BYTES_MAX}"));
     }
     let (at, versions) =
         (format!("{path}.protocol.versions"), block.protocol.as_ref().map_or(&[][..], |block| &block.versions));

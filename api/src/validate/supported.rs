@@ -13,6 +13,9 @@ const PACKAGE: &str = "octelium.api.main.core.v1.";
 /// The supported fields of each message.
 static SUPPORTED: &str = include_str!("../supported.txt");
 
+const BY_SIMILARITY: &str =
+    "caching and routing by similarity (similar prompts can need different answers; see prompts.md in the manual) are";
+
 /// The names of features, by message and field. A field without an entry is called by its own name.
 const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.isTLS", "TLS on a Service's own listener is"),
@@ -25,12 +28,10 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.Config.kubernetes", "Kubernetes upstreams are"),
     ("Service.Spec.Config.socks5", "SOCKS5 is"),
     ("Service.Spec.Config.rdp", "RDP is"),
-    ("Service.Spec.Config.LLM.Plugin.SemanticCache.embedding", "semantic caches (this one is exact without it) are"),
-    (
-        "Service.Spec.Config.LLM.Plugin.SemanticCache.minSimilarity",
-        "semantic caches (this one is exact without it) are",
-    ),
-    ("Service.Spec.Config.LLM.Plugin.semanticRouter", "semantic routing is"),
+    ("Service.Spec.Config.LLM.embedding", BY_SIMILARITY),
+    ("Service.Spec.Config.LLM.Plugin.SemanticCache.embedding", BY_SIMILARITY),
+    ("Service.Spec.Config.LLM.Plugin.SemanticCache.minSimilarity", BY_SIMILARITY),
+    ("Service.Spec.Config.LLM.Plugin.semanticRouter", BY_SIMILARITY),
     (
         "IdentityProvider.Spec.saml",
         "log-ins with SAML (use the provider's OpenID Connect, or Keycloak as a broker) are",

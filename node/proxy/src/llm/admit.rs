@@ -236,7 +236,7 @@ async fn standard_body(alias: &Alias, request: &mut Request, bytes: Bytes) -> Re
     Ok(changed)
 }
 
-async fn prompt(route: &Recognized, request: &Request, bytes: &Bytes) -> Result<Prompt, Rejection> {
+pub(super) async fn prompt(route: &Recognized, request: &Request, bytes: &Bytes) -> Result<Prompt, Rejection> {
     let route = route.clone();
     body::offload(request.owner(), bytes, move |bytes| Prompt::read(&route, bytes)).await?.map_err(invalid)
 }
@@ -246,7 +246,7 @@ fn invalid(error: Invalid) -> Rejection {
     Rejection::new(code, error.to_string())
 }
 
-fn check_limits(prompt: &Prompt, LlmService { limits, .. }: &LlmService) -> Result<(), Rejection> {
+pub(super) fn check_limits(prompt: &Prompt, LlmService { limits, .. }: &LlmService) -> Result<(), Rejection> {
     let all = [
         (Code::BodyTooLarge, "estimated tokens of input", prompt.estimate, limits.max_estimated_input_tokens),
         (Code::LimitExceeded, "tokens of output", prompt.output_max.unwrap_or_default(), limits.max_output_tokens),

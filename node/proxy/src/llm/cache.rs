@@ -130,6 +130,8 @@ async fn place(
     let texts =
         [&*cache.name, scope.as_deref()?, &*user, owner, config, request.target.as_str(), edits.target().unwrap_or("")];
     let texts = texts.into_iter().map(str::as_bytes).chain([digest.as_ref(), &flags[..]]);
+    let reasoning = super::amend::reasoning(request).map(|amount| format!("{amount:?}")).unwrap_or_default();
+    let texts = texts.chain([reasoning.as_bytes()]);
     let texts = texts.chain(formats.iter().map(Vec::as_slice)).chain(targets.iter().map(String::as_bytes));
     Some(Place::new(&proxy.views.cache, route.cache.as_ref()?, texts))
 }

@@ -5,12 +5,12 @@ use http::{HeaderName, HeaderValue};
 use octelium_actors::router::models::Target;
 use octelium_api::core::service::spec::config::llm;
 use octelium_http::Headers;
-use octelium_llm::{Protocol, Recognized, Rewrite};
+use octelium_llm::{Protocol, Reasoning, Recognized, Rewrite};
 use octelium_plugins::{RequestEdits, buffer};
 use octelium_translate::{self as translate, Back, Refused, Unsupported};
 
 use super::{
-    admit,
+    admit, amend,
     plan::{Candidate, Plan},
 };
 use crate::{
@@ -79,7 +79,16 @@ impl Incoming {
         plan: &Plan,
         candidate: &Candidate,
     ) -> Result<Result<Outgoing, Refused>, Rejection> {
-        let cleaned = translate::without_signatures(recognized, &self.body);
+        let sent = match amend::reasoning(request) {
+            None => self.body.clone(),
+            Some(amount) => {
+                match Box::pin(self.with_reasoning(amount.clone(), request, recognized, candidate)).await? {
+                    Ok(body) => body,
+                    Err(refused) => return Ok(Err(refused)),
+                }
+            }
+        };
+        let cleaned = translate::without_signatures(recognized, &sent);
         if cleaned.is_some() && plan.unsupported == llm::Unsupported::Refuse {
             let message =
                 "`thinking` in this history is another provider's; leave it out, or use that model".to_owned();
@@ -108,20 +117,39 @@ impl Incoming {
             caller_id: plan.caller_id.as_deref(),
         };
         let edit = |cleaned: Option<Vec<u8>>| {
-            let copy = rewrite.apply(recognized, &plan.prompt, cleaned.as_deref().unwrap_or(&self.body)).or(cleaned);
-            candidate.target.overrides.apply(recognized.endpoint, copy.as_deref().unwrap_or(&self.body)).or(copy)
+            let copy = rewrite.apply(recognized, &plan.prompt, cleaned.as_deref().unwrap_or(&sent)).or(cleaned);
+            candidate.target.overrides.apply(recognized.endpoint, copy.as_deref().unwrap_or(&sent)).or(copy)
         };
         let body = match edit(cleaned).map(|copy| (copy.len(), buffer::counted(copy.into(), self.reserver.reserve()))) {
-            None => self.body.clone(),
+            None => sent.clone(),
             Some((_, Ok(copy))) => copy,
             // The copy is made again, so that a call holds no uncounted memory while it waits.
             Some((length, Err(_))) => {
                 let reservation = self.reserver.wait_for(length).await?;
-                let copy = edit(translate::without_signatures(recognized, &self.body));
+                let copy = edit(translate::without_signatures(recognized, &sent));
                 buffer::counted(copy.expect("the same edits made a copy before").into(), reservation)?
             }
         };
         Ok(Ok(Outgoing { edits, body, route: None, back: None, dropped }))
+    }
+
+    /// The body with the operator's amount of reasoning, as that target takes it.
+    async fn with_reasoning(
+        &self,
+        amount: Reasoning,
+        request: &exchange::Request,
+        recognized: &Recognized,
+        candidate: &Candidate,
+    ) -> Result<Result<Bytes, Refused>, Rejection> {
+        let (endpoint, provider, model) = (recognized.endpoint, candidate.provider, candidate.model.clone());
+        let reservation = self.reserver.wait_for(2 * self.body.len()).await?;
+        let work =
+            move |body: &[u8]| (translate::reasoning::apply(&amount, endpoint, body, provider, &model), reservation);
+        Ok(match body::offload(request.owner(), &self.body, work).await? {
+            (Ok(Some(changed)), reservation) => Ok(buffer::counted(changed.into(), reservation)?),
+            (Ok(None), _) => Ok(self.body.clone()),
+            (Err(refused), _) => Err(refused),
+        })
     }
 
     /// The request for a target of another protocol, or why that target can't carry it.
@@ -149,6 +177,7 @@ impl Incoming {
         let has_ceiling = plan.limits.iter().any(|(limit, _)| limit.budget.is_ceiling);
         let of_model =
             provider.facts.output_max.filter(|_| !has_ceiling).map(|max| REQUIRED_OUTPUT_MAX.min(max.into()));
+        let reasoning = amend::reasoning(request).cloned();
         let wants_array = !admit::wants_sse(recognized, request);
         // For the inner form and the new body.
         let reservation = self.reserver.wait_for(2 * self.body.len()).await?;
@@ -163,6 +192,7 @@ impl Incoming {
                 wants_array,
                 output_max,
                 default_output_max: output_max.or(of_model),
+                reasoning: reasoning.as_ref(),
                 caller_id: caller_id.as_deref(),
                 unsupported,
                 now,

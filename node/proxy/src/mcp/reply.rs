@@ -138,13 +138,20 @@ impl Reply {
             self.bytes_left = self.bytes_left.saturating_sub(bytes.len());
             return Ok((!bytes.is_empty()).then(|| bytes.into()));
         };
+        let bytes_max = client.route.mcp.as_ref().map_or(MESSAGE_BYTES_MAX, |service| service.event_bytes_max);
+        // Lists are filtered and results guarded, so no event can pass unread.
+        let too_long = || malformed(format!("an event of the server exceeds `maxStreamEventBytes`, {bytes_max}"));
         loop {
             if let Some(event) = decoder.event() {
+                if event.data.len() > bytes_max {
+                    return Err(too_long());
+                }
                 // The room that it has taken stays taken until the next one.
                 return Ok(Some(event));
             }
-            if decoder.held_bytes() > MESSAGE_BYTES_MAX {
-                return Err(too_large());
+            // The names of its fields are held too.
+            if decoder.held_bytes() > bytes_max + UNCOUNTED_BYTES_MAX {
+                return Err(too_long());
             }
             if !reservation.resize(decoder.held_bytes().saturating_sub(UNCOUNTED_BYTES_MAX)) {
                 return Err(BufferError::Full.into());

@@ -85,6 +85,18 @@ async fn a_response_to_another_id_never_reaches_the_caller() {
 }
 
 #[tokio::test]
+async fn an_event_above_the_services_limit_fails_its_call() {
+    let (gateway, m1) = (Gateway::start().await, Server::start("m1", MODERN).await);
+    gateway.apply(&[service(&[m1.config()], json!({ "limits": { "maxStreamEventBytes": 1000 } }))]).await;
+    let client = ann(&gateway, MODERN).await;
+    let answer = client.open(&client.tool_request("m1_flood", json!({}))).await.skim().await;
+    assert!(answer.text().contains("-32603"), "{}", answer.text());
+    let record = gateway.record(&answer).await.to_string();
+    assert!(record.contains("`maxStreamEventBytes`, 1000"), "{record}");
+    assert_eq!(client.text("m1_add", one_and_two()).await, "3");
+}
+
+#[tokio::test]
 async fn an_event_without_end_is_cut_off() {
     let all = Federation::start().await;
     let (client, node) = (all.ann(MODERN).await, &all.gateway.nodes[0]);

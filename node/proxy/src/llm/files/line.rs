@@ -29,7 +29,7 @@ use crate::{
     exchange::{Exchange, Request},
     guard::{self, Guards},
     in_flight,
-    llm::{Call, admit, budgets, outgoing::Incoming, plan::Plan, stored},
+    llm::{Call, admit, amend, budgets, outgoing::Incoming, plan::Plan, stored},
     plugins,
     protocol::{self, Protocol},
     respond::{Code, Rejection},
@@ -87,6 +87,18 @@ impl Checker<'_> {
         }
         let mut read = admit::after_plugins(&call, &recognized, &mut exchange, route).await?;
         let guards = self.guard((&call, &recognized), &mut exchange, &models, &mut read).await?;
+        if !models.amendments.is_empty() {
+            let selected = amend::Selected::new(&exchange, route, &models.amendments)?;
+            let is_written = route.configs().any(|own| Arc::ptr_eq(own, &config));
+            match self.uploaded {
+                None => read = Box::pin(selected.apply((&call, &recognized), &exchange.request, route, read)).await?,
+                // The provider's copy was amended at the upload, and the caller's own lines are gone.
+                Some(notes) if selected.changes_body() && (notes.revision != route.revision || !is_written) => {
+                    return Err(outdated("the Service, whose plugins change requests,"));
+                }
+                Some(_) => selected.only_note(&call),
+            }
+        }
         let plan = self.plan(&exchange, (&models, &recognized), &read, call.end_user()).await?;
         let body = match self.uploaded {
             Some(_) => sent.clone(),

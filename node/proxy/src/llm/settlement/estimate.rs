@@ -114,7 +114,9 @@ impl Estimate {
             demands.push(place);
         }
         let end_user = line.request.protocol.llm().map_or("", |call| call.end_user()).to_owned();
-        let (model, target_model) = (plan.prompt.model.clone(), candidate.model.clone());
+        // Its target, and so its price, is found again by this name.
+        let model = crate::llm::amend::model(&line.request).unwrap_or(&plan.prompt.model);
+        let (model, target_model) = (model.clone(), candidate.model.clone());
         let part = self.part(PartKey { model, target_model, end_user, demands });
         self.parts[part].estimate.add(&unread(plan, &candidate, endpoint));
         self.parts[part].hashes.push(hash);

@@ -136,9 +136,10 @@ pub(in crate::llm) async fn follow(
         }
     } else if prompt.continues {
         candidates.retain(|candidate| candidate.way == Way::Same);
-        let all = model.targets.iter().flat_map(|target| {
-            Candidate::new(route, target, target.model_for(&prompt.model).into(), recognized, prompt)
-        });
+        let name = crate::llm::amend::model(&exchange.request).unwrap_or(&prompt.model);
+        let all = model.targets.iter();
+        let all =
+            all.flat_map(|target| Candidate::new(route, target, target.model_for(name).into(), recognized, prompt));
         let untranslated = all.filter(|candidate| candidate.way == Way::Same).count();
         if untranslated == 0 && recognized.is_of_responses() {
             let cause = "Previous response not found. This model continues only the responses that the gateway has stored. \

@@ -161,3 +161,24 @@ async fn a_result_leads_to_its_response_unless_the_batch_builds_on_a_raw_id() {
         }
     }
 }
+
+#[tokio::test]
+async fn plugins_amend_each_request_once() {
+    let llm = |text: &str| {
+        let system = json!({ "mode": "REJECT", "content": { "value": text } });
+        let plugin = json!({ "name": "rules", "condition": { "matchAny": true }, "prompt": { "system": system } });
+        json!({ "plugins": [plugin] })
+    };
+    let setup = Setup::start(llm("Be brief.")).await;
+    for format in [Format::Chat, Format::Messages] {
+        let own = format.to("a").with(json!({ "system": "mine" }));
+        assert_says(&*setup.send(submit(&[format.to("a"), own])).await, 400, " 2: The plugin `rules` takes no");
+        setup.results(&[format.to("a")]).await;
+    }
+    let sent = setup.account.seen().into_iter().map(|seen| String::from_utf8_lossy(&seen.body).into_owned());
+    assert_eq!(sent.map(|body| body.matches("Be brief.").count()).sum::<usize>(), 2);
+
+    let file = setup.id(submit(&[chat("gpt-a")])).await;
+    setup.apply(llm("Be kind."), "false").await;
+    assert_says(&*setup.send(create(&file)).await, 400, "upload the file again");
+}

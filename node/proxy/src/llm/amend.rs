@@ -1,0 +1,242 @@
+//! The stage of `llm.reasoning` and the plugins `tools`, `prompt`, `model` and `reasoning` (`docs/src/prompts.md`).
+//!
+//! It changes the body, and notes the model and the reasoning in the call: [`plan`](super::plan) finds the targets of the one, and
+//! [`outgoing`](super::outgoing) writes the other as each target takes it.
+
+use std::{rc::Rc, sync::Arc};
+
+use bytes::Bytes;
+use octelium_actors::{
+    access,
+    router::{
+        Route,
+        models::{
+            Models,
+            amend::{Amendments, Rule, Source},
+        },
+    },
+};
+use octelium_llm::{
+    Prompt, Reasoning, Recognized,
+    amend::{self, Amendment, Step},
+    json::{self, Json},
+};
+use octelium_plugins::buffer;
+use octelium_policy::{Budget, Context, Expression, Value};
+
+use super::{Call, admit};
+use crate::{
+    Now, body,
+    context::RequestContext,
+    exchange::{Exchange, Request},
+    in_flight,
+    protocol::Protocol,
+    respond::{Code, Rejection},
+};
+
+/// The longest text or definition that an expression may make.
+const TEXT_BYTES_MAX: usize = 256 << 10;
+const MODEL_BYTES_MAX: usize = 256;
+
+/// What has been decided for a call.
+#[derive(Default)]
+pub(crate) struct Amended {
+    /// The name that is served in place of the caller's, and the plugin that says so.
+    pub model: Option<(Arc<str>, Arc<str>)>,
+    pub reasoning: Option<Reasoning>,
+    /// The tools that the model gets, if the body has changed.
+    pub tools: Option<Vec<Arc<str>>>,
+    pub removed_tools: Vec<String>,
+}
+
+fn of(request: &Request) -> Option<&Amended> {
+    request.protocol.llm()?.amended.get().map(|amended| &**amended)
+}
+
+/// The name that a plugin has put in place of the caller's.
+pub(super) fn model(request: &Request) -> Option<&Arc<str>> {
+    of(request)?.model.as_ref().map(|(name, _)| name)
+}
+
+pub(super) fn reasoning(request: &Request) -> Option<&Reasoning> {
+    of(request)?.reasoning.as_ref()
+}
+
+/// What a rehearsal can tell without the body: why no model would be found for a request that asks for `asked`.
+pub(crate) fn obstacle(exchange: &Exchange, models: &Models, asked: &str) -> Option<Rejection> {
+    let route = exchange.request.route.as_ref().filter(|_| !models.amendments.models.is_empty());
+    let chosen = match route.map(|route| Selected::new(exchange, route, &models.amendments)) {
+        Some(Ok(selected)) => selected.amended.model,
+        // Its expressions may read what a rehearsal doesn't know.
+        Some(Err(rejection)) => return (rejection.code == Code::PromptDenied).then_some(rejection),
+        None => None,
+    };
+    let name = chosen.as_ref().map_or(asked, |(name, _)| &**name);
+    models.find(name).is_none().then(|| super::unknown_model(name))
+}
+
+/// The plugins whose conditions hold for a request, with what their expressions have made.
+pub(super) struct Selected<'a> {
+    steps: Vec<Step>,
+    /// One for each step.
+    rules: Vec<&'a Rule<Amendment<Source>>>,
+    amended: Amended,
+}
+
+/// A value, and the rule that has made it.
+type Said<'r, T> = (T, &'r Rule<Source<T>>);
+
+struct Evaluator<'e, 'c> {
+    context: &'e Context<'c>,
+    budget: Budget,
+}
+
+fn failed(plugin: &str, why: impl std::fmt::Display) -> Rejection {
+    Rejection::new(Code::ConfigInvalid, format!("an expression of `{plugin}` {why}"))
+}
+
+impl Evaluator<'_, '_> {
+    /// A plugin may restrict or grant, so neither guess would be safe for a condition that fails.
+    fn applies<T>(&mut self, rule: &Rule<T>) -> Result<bool, Rejection> {
+        let Some(condition) = &rule.condition else { return Ok(true) };
+        condition.holds_for_some_reading(self.context, &mut self.budget).map_err(|error| {
+            Rejection::new(Code::ConditionFailed, format!("the condition of `{}`: {error}", rule.name))
+        })
+    }
+
+    fn text(&mut self, plugin: &str, expression: &Expression, is_tool: bool) -> Result<Arc<str>, Rejection> {
+        let text: Arc<str> = match expression.evaluate(self.context, None, &mut self.budget) {
+            Ok(Value::String(text)) => text,
+            Ok(map @ Value::Map(_)) if is_tool => map.to_json().to_string().into(),
+            Ok(other) => return Err(failed(plugin, format_args!("makes {}, not a string", other.type_of().name()))),
+            Err(error) => return Err(failed(plugin, format_args!("fails: {error}"))),
+        };
+        match () {
+            () if text.len() > TEXT_BYTES_MAX => {
+                Err(failed(plugin, format_args!("makes more than {TEXT_BYTES_MAX} bytes")))
+            }
+            () if is_tool && (json::check(text.as_bytes()).is_err() || !Json::new(text.as_bytes()).is_object()) => {
+                Err(failed(plugin, "makes no JSON object"))
+            }
+            () => Ok(text),
+        }
+    }
+
+    /// What the last rule says that applies and says anything.
+    fn last<'r, T: Clone>(
+        &mut self,
+        rules: &'r [Rule<Source<T>>],
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Result<Option<Said<'r, T>>, Rejection> {
+        for rule in rules.iter().rev() {
+            let text = match &rule.action {
+                _ if !self.applies(rule)? => continue,
+                Source::Fixed(value) => return Ok(Some((value.clone(), rule))),
+                Source::Eval(expression) => self.text(&rule.name, expression, false)?,
+            };
+            if !text.is_empty() {
+                return Ok(Some((parse(&text).ok_or_else(|| failed(&rule.name, "makes no valid value"))?, rule)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Whether policies would allow this request, without an approval, if it named this model.
+fn may_ask_for(exchange: &Exchange, route: &Route, model: &Arc<str>, now: i64) -> bool {
+    let Some((call, prompt)) = exchange.request.protocol.llm().and_then(|call| Some((call, call.prompt.get()?))) else {
+        return false;
+    };
+    if prompt.model == *model {
+        return true;
+    }
+    let other = Call::new(call.protocol, call.route.clone());
+    other.prompt.get_or_init(|| Rc::new(Prompt { model: model.clone(), ..Prompt::clone(prompt) }));
+    let request = Request { protocol: Protocol::Llm(Rc::new(other)), ..exchange.request.copy() };
+    let reads = in_flight::reads(exchange.session(), route);
+    let reparsed = reads.body_map.then(|| body::reparse_map(&request).ok().flatten()).flatten();
+    let of_request = RequestContext::new(&request, None).with_body_map(reparsed.as_ref());
+    let session = exchange.session().map(AsRef::as_ref);
+    access::decide(route, session, &octelium_actors::context_of(route, session, Some(&of_request), now)).is_allowed
+}
+
+impl<'a> Selected<'a> {
+    /// Expressions see the request as the caller has sent it.
+    pub fn new(exchange: &Exchange, route: &Route, all: &'a Amendments) -> Result<Self, Rejection> {
+        let (request, session) = (&exchange.request, exchange.session().map(AsRef::as_ref));
+        let reparsed = all.reads.body_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
+        let of_request = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
+        let now = Now::at(request.started).unix_nanos;
+        let context = octelium_actors::context_of(route, session, Some(&of_request), now);
+        let mut evaluator = Evaluator { context: &context, budget: Budget::default() };
+        let (mut steps, mut rules) = (Vec::new(), Vec::new());
+        for rule in &all.of_body {
+            if evaluator.applies(rule)? {
+                let is_tool = matches!(rule.action, Amendment::Tools(_));
+                let amendment = rule.action.try_map(|source| match source {
+                    Source::Fixed(text) => Ok(text.clone()),
+                    Source::Eval(expression) => evaluator.text(&rule.name, expression, is_tool),
+                })?;
+                steps.push(Step { amendment, trusts_history: rule.condition.is_none() });
+                rules.push(rule);
+            }
+        }
+        let is_name = |name: &str| name.len() <= MODEL_BYTES_MAX && !name.contains(char::is_control);
+        let model = evaluator.last(&all.models, |name| is_name(name).then(|| Arc::<str>::from(name)))?;
+        // A written name is the operator's choice, as a target's is. A computed one may be the caller's.
+        if let Some((name, Rule { name: plugin, action: Source::Eval(_), .. })) = &model
+            && !may_ask_for(exchange, route, name, now)
+        {
+            let cause = format!("The plugin `{plugin}` has chosen `{name}`, which policies don't allow you.");
+            return Err(Rejection::new(Code::PromptDenied, cause));
+        }
+        let model = model.map(|(name, rule)| (name, rule.name.clone()));
+        let reasoning = evaluator.last(&all.reasoning, Reasoning::parse)?.map(|(amount, _)| amount);
+        Ok(Self { steps, rules, amended: Amended { model, reasoning, ..Amended::default() } })
+    }
+
+    /// Whether it changes more than the model's name.
+    pub fn changes_body(&self) -> bool {
+        !self.steps.is_empty() || self.amended.reasoning.is_some()
+    }
+
+    /// For a body that has been amended before.
+    pub fn only_note(self, call: &Call) {
+        call.amended.get_or_init(|| Box::new(self.amended));
+    }
+
+    /// The request as limits, the cache, budgets and targets get it.
+    pub async fn apply(
+        mut self,
+        (call, recognized): (&Call, &Recognized),
+        request: &Request,
+        route: &Route,
+        (mut bytes, mut prompt): (Bytes, Rc<Prompt>),
+    ) -> Result<(Bytes, Rc<Prompt>), Rejection> {
+        if !self.steps.is_empty() && !recognized.endpoint.is_passed() {
+            // For the new body and the part of it that is being written.
+            let reservation = body::Reserver::of(request).wait_for(2 * bytes.len()).await?;
+            let (own, steps) = (recognized.clone(), std::mem::take(&mut self.steps));
+            let work = move |sent: &[u8]| (amend::apply(&own, sent, &steps), reservation);
+            let (amended, reservation) = body::offload(request.owner(), &bytes, work).await?;
+            let amended = amended.map_err(|(index, error)| refusal(self.rules[index], &error))?;
+            self.amended.removed_tools = amended.removed_tools;
+            if let Some(changed) = amended.body {
+                bytes = buffer::counted(changed.into(), reservation)?;
+                prompt = Rc::new(admit::prompt(recognized, request, &bytes).await?);
+                self.amended.tools = Some(prompt.tools.clone());
+                route.llm.iter().try_for_each(|service| admit::check_limits(&prompt, service))?;
+            }
+        }
+        self.only_note(call);
+        Ok((bytes, prompt))
+    }
+}
+
+fn refusal(rule: &Rule<Amendment<Source>>, error: &amend::Error) -> Rejection {
+    let cause = match error {
+        amend::Error::Tool(_) if !rule.deny_message.is_empty() => rule.deny_message.to_string(),
+        _ => format!("The plugin `{}` {error}.", rule.name),
+    };
+    Rejection::new(Code::PromptDenied, cause)
+}
