@@ -1,12 +1,13 @@
 //! Requests that wait for another one with the same key.
 
+use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use super::{Manual, begin, told};
+use super::{Manual, anonymous, begin, cached, told};
 use crate::support::{
     cluster::Cluster,
     http::{Connection, get},
-    until,
+    soon, until,
 };
 
 /// Six requests that wait. The node's one worker has read them when it answers a later one.
@@ -83,6 +84,29 @@ async fn a_slow_request_is_joined_by_one_more_and_not_by_all() {
     Manual::respond(second, "public", "shared").await;
     for mut waiter in waiters {
         assert_eq!(waiter.answer().await.text(), "shared");
+    }
+    assert_no_more_requests(upstream);
+}
+
+#[tokio::test]
+async fn nobody_waits_for_a_caller_that_stops_reading() {
+    let cluster = Cluster::start().await;
+    let upstream = Manual::behind(&cluster).await;
+    let url = format!("http://{}", upstream.0.local_addr().unwrap());
+    cluster.api.apply(&[anonymous(cached(&url, json!({ "maxSize": 16 << 20 })))]).await;
+    // More than the sockets hold.
+    let body = "thirteen byte".repeat(1 << 20);
+    for (target, rest) in [
+        ("/length", format!("Content-Length: {}\r\n\r\n{body}", body.len())),
+        ("/chunks", format!("Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n", body.len())),
+    ] {
+        let mut first = begin(&cluster, &get("svc", target)).await;
+        let (mut stream, mut second) = (upstream.next().await, begin(&cluster, &get("svc", target)).await);
+        let response = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{rest}");
+        soon("the gateway's reading", stream.write_all(response.as_bytes())).await.unwrap();
+        let answer = second.answer().await;
+        assert!(matches!(told(&answer), "fwd=miss; collapsed" | "hit"), "{}", told(&answer));
+        assert!(answer.body == body.as_bytes() && first.answer().await.body == body.as_bytes(), "{target}");
     }
     assert_no_more_requests(upstream);
 }
