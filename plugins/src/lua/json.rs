@@ -31,6 +31,8 @@ const IS_ARRAY: LightUserData = private_key(3);
 /// In a metatable: the JSON text of members that Lua can't hold, by key. These are nulls, numbers that would be
 /// written differently, and strings with a lone surrogate. The prelude moves them along with the items of an array.
 pub const LITERALS: LightUserData = private_key(4);
+/// In a metatable: the table stands for the number with this text.
+const DIGITS: LightUserData = private_key(5);
 
 /// The codec of one VM.
 pub struct Json {
@@ -156,6 +158,18 @@ impl Json {
         };
         Ok((value, None))
     }
+}
+
+/// A value that is encoded as these digits. The inner error says that they aren't a number.
+pub fn number(lua: &Lua, digits: &Value) -> Result<std::result::Result<Table, &'static str>> {
+    let is_number = |text: &[u8]| text.iter().all(|byte| b"0123456789+-.eE".contains(byte)) && check(text).is_ok();
+    if !digits.as_string().is_some_and(|digits| is_number(&digits.as_bytes())) {
+        return Ok(Err("expected a string with a JSON number"));
+    }
+    let table = lua.create_table()?;
+    table.set_metatable(Some(lua.create_table_from([(DIGITS, digits)])?))?;
+    table.set_readonly(true);
+    Ok(Ok(table))
 }
 
 /// Decodes and encodes a text as a script would that touches `levels` levels of it. For tests and fuzzing.

@@ -193,6 +193,7 @@ fn json_module(lua: &Lua, ctx: &Rc<Ctx>) -> Result<Table> {
         let table = lua.create_table()?;
         table.set_metatable(Some(array.clone())).map(|()| table)
     })?;
+    module.add("number", |lua, digits: Value| json::number(lua, &digits))?;
     module.add("isSchemaValid", |_, (schema, document): (Text, Text)| Ok(fits(&schema, &document).is_some()))?;
     module.table.raw_set("null", Value::NULL)?;
     Ok(module.table)

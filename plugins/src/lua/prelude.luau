@@ -148,7 +148,7 @@ function globals.table.sort(t, compare)
 end
 
 globals.string = {}
-for _, name in { "byte", "char", "format", "len", "lower", "rep", "reverse", "sub", "upper" } do
+for _, name in { "byte", "char", "len", "lower", "rep", "reverse", "sub", "upper" } do
   globals.string[name] = string[name]
 end
 for _, name in { "find", "gmatch", "gsub", "match" } do
@@ -161,9 +161,61 @@ for _, name in { "find", "gmatch", "gsub", "match" } do
   end
 end
 
+-- The arguments of `format`, with `tostring` of those for `%s`, as Lua has it since 5.2.
+local function withStrings(pattern, ...)
+  local arguments, index = table.pack(...), 0
+  for letter in string.gmatch(pattern, "%%[-+ #0-9.]*(.?)") do
+    if letter ~= "%" then
+      index += 1
+    end
+    if letter == "s" and index <= arguments.n then
+      arguments[index] = tostring(arguments[index])
+    end
+  end
+  return pattern, unpack(arguments, 1, arguments.n)
+end
+
+function globals.string.format(...)
+  local ok, result = afterPcall(pcall(string.format, ...))
+  if not ok and type((...)) == "string" then
+    ok, result = afterPcall(pcall(string.format, withStrings(...)))
+  end
+  if not ok then
+    error(result, 2) -- With the script's line.
+  end
+  return result
+end
+
 -- Modules ------------------------------------------------------------------------------------------------------------
 
 globals.strings.join = expanding(globals.strings.join)
+
+function globals.json.pairs(t)
+  local literals = literalsOf(t)
+  if not literals then
+    return safePairs(t)
+  end
+  local members = table.clone(t)
+  setmetatable(members, nil)
+  for key, literal in literals do
+    if literal == "null" then
+      members[key] = globals.json.null
+    end
+  end
+  return safePairs(members)
+end
+
+function globals.json.digits(t, key)
+  local literals, value = literalsOf(t), t[key]
+  if type(value) ~= "number" then
+    return nil, "the member is not a number"
+  end
+  local literal = literals and literals[key]
+  if literal and tonumber(literal) == value then
+    return literal
+  end
+  return globals.json.encode(value)
+end
 
 function globals.time.rfc3339(seconds)
   return os.date("!%Y-%m-%dT%H:%M:%SZ", seconds)

@@ -56,6 +56,42 @@ function parts.json()
   assert(not json.isSchemaValid("{", "1") and not json.isSchemaValid("{}", "{") and not pcall(json.isSchemaValid))
 end
 
+function parts.exact()
+  local text = '{"a":{"n":null},"id":1234567890123456789,"next":1234567890123456790,"price":1.50,"x":null}'
+  local function copy(value, iterate)
+    local new = {}
+    for key, member in iterate(value) do
+      local digits = json.digits(value, key)
+      new[key] = if digits then json.number(digits) elseif type(member) == "table" then copy(member, iterate) else member
+    end
+    return new
+  end
+  local value = json.decode(text)
+  is(copy(value, json.pairs), text)
+  is(copy(value, pairs), '{"a":{},"id":1234567890123456789,"next":1234567890123456790,"price":1.50}')
+  is(value, text)
+  assert(value.x == nil and tostring(value.id) == "1234567890123456800")
+  is(json.digits(value, "id"), "1234567890123456789")
+  is(json.digits(json.decode("[[7,12345678901234567891]]")[1], 2), "12345678901234567891")
+  value.x, value.a, value.id, value.next, value.price = false, nil, 7, nil, nil
+  is(copy(value, json.pairs), '{"id":7,"x":false}')
+  is(copy({ 1, json.null }, json.pairs), "[1,null]")
+  fails(json.digits(value, "x"))
+  for _, bad in { "", "01", "1 ", "1,2", '1,"admin":true', "null", "1e", 1 } do
+    fails(json.number(bad))
+  end
+  assert(next(json.number("1")) == nil and not pcall(setmetatable, json.number("1"), {}))
+end
+
+function parts.format()
+  local mine = setmetatable({}, { __tostring = function() return "mine" end })
+  is(string.format("%s", nil), "nil")
+  is(("%d%% %-6s|%.2s %* %s %s"):format(5, true, mine, 1, 1.5, nil), "5% true  |mi 1 1.5 nil")
+  is(select(2, pcall(string.format, "%s")), "missing argument #2")
+  local _, message = pcall(function() return string.format("%s %d", nil, "x") end)
+  assert(message:match("^script:%d+: invalid argument #3 to 'format' %(number expected, got string%)$"), message)
+end
+
 function parts.ctx(ctx)
   local http = ctx.request.http
   assert(type(ctx) == "table" and http == ctx.request.http and not ctx.request.grpc and not ctx[1])

@@ -10,7 +10,7 @@ use crate::support::http::{get, post};
 async fn p_l08_p_l17_the_library_behaves_as_documented() {
     let stage = Stage::new().await;
     stage.script(include_str!("library.luau")).await;
-    for part in ["json", "ctx", "strings", "regexp", "crypto", "standard", "sandbox"] {
+    for part in ["json", "exact", "format", "ctx", "strings", "regexp", "crypto", "standard", "sandbox"] {
         let call = post("svc", &format!("/{part}?q=1&q=2"), r#"{"a":[1]}"#).header("X-A", "1").header("X-A", "2");
         assert_eq!(stage.passes(call).await.status, 299);
     }

@@ -3,7 +3,7 @@
 use mlua::{BorrowedBytes, Error, FromLua, Lua, LuaString, Nil, Result, Table, Value};
 use serde::Serialize;
 
-use super::{IS_ARRAY, Json, LITERALS, OFFSET, TEXT, reader::Reader};
+use super::{DIGITS, IS_ARRAY, Json, LITERALS, OFFSET, TEXT, reader::Reader};
 use crate::lua::{library::check_length, meter};
 
 /// Tables within tables. A table that contains itself ends here too.
@@ -67,7 +67,11 @@ impl Encoder<'_> {
             Reader::new(&text, table.raw_get(OFFSET)?).copy_container(&mut self.out);
             return Ok(());
         }
-        if metatable.is_some() {
+        if let Some(known) = &metatable {
+            if let Some(digits) = known.raw_get::<Option<LuaString>>(DIGITS)? {
+                self.out.extend_from_slice(&digits.as_bytes());
+                return Ok(());
+            }
             (self.expand)(table)?;
             metatable = table.metatable();
         }
