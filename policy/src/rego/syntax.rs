@@ -1,6 +1,6 @@
 //! Parses modules with the library's parser, and reads its trees and errors.
 
-use std::num::NonZeroU32;
+use std::{num::NonZeroU32, ops::Range};
 
 use regorus::{
     Source, Value,
@@ -82,10 +82,44 @@ pub(super) fn parse(text: &str) -> Result<Module, Refusal> {
     }
     let source = Source::from_contents(String::new(), text.to_owned())?;
     scan(&source)?;
+    let source = Source::from_contents(String::new(), without_implied_imports(&source, text)?)?;
     let mut parser = Parser::new(&source)?;
     parser.set_max_col(NonZeroU32::MAX);
     parser.enable_rego_v1()?;
     Ok(parser.parse()?)
+}
+
+/// `text` with blanks in place of the imports that Rego v1 implies. The parser refuses two that name the same keyword, while OPA
+/// refuses only the same import twice.
+fn without_implied_imports(source: &Source, text: &str) -> Result<String, Refusal> {
+    let mut lexer = Lexer::new(source);
+    lexer.set_max_col(NonZeroU32::MAX);
+    let (mut imports, mut end) = (Vec::<(String, Range<usize>)>::new(), 0);
+    loop {
+        let Token(kind, span) = lexer.next_token()?;
+        if kind != TokenKind::Eof && (span.start as usize) < end {
+            continue;
+        }
+        if kind != TokenKind::Ident || !matches!(span.text(), "package" | "import" | "as") {
+            break;
+        }
+        let rest = text[span.end as usize..].trim_ascii_start();
+        let path = rest.split([' ', '\t', '\r', '\n', '#']).next().unwrap_or_default();
+        end = text.len() - rest.len() + path.len();
+        let path = path.replace("[\"", ".").replace("\"]", "");
+        let is_keyword = matches!(path.strip_prefix("future.keywords."), Some("contains" | "every" | "if" | "in"));
+        if span.text() == "import" && (is_keyword || path == "rego.v1") {
+            if imports.iter().any(|(earlier, _)| *earlier == path) {
+                return Err(Refusal::new(&span, format!("`{path}` is imported twice")));
+            }
+            imports.push((path, span.start as usize..end));
+        }
+    }
+    let mut blanked = text.to_owned();
+    for (_, range) in imports {
+        blanked.replace_range(range.clone(), &text[range].replace(|sign: char| !sign.is_ascii_whitespace(), " "));
+    }
+    Ok(blanked)
 }
 
 /// Refuses what the parser would take long for. It reads brackets that hold a `|` twice if they are no comprehension.

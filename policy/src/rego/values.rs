@@ -73,6 +73,15 @@ pub(super) fn items(value: &Rego) -> Box<dyn Iterator<Item = &Rego> + '_> {
 
 /// Converts a value of `input`, at the cost of [`weigh`].
 pub(super) fn to_rego(value: &Value, budget: &mut Budget) -> Result<Rego, EvalError> {
+    convert(value, number, budget)
+}
+
+/// As [`to_rego`], for a value that was read from a text. There `1.0` stays a float, as a literal does.
+pub(super) fn parsed_to_rego(value: &Value, budget: &mut Budget) -> Result<Rego, EvalError> {
+    convert(value, |float| Ok(float.into()), budget)
+}
+
+fn convert(value: &Value, float: fn(f64) -> Result<Rego, EvalError>, budget: &mut Budget) -> Result<Rego, EvalError> {
     let text =
         |text: &Arc<str>, budget: &mut Budget| budget.spend_bytes(text.len()).map(|()| Rego::String(text.clone()));
     let (converted, cost) = match value {
@@ -81,13 +90,13 @@ pub(super) fn to_rego(value: &Value, budget: &mut Budget) -> Result<Rego, EvalEr
         Value::Bool(value) => ((*value).into(), 1),
         Value::Int(value) => ((*value).into(), 1),
         Value::UInt(value) => ((*value).into(), 1),
-        Value::Double(value) => (number(*value)?, 1),
+        Value::Double(value) => (float(*value)?, 1),
         Value::List(items) => {
-            let items = items.iter().map(|item| to_rego(item, budget));
+            let items = items.iter().map(|item| convert(item, float, budget));
             (items.collect::<Result<Vec<_>, _>>()?.into(), COLLECTION_UNITS)
         }
         Value::Map(map) => {
-            let entries = map.iter().map(|(key, value)| Ok((text(key, budget)?, to_rego(value, budget)?)));
+            let entries = map.iter().map(|(key, value)| Ok((text(key, budget)?, convert(value, float, budget)?)));
             (entries.collect::<Result<Object, EvalError>>()?.into(), COLLECTION_UNITS)
         }
         Value::Bytes(_) | Value::Timestamp(_) | Value::Duration(_) | Value::Type(_) => {
@@ -104,6 +113,17 @@ pub(super) fn number(value: f64) -> Result<Rego, EvalError> {
         return Err(EvalError::Overflow);
     }
     Ok(if value.fract() == 0.0 && value.abs() <= EXACT_MAX { (value as i64).into() } else { value.into() })
+}
+
+/// Whether a number is held as a float, as the literal `1.0` is. The library shows that only by the decimals that it prints.
+pub(super) fn is_float(value: &Rego) -> bool {
+    value.as_number().is_ok_and(|number| number.format_decimal_with_width(1).contains('.'))
+}
+
+/// `1` for `1.0`, and any other value as it is. OPA forgets the spelling of a number when it computes.
+pub(super) fn computed(value: &Rego) -> Rego {
+    let whole = value.as_number().ok().and_then(|number| number.as_i64());
+    whole.filter(|whole| whole.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS).map_or_else(|| value.clone(), Rego::from)
 }
 
 /// Converts a result, which was paid for when it was made. A set becomes a list.

@@ -66,6 +66,12 @@
 - {rego: 'result := urlquery.decode("%ff")', fails: "aren't UTF-8"}
 - {rego: 'result := net.cidr_contains("10.0.0.0/8", "::ffff:10.1.2.3")', is: true}
 - {rego: 'result := json.remove({"a": {"secret": 1, "b": 2}}, ["/a/secret"])', is: {a: {b: 2}}}
+- {rego: 'result := json.marshal([1.0, 1, -2.0, 0.0, 1.5, max([1.0]), object.get({}, "a", 1.0)])', is: "[1.0,1,-2.0,0.0,1.5,1.0,1.0]"}
+- {rego: 'result := json.marshal([json.unmarshal("[1.0, 1]"), to_number(1.0), to_number("1")])', is: "[[1.0,1],1.0,1]"}
+- {rego: 'result := json.marshal([1.0 + 1, 4.0 / 2, 1 / 0.5, abs(-1.0), round(1.0), sum([1.0]), numbers.range(1.0, 2.0)])', is: "[2,2,2,1,1,1,[1,2]]"}
+- {rego: 'result := json.marshal(input.ctx.user.spec.attrs.level)', is: "5"}
+- {rego: 'result := sprintf("%v %v %.1f", [1.0, [1.0], 2.0])', is: "1 [1.0] 2.0"}
+- {rego: 'result := [json.unmarshal("1.0") == 1, [7, 8][json.unmarshal("1.0")], json.unmarshal("1e15") * 1001 + 1]', is: [true, 8, 1001000000000000001]}
 - {rego: 'result := sprintf("%6s|%-4d|%06.2f", ["é", 7, 1.5])', is: "     é|7   |001.50"}
 - {rego: 'result := 0.1 + 0.2 == 0.3', is: true}
 - {rego: 'result := regex.match(`\</script\>`, "</script>")', is: true}
@@ -79,6 +85,11 @@
 - {rego: 'result := io.jwt.decode_verify("eyJhbGciOiJub25lIn0.eyJleHAiOjE3NjczMjMwNDZ9.", {"secret": "k"})[0]', is: false}
 
 # Errors
+- {rego: "import future.keywords\nimport future.keywords.if\nresult if 1 in [1]", is: true}
+- {rego: "import rego.v1 # why\nimport input.ctx as c\nimport future.keywords[\"in\"]\nimport future.keywords\nresult if not c.user.spec.attrs.absent in {1}", is: true}
+- {rego: "import future.keywords.if\nimport future.keywords.if\nresult := 1", refused: "at:3:1: `future.keywords.if` is imported twice"}
+- {rego: "import rego.v1\nimport future.keywords.in\nresult := nope(1)", refused: "at:4:11:"}
+- {rego: "result := `\nimport rego.v1\n`", is: "\nimport rego.v1\n"}
 - {rego: "import future.keywords\nresult if not { 1 == 2 }", refused: with a body is not supported}
 - {rego: "import future.keywords\nb := false\nresult if true and b", refused: "at:4:"}
 - {rego: 'result if { some x.y }', refused: "at:2:18: encountered"}

@@ -7,7 +7,7 @@ use crate::{
     EvalError,
     rego::{
         evaluation::Evaluation,
-        values::{items, weigh},
+        values::{is_float, items, weigh},
     },
 };
 
@@ -75,7 +75,8 @@ fn quote(verb: &str, value: &Rego, evaluation: &mut Evaluation) -> Result<String
 fn plain_number(value: &Rego) -> Result<String, EvalError> {
     let number = value.as_number().map_err(|_| UNSUPPORTED)?;
     let is_fraction = !number.is_integer() && number.as_f64().is_some_and(|float| float.abs() >= 1e-4);
-    (is_fraction || number.as_big().is_some()).then(|| number.format_decimal()).ok_or(UNSUPPORTED)
+    let decimals = if !is_fraction && is_float(value) { ".0" } else { "" };
+    (is_fraction || number.as_big().is_some()).then(|| number.format_decimal() + decimals).ok_or(UNSUPPORTED)
 }
 
 /// `%`, flags, width, precision, the index of an argument, and a letter.
@@ -141,8 +142,10 @@ impl<'f> Verb<'f> {
             ('o', true, None) => size.format_octal(),
             ('x' | 'X', true, None) => self.cased(size.format_hex()),
             ('v', false, None) => plain_number(&size.into()).ok()?,
-            // In OPA, `5.0` is a float and `5` isn't. Here they are the same.
-            ('f' | 'F', false, precision) => format!("{:.*}", precision.unwrap_or(6), size.as_f64()?),
+            // `5.0` is a float and `5` isn't.
+            ('f' | 'F', _, precision) if !is_whole || is_float(value) => {
+                format!("{:.*}", precision.unwrap_or(6), size.as_f64()?)
+            }
             _ => return None,
         };
         let sign = match () {

@@ -10,7 +10,7 @@ use crate::{
     Budget, EvalError,
     rego::{
         evaluation::Evaluation,
-        values::{NUMBER_BITS_MAX, bits, items, length, weigh},
+        values::{NUMBER_BITS_MAX, bits, computed, items, length, weigh},
     },
 };
 
@@ -77,6 +77,10 @@ pub(super) fn all() -> impl Iterator<Item = Builtin> {
 }
 
 pub(super) fn call(name: &str, args: &[Rego], evaluation: &mut Evaluation) -> Result<Rego, EvalError> {
+    // Only `object.get` passes a number on as it is.
+    let computes = name != "object.get" && args.iter().any(|argument| matches!(argument, Rego::Number(_)));
+    let numbers: Option<Vec<_>> = computes.then(|| args.iter().map(computed).collect());
+    let args = numbers.as_deref().unwrap_or(args);
     let cost = extra_cost(name, args, &mut evaluation.budget)?;
     evaluation.budget.spend(cost)?;
     match NOWHERE.with(|nowhere| BUILTINS[name].0(nowhere[0].span(), &nowhere[..args.len()], args, true)) {

@@ -9,7 +9,7 @@ use crate::{
     EvalError,
     rego::{
         evaluation::Evaluation,
-        values::{self, NUMBER_BITS_MAX, bits, items},
+        values::{self, NUMBER_BITS_MAX, bits, computed, items},
     },
 };
 
@@ -31,6 +31,7 @@ pub(in crate::rego) fn operate(
     right: &Rego,
     evaluation: &mut Evaluation,
 ) -> Result<Rego, EvalError> {
+    let (left, right) = (&computed(left), &computed(right));
     let (first, second) = match (sign, left, right) {
         ("|", Rego::Set(_), Rego::Set(_)) => {
             return Ok(items(left).chain(items(right)).cloned().collect::<BTreeSet<_>>().into());
@@ -61,7 +62,7 @@ pub(in crate::rego) fn operate(
         "/" => first.clone().divide(second),
         _ => first.clone().modulo(second),
     };
-    result.map(Rego::from).map_err(|_| EvalError::Overflow)
+    result.map(|number| computed(&number.into())).map_err(|_| EvalError::Overflow)
 }
 
 /// OPA computes with more bits than a float has, so `0.1 + 0.2` is `0.3` there. `None` if there are too many digits.
@@ -122,6 +123,7 @@ fn to_number(value: &Rego) -> Result<Rego, EvalError> {
     };
     let whole = decimal(text).and_then(|number| scaled(number, 0));
     match (text.parse::<f64>(), whole) {
+        (Ok(number), Some(_)) if text.ends_with(".0") && number.abs() < 2f64.powi(53) => Ok(number.into()),
         (Ok(_), Some(whole)) => Ok(whole.into()),
         (Ok(number), None) if !number.is_finite() => Err(REFUSED),
         (Ok(number), None) if number.abs() < i128::MAX as f64 => values::number(number),

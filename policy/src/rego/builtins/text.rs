@@ -43,7 +43,7 @@ pub(super) fn json(text: &[u8], budget: &mut Budget) -> Result<Rego, EvalError> 
         let rest = text[values.byte_offset()..].trim_ascii();
         if has_value && (rest.is_empty() || rest.starts_with(b"null")) { UNSUPPORTED } else { REFUSED }
     })?;
-    values::to_rego(&Value::from_json(&parsed), budget)
+    values::parsed_to_rego(&Value::from_json(&parsed), budget)
 }
 
 fn upper(letter: char) -> char {
