@@ -70,6 +70,8 @@ pub enum Error {
         address: String,
         /// What the handshake says, and what to do about it.
         reason: String,
+        /// Whether the certificate isn't valid at this machine's time, which may be wrong.
+        is_untimely: bool,
     },
     /// A server, but not of this API.
     #[error("{address} does not speak HTTP/2")]
@@ -165,7 +167,10 @@ async fn connect(
                 let source = io::Error::other(format!("the connection ended during the TLS handshake ({error})"));
                 Error::Tcp { address: address.clone(), source }
             }
-            false => Error::Tls { reason: explain(&error, &name), host: name, address: address.clone() },
+            false => {
+                let (reason, is_untimely) = (explain(&error, &name), untimely(&error).is_some());
+                Error::Tls { reason, is_untimely, host: name, address: address.clone() }
+            }
         })?;
         match stream.get_ref().1.alpn_protocol() {
             Some(b"h2") => Ok(stream),
@@ -182,6 +187,17 @@ fn is_cut_off(error: &io::Error) -> bool {
         error.get_ref().and_then(|error| error.downcast_ref::<Tls>()),
         None | Some(Tls::AlertReceived(Alert::CloseNotify | Alert::InternalError | Alert::UserCanceled))
     )
+}
+
+/// What is wrong with the certificate's dates. It names no time, so that it is the same for each attempt.
+fn untimely(error: &io::Error) -> Option<&'static str> {
+    use rustls::{CertificateError as Certificate, Error as Tls};
+    let Tls::InvalidCertificate(error) = error.get_ref()?.downcast_ref::<Tls>()? else { return None };
+    match error {
+        Certificate::NotValidYet | Certificate::NotValidYetContext { .. } => Some("isn't valid yet"),
+        Certificate::Expired | Certificate::ExpiredContext { .. } => Some("has expired"),
+        _ => None,
+    }
 }
 
 /// What a failed handshake means where that is known, and what the system says where it isn't.
@@ -201,7 +217,10 @@ fn explain(error: &io::Error, host: &str) -> String {
             format!("it doesn't serve the domain {domain}: check --domain and --address")
         }
         Some(Tls::InvalidMessage(_)) => "that port doesn't use TLS: give the address of an https:// listener".to_owned(),
-        _ => error.to_string(),
+        _ => match untimely(error) {
+            Some(what) => format!("its certificate {what}, unless this machine's clock is wrong"),
+            None => error.to_string(),
+        },
     }
 }
 
@@ -310,7 +329,7 @@ mod tests {
             ),
             (rustls::Error::AlertReceived(AlertDescription::AccessDenied), "it doesn't serve the domain wrong.test"),
             (rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType), "doesn't use TLS"),
-            (rustls::Error::InvalidCertificate(CertificateError::Expired), "certificate"),
+            (rustls::Error::InvalidCertificate(CertificateError::Expired), "has expired, unless"),
         ] {
             let told = explain(&io::Error::other(error), "octelium-api.wrong.test");
             assert!(told.contains(expected), "{told}");

@@ -192,11 +192,13 @@ async fn stay_connected(
 }
 
 /// Whether another attempt is pointless. A server that isn't trusted, or a proxy that refuses, is a mistake in the
-/// settings at first, and later most likely a network that wants its user to sign in.
+/// settings at first, and later most likely a network that wants its user to sign in. A machine without a battery for its
+/// clock starts in the past, when no certificate is valid yet.
 fn is_final(error: &anyhow::Error, was_connected: bool) -> bool {
     let Some(error) = error.downcast_ref::<rpc::Error>() else { return error.is::<UsageError>() || !was_connected };
     match error.connection() {
-        Some(failure) => !was_connected && matches!(failure, Failure::Tls { .. } | Failure::Proxy { .. }),
+        Some(Failure::Tls { is_untimely: false, .. } | Failure::Proxy { .. }) => !was_connected,
+        Some(_) => false,
         None => matches!(error.code(), Code::InvalidArgument | Code::NotFound | Code::PermissionDenied),
     }
 }

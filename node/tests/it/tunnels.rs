@@ -1,6 +1,7 @@
 //! Connected Sessions: `octelium connect` serves upstreams and reaches Services through a real node.
 
 mod bad_clients;
+mod clock;
 mod drain;
 mod nat;
 mod nodes;
