@@ -78,7 +78,7 @@ impl Members for Json<'_> {
     }
 
     fn json(&mut self, key: &'static str, value: &Value) {
-        self.raw(key, &value.to_string());
+        self.raw(key, &visible(value.to_string()));
     }
 
     #[inline(always)]
@@ -99,7 +99,29 @@ impl Members for Json<'_> {
     }
 }
 
-/// Whether there is a control byte, a quote or a backslash. Checks eight bytes at a time; the last eight may overlap earlier ones.
+/// Escapes what steers a terminal, ends a line, or hides or reorders text. In JSON, that can only stand in strings.
+fn visible(json: String) -> String {
+    let is_hidden = |sign: char| {
+        matches!(
+            u32::from(sign),
+            0x7f..=0x9f | 0x61c | 0x200b..=0x200f | 0x2028..=0x202e | 0x2060..=0x206f | 0xfeff | 0xe0000..=0xe007f
+        )
+    };
+    if !json.contains(is_hidden) {
+        return json;
+    }
+    let mut out = String::with_capacity(json.len());
+    for sign in json.chars() {
+        match is_hidden(sign) {
+            true => out.extend(sign.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}"))),
+            false => out.push(sign),
+        }
+    }
+    out
+}
+
+/// Whether there is anything but printable ASCII, or a quote or a backslash. Checks eight bytes at a time; the last eight may overlap
+/// earlier ones.
 fn needs_escape(text: &[u8]) -> bool {
     let word = |bytes: &[u8; 8]| is_special(u64::from_le_bytes(*bytes));
     let half = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes));
@@ -117,7 +139,7 @@ fn is_special(word: u64) -> bool {
     // Marks bytes below `bound`. A borrow may also mark bytes above a match, which doesn't change whether there is one.
     let less = |word: u64, bound: u8| word.wrapping_sub(ONES * u64::from(bound)) & !word & HIGHS;
     let equals = |byte: u8| less(word ^ (ONES * u64::from(byte)), 1);
-    (less(word, b' ') | equals(b'"') | equals(b'\\') | equals(0x7f)) != 0
+    (less(word, b' ') | equals(b'"') | equals(b'\\') | equals(0x7f) | (word & HIGHS)) != 0
 }
 
 #[cfg(test)]
@@ -139,11 +161,25 @@ mod tests {
         assert_eq!(written(|json| json.id("k", id)), id.to_string());
     }
 
+    #[test]
+    fn what_steers_a_terminal_is_escaped_in_texts_keys_and_values() {
+        let (text, escaped) = ("ä\u{7f}\u{9b}\u{202e}\u{2028}\u{e0041}", r"ä\u007f\u009b\u202e\u2028\udb40\udc41");
+        let mut line = Vec::new();
+        Json::line(&mut line, |json| {
+            json.text("a", text);
+            json.json("b", &serde_json::json!({ text: [text] }));
+            json.text("c", "\u{9b}");
+        });
+        let expected = format!(r#"{{"a":"{escaped}","b":{{"{escaped}":["{escaped}"]}},"c":"\u009b"}}"#);
+        assert_eq!(String::from_utf8(line).unwrap().trim_end(), expected);
+        assert_eq!(written(|json| json.text("k", text)), text);
+    }
+
     proptest! {
         #[test]
         fn values_come_back_as_they_were(text in any::<String>(), number in any::<i64>(), bytes in any::<Vec<u8>>()) {
             prop_assert_eq!(written(|json| json.text("k", &text)), text.clone());
-            let special = text.bytes().any(|byte| byte < b' ' || matches!(byte, b'"' | b'\\' | 0x7f));
+            let special = text.bytes().any(|byte| !(b' '..0x7f).contains(&byte) || matches!(byte, b'"' | b'\\'));
             prop_assert_eq!(needs_escape(text.as_bytes()), special);
             prop_assert_eq!(written(|json| json.number("k", number)), number);
             prop_assert_eq!(written(|json| json.bytes("k", &bytes)), String::from_utf8_lossy(&bytes).into_owned());
