@@ -59,6 +59,12 @@ impl Error {
         self.connection().is_some()
     }
 
+    /// Whether the call was sent, and the connection failed before an answer. The server may have acted.
+    pub fn is_cut_off(&self) -> bool {
+        // Only a status that was made here has a source.
+        self.status.source().is_some() && !self.is_repeated() && !self.is_unsent() && !self.is_settled()
+    }
+
     /// Why there was no connection, if there was none.
     pub fn connection(&self) -> Option<&channel::Error> {
         not_connected(&self.status)
@@ -92,6 +98,9 @@ impl fmt::Display for Error {
                 cause = error.source();
             }
             return Ok(());
+        }
+        if self.code() == Code::Unknown && self.is_cut_off() {
+            return write!(f, "the connection to the server broke before it answered");
         }
         write!(f, "{}", words(self.status.code()))?;
         if !self.status.message().is_empty() && !self.is_told {

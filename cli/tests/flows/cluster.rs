@@ -94,3 +94,19 @@ fn a_shortened_id_removes_nothing_unasked() {
     let run = server.run(&["cluster", "remove", "c0ff", "--yes"]);
     assert!(run.out.starts_with("Node c0ffee0000000000 removed"), "{}", run.err);
 }
+
+#[test]
+fn a_rotation_whose_node_dies_says_how_to_go_on() {
+    let server = server();
+    for (calls, code, expected) in [
+        (0, 7, "answered; run the command again"),
+        (1, 7, "no rotation was started"),
+        (2, 7, "the rotation may have started: `octeliumctl cluster rotate --status`"),
+        (3, 0, "waiting for the node; the rotation goes on"),
+    ] {
+        server.die_after(calls);
+        let run = server.run(&["cluster", "rotate", "gossip"]);
+        let parts = ["the connection to the server broke before it answered", expected, "the --address of another"];
+        assert!(run.code == code && parts.iter().all(|part| run.err.contains(part)), "{calls}: {run:?}");
+    }
+}

@@ -79,6 +79,9 @@ struct Inner {
     nodes: Vec<octelium_api::control::Node>,
     rate_limits: Vec<octelium_api::control::RateLimit>,
     breaks_off: bool,
+    /// The connection breaks in place of the answer to the call with this number.
+    dies_at: Option<usize>,
+    is_rotated: bool,
     /// So many changes will be made without an answer.
     lost: u32,
     /// Whether somebody else is always faster.
@@ -215,6 +218,12 @@ impl Server {
         self.inner().breaks_off = true;
     }
 
+    /// After so many calls, the next is carried out, but its connection breaks.
+    pub fn die_after(&self, calls: usize) {
+        let mut inner = self.inner();
+        inner.dies_at = Some(inner.calls.len() + calls + 1);
+    }
+
     /// So many changes of one resource will be made, but the answer is lost.
     pub fn lose_answers(&self, calls: u32) {
         self.inner().lost = calls;
@@ -290,12 +299,13 @@ impl Server {
 
 async fn serve(listener: TcpListener, acceptor: TlsAcceptor, cluster: Arc<Cluster>) {
     let (sender, receiver) = tokio::sync::mpsc::channel::<std::io::Result<Io>>(8);
+    let served = cluster.clone();
     tokio::spawn(async move {
         loop {
             let (tcp, _) = listener.accept().await.unwrap();
             // A client that doesn't trust us goes away here.
             if let Ok(tls) = acceptor.accept(tcp).await {
-                sender.send(Ok(Io(tls))).await.unwrap();
+                sender.send(Ok(Io(tls, served.clone()))).await.unwrap();
             }
         }
     });
@@ -401,7 +411,7 @@ fn typed<T: TryFrom<Object>>(object: Object) -> T {
 }
 
 /// A TLS stream as tonic takes it.
-struct Io(TlsStream<TcpStream>);
+struct Io(TlsStream<TcpStream>, Arc<Cluster>);
 
 impl Connected for Io {
     type ConnectInfo = ();
@@ -417,6 +427,12 @@ impl AsyncRead for Io {
 
 impl AsyncWrite for Io {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
+        let mut inner = self.1.0.lock().unwrap();
+        let calls = inner.calls.len();
+        if inner.dies_at.take_if(|at| *at == calls).is_some() {
+            return Poll::Ready(Err(std::io::ErrorKind::ConnectionReset.into()));
+        }
+        drop(inner);
         Pin::new(&mut self.0).poll_write(cx, buf)
     }
 

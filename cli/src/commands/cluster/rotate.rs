@@ -39,6 +39,8 @@ const NOT_OURS: &str = "somebody else has started such a rotation, and has root'
     log in with `octelium-node rescue`, and run this command again";
 const LOG_IN_AGAIN: &str = "your Session will end too; if this command stops early, give root's new token to `octeliumctl login --auth-token -`";
 const GOES_ON: &str = "the rotation goes on, and `octeliumctl cluster rotate --status` shows it";
+const MAY_HAVE_STARTED: &str = "the rotation may have started: `octeliumctl cluster rotate --status` shows it; if it hasn't, run the command again";
+const ELSEWHERE: &str = "if the node stays away, pass the --address of another";
 
 /// Which keys, and how.
 #[derive(Debug, clap::Args)]
@@ -119,7 +121,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         cluster.needs_own_session()?;
         base.as_ref().ok_or_else(|| UsageError("--compromised needs --save-to, for root's new token".into()))?;
     }
-    let mut rotation = get(cluster).await?;
+    let mut rotation = get(cluster).await.map_err(|error| advised(error, "run the command again"))?;
     if arguments.status {
         return show(&rotation, None, arguments.out);
     }
@@ -183,7 +185,8 @@ async fn start(
     request: &PrepareRotationRequest,
     directory: &impl Fn(&str) -> Option<PathBuf>,
 ) -> anyhow::Result<Rotation> {
-    let prepared = cluster.control(async |control| control.prepare_rotation(request.clone()).await).await?;
+    let prepared = cluster.control(async |control| control.prepare_rotation(request.clone()).await).await;
+    let prepared = prepared.map_err(|error| advised(error, "no rotation was started; run the command again"))?;
     let directory = directory(&prepared.id);
     let files =
         [("ca.pem", "the new CA", &prepared.ca_certificate), (ROOT_TOKEN, "root's new token", &prepared.root_token)];
@@ -199,11 +202,14 @@ async fn start(
     if !prepared.ca_certificate.is_empty() {
         trust::add(cluster, &prepared.ca_certificate, directory.as_deref())?;
     }
-    let request = StartRotationRequest { id: prepared.id };
-    let started = cluster.control(async |control| control.start_rotation(request.clone()).await).await;
+    let start = StartRotationRequest { id: prepared.id };
+    let started = cluster.control(async |control| control.start_rotation(start.clone()).await).await;
+    if request.is_compromised && started.as_ref().is_err_and(is_away) {
+        output::note(LOG_IN_AGAIN);
+    }
     let started = started.map_err(|error| match exit::of(&error) {
         Exit::NotFound => error.context("no key was replaced; run the command again"),
-        _ => error,
+        _ => advised(error, MAY_HAVE_STARTED),
     })?;
     output::note(&format!("the rotation {} has started, and goes on if this command is interrupted", started.id));
     if started.is_compromised {
@@ -213,9 +219,22 @@ async fn start(
 }
 
 /// Whether the node is away, or has died in the middle of the call.
+fn is_away(error: &anyhow::Error) -> bool {
+    exit::of(error) == Exit::Unavailable || error.downcast_ref().is_some_and(rpc::Error::is_cut_off)
+}
+
+/// Whether asking again may help.
 fn is_passing(error: &anyhow::Error) -> bool {
-    let is_cut_off = |error: &rpc::Error| error.connection().is_none() && !error.is_settled();
-    exit::of(error) == Exit::Unavailable || error.downcast_ref().is_some_and(is_cut_off)
+    let is_open = |error: &rpc::Error| error.connection().is_none() && !error.is_settled();
+    is_away(error) || error.downcast_ref().is_some_and(is_open)
+}
+
+/// Adds how to go on, if the node is away.
+fn advised(error: anyhow::Error, advice: &str) -> anyhow::Error {
+    match is_away(&error) {
+        true => exit::Error::new(Exit::Unavailable, format!("{error:#}; {advice}; {ELSEWHERE}")).into(),
+        false => error,
+    }
 }
 
 /// Tells each step and obstacle once, until the rotation has ended.
@@ -227,6 +246,7 @@ async fn follow(
 ) -> anyhow::Result<Rotation> {
     let token = saved.map(|directory| directory.join(ROOT_TOKEN)).filter(|path| path.exists());
     let (mut told, mut pause, mut answered) = (Vec::new(), PAUSES.0, Instant::now());
+    let mut was_away = false;
     while is_under_way(&rotation) {
         let lines = report::progress(&rotation);
         for line in lines.iter().filter(|line| !told.contains(*line)) {
@@ -242,7 +262,7 @@ async fn follow(
         pause = (2 * pause).min(PAUSES.1);
         let error = match get(cluster).await {
             Ok(now) if now.id == rotation.id => {
-                (rotation, answered) = (now, Instant::now());
+                (rotation, answered, was_away) = (now, Instant::now(), false);
                 continue;
             }
             // That node lags.
@@ -254,7 +274,13 @@ async fn follow(
             (Exit::Unauthenticated, Some(token)) if answered.elapsed() < ADMITTED_WITHIN => {
                 cluster.login(config::read_token(token)?, Vec::new(), Vec::new()).await.ok(); // the next call shows it
             }
-            _ if is_passing(&error) && Instant::now() < deadline => answered = Instant::now(),
+            _ if is_passing(&error) && Instant::now() < deadline => {
+                if is_away(&error) && !std::mem::replace(&mut was_away, true) {
+                    output::warning(&format!("{error:#}; waiting for the node; {GOES_ON}; {ELSEWHERE}"));
+                }
+                answered = Instant::now();
+            }
+            _ if is_away(&error) => return Err(advised(error, GOES_ON)),
             _ => return Err(error.context(GOES_ON)),
         }
     }

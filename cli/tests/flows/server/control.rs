@@ -3,7 +3,9 @@
 use std::{pin::Pin, time::Duration};
 
 use octelium_api::{
-    Kind, Object, control, name,
+    Kind, Object,
+    control::{self, rotation::Step},
+    name,
     status::{BadRequest, FieldViolation, with_detail},
 };
 use tokio_stream::Stream;
@@ -16,6 +18,29 @@ const MAGIC: &[u8] = b"BACKUP:";
 
 #[tonic::async_trait]
 impl control::control_service_server::ControlService for Cluster {
+    async fn prepare_rotation(
+        &self,
+        request: Request<control::PrepareRotationRequest>,
+    ) -> Result<Response<control::PreparedRotation>, Status> {
+        self.enter("PrepareRotation", &request).map(|_| Response::new(control::PreparedRotation::default()))
+    }
+
+    async fn start_rotation(
+        &self,
+        request: Request<control::StartRotationRequest>,
+    ) -> Result<Response<control::Rotation>, Status> {
+        self.enter("StartRotation", &request)?.is_rotated = true;
+        Ok(Response::new(control::Rotation { step: Step::Distribute.into(), ..Default::default() }))
+    }
+
+    async fn get_rotation(
+        &self,
+        request: Request<control::GetRotationRequest>,
+    ) -> Result<Response<control::Rotation>, Status> {
+        let step = if self.enter("GetRotation", &request)?.is_rotated { Step::Done } else { Step::Unset };
+        Ok(Response::new(control::Rotation { step: step.into(), ..Default::default() }))
+    }
+
     async fn apply(&self, request: Request<control::ApplyRequest>) -> Result<Response<control::ApplyResponse>, Status> {
         let mut inner = self.note("Apply");
         inner.request_ids.insert(request.get_ref().request_id.clone());
