@@ -64,6 +64,7 @@ pub fn compile(http: &Http, phase: Phase, path: &str, violations: &mut Vec<Viola
     });
     let mut plugins: Vec<Plugin> = plugins.collect();
     plugins.sort_by_key(|plugin| plugin.settings.rank);
+    violations.extend(crate::external_authorization::check_order(http, phase, &plugins, path));
     plugins
 }
 

@@ -1,13 +1,16 @@
 //! What a plugin may ask of the gateway.
 
-use std::{rc::Rc, sync::Arc, time::Duration};
+use std::{pin::Pin, rc::Rc, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::Method;
-use octelium_http::{Body, Code, Headers, Rejection};
+use octelium_http::{Body, Code, Headers, Rejection, Request, Response};
 use octelium_policy::{Context, Reads};
 
 use crate::{RequestEdits, Reservation, cache, rate_limit::RateLimit};
+
+/// The response of an authorization server, with a whole body, or why there is none.
+pub type Asking<'a> = Pin<Box<dyn Future<Output = Result<Response, String>> + 'a>>;
 
 /// The gateway, as the plugins of one request see it.
 pub trait Host {
@@ -52,6 +55,9 @@ pub trait Host {
     /// Opens a gRPC stream to an external processor, which sends `messages`. Nothing happens before the result is polled.
     #[cfg(feature = "ext-proc")]
     fn call_processor(&self, endpoint: &Arc<crate::ext_proc::Endpoint>, messages: Body) -> crate::ext_proc::Opening;
+
+    /// Sends `request` to the authorization server of this configuration, with headers that describe the caller's request.
+    fn ask_authorization<'a>(&'a self, config: &'a str, request: Request, timeout: Duration) -> Asking<'a>;
 
     /// Takes a token of a limit from those that `key` counts; waits for one if need be, within the node's bounds.
     fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent>;

@@ -16,6 +16,7 @@ mod direct;
 mod edits;
 #[cfg(feature = "ext-proc")]
 pub mod ext_proc;
+mod external_authorization;
 mod host;
 pub mod json_schema;
 #[cfg(feature = "lua")]
@@ -38,7 +39,7 @@ use call::Settings;
 pub use call::{Call, Effects, RequestView};
 pub use compile::{Phase, Source, compile, response as fixed_response, warnings};
 pub use edits::{EditError, RequestEdits, is_protected};
-pub use host::{Caller, Host, RequestHead, Snapshot, Spent, Timer};
+pub use host::{Asking, Caller, Host, RequestHead, Snapshot, Spent, Timer};
 pub use response::{Answer, CheckedHeaders, Origin, Responding, ResponseStep, ResponseSteps, final_status};
 pub use run::{Selected, run, select};
 use step::Step;

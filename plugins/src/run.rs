@@ -161,6 +161,7 @@ pub(crate) fn is_failure(code: Code) -> bool {
         Code::ConditionFailed
             | Code::ScriptFailed
             | Code::ProcessorFailed
+            | Code::AuthorizerFailed
             | Code::EditRefused
             | Code::RateLimitUnavailable
     )

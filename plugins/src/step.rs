@@ -129,6 +129,7 @@ macro_rules! types {
 types! {
     path::Path = "path",
     rate_limit::RateLimit = "rateLimit",
+    external_authorization::ExternalAuthorization = "externalAuthorization",
     json_schema::JsonSchema = "jsonSchema",
     direct::Direct = "direct",
     cache::Cache = "cache",

@@ -63,7 +63,12 @@ pub(super) fn request_headers<'c, H: Host>(call: &'c Call<'_, H>, environment: &
         plugin.settings.rank < call.settings.rank
             && !matches!(
                 plugin.step,
-                Step::Path(_) | Step::RateLimit(_) | Step::JsonSchema(_) | Step::Direct(_) | Step::Cache(_)
+                Step::Path(_)
+                    | Step::RateLimit(_)
+                    | Step::ExternalAuthorization(_)
+                    | Step::JsonSchema(_)
+                    | Step::Direct(_)
+                    | Step::Cache(_)
             )
     };
     let mut headers = call.edited_headers();
