@@ -860,6 +860,11 @@ pub mod service {
             /// A header in which callers may send their key or token alone, such as `X-Api-Key`. Since level 10.
             #[prost(string, tag = "7")]
             pub key_header: ::prost::alloc::string::String,
+            /// IdentityProviders of type `clientCertificate` whose certificates identify callers here. At most 16. Since level 11.
+            #[prost(string, repeated, tag = "8")]
+            pub certificate_providers: ::prost::alloc::vec::Vec<
+                ::prost::alloc::string::String,
+            >,
         }
         impl ::prost::Name for Authentication {
             const NAME: &'static str = "Authentication";
@@ -1993,6 +1998,9 @@ pub mod service {
                     /// The same for all statuses from 500 on. Default: false.
                     #[prost(bool, tag = "7")]
                     pub retry_on_server_errors: bool,
+                    /// How many retries a node adds to each 100 requests, beyond 10 a second. At most 10000. Default: 20. Since level 11.
+                    #[prost(uint32, optional, tag = "10000")]
+                    pub budget_percent: ::core::option::Option<u32>,
                 }
                 impl ::prost::Name for Retry {
                     const NAME: &'static str = "Retry";
@@ -2066,7 +2074,10 @@ pub mod service {
                     /// A limit or guard only records what it would do.
                     #[prost(bool, tag = "10001")]
                     pub is_shadow: bool,
-                    #[prost(oneof = "plugin::Type", tags = "5, 6, 7, 8, 9, 10, 11")]
+                    #[prost(
+                        oneof = "plugin::Type",
+                        tags = "5, 6, 7, 8, 9, 10, 11, 10002"
+                    )]
                     pub r#type: ::core::option::Option<plugin::Type>,
                 }
                 /// Nested message and enum types in `Plugin`.
@@ -2835,6 +2846,43 @@ pub mod service {
                                 .into()
                         }
                     }
+                    /// A subrequest without a body, as nginx's `auth_request` makes it. A 2xx lets the request go on.
+                    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct ExternalAuthorization {
+                        /// The named configuration, without a `parent`, that has the server's `upstream`, `tls`, `auth` and `header`. Required.
+                        #[prost(string, tag = "1")]
+                        pub config: ::prost::alloc::string::String,
+                        /// The path and query that are asked for. At most 1024 bytes. Default: `/`.
+                        #[prost(string, tag = "2")]
+                        pub path: ::prost::alloc::string::String,
+                        /// The caller's headers that the server gets. At most 64. Default: all.
+                        #[prost(string, repeated, tag = "3")]
+                        pub request_headers: ::prost::alloc::vec::Vec<
+                            ::prost::alloc::string::String,
+                        >,
+                        /// The server's headers that the upstream gets. A caller's own are always removed. At most 64.
+                        #[prost(string, repeated, tag = "4")]
+                        pub upstream_headers: ::prost::alloc::vec::Vec<
+                            ::prost::alloc::string::String,
+                        >,
+                        /// How long the server may take. At most 1 minute. Default: 5 seconds.
+                        #[prost(message, optional, tag = "5")]
+                        pub timeout: ::core::option::Option<
+                            super::super::super::super::super::super::super::meta::v1::Duration,
+                        >,
+                    }
+                    impl ::prost::Name for ExternalAuthorization {
+                        const NAME: &'static str = "ExternalAuthorization";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.HTTP.Plugin.ExternalAuthorization"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.Plugin.ExternalAuthorization"
+                                .into()
+                        }
+                    }
                     /// When a step runs.
                     #[derive(
                         Clone,
@@ -2949,6 +2997,9 @@ pub mod service {
                         /// Edits the path.
                         #[prost(message, tag = "11")]
                         Path(Path),
+                        /// Asks another server whether the request may go on. Since level 11.
+                        #[prost(message, tag = "10002")]
+                        ExternalAuthorization(ExternalAuthorization),
                     }
                 }
                 impl ::prost::Name for Plugin {
@@ -3272,7 +3323,7 @@ pub mod service {
                     /// Most bytes of a request. At most 16 MiB. Default: 1 MiB.
                     #[prost(uint32, tag = "1")]
                     pub max_request_bytes: u32,
-                    /// Larger events of a stream are passed on unread. At most 4 MiB. Default: 256 KiB.
+                    /// A larger event of a server's stream fails its call. At most 32 MiB, which is the default. Since level 11.
                     #[prost(uint32, tag = "2")]
                     pub max_stream_event_bytes: u32,
                 }
@@ -3355,7 +3406,10 @@ pub mod service {
                     /// A limit or guard only records what it would do.
                     #[prost(bool, tag = "10001")]
                     pub is_shadow: bool,
-                    #[prost(oneof = "plugin::Type", tags = "5, 6, 7, 8, 10, 11, 12")]
+                    #[prost(
+                        oneof = "plugin::Type",
+                        tags = "5, 6, 7, 8, 10, 11, 12, 10002"
+                    )]
                     pub r#type: ::core::option::Option<plugin::Type>,
                 }
                 /// Nested message and enum types in `Plugin`.
@@ -3531,6 +3585,11 @@ pub mod service {
                         /// Looks for patterns in requests and results.
                         #[prost(message, tag = "12")]
                         Guardrail(Guardrail),
+                        /// Asks another server whether the request may go on. Since level 11.
+                        #[prost(message, tag = "10002")]
+                        ExternalAuthorization(
+                            super::super::http::plugin::ExternalAuthorization,
+                        ),
                     }
                 }
                 impl ::prost::Name for Plugin {
@@ -3687,7 +3746,8 @@ pub mod service {
                 /// What pages of other origins may do. `spec.config` only.
                 #[prost(message, optional, tag = "11")]
                 pub cors: ::core::option::Option<http::Cors>,
-                /// How much the model thinks before it answers.
+                /// How much models think, whatever the caller asks for. A model that can't think so little is refused. Default:
+                /// the caller decides. Since level 11.
                 #[prost(message, optional, tag = "12")]
                 pub reasoning: ::core::option::Option<llm::Reasoning>,
                 /// The model that turns texts into vectors.
@@ -3734,6 +3794,12 @@ pub mod service {
                 /// Time limits beside those of each model. Targets inherit those that they don't set.
                 #[prost(message, optional, tag = "10010")]
                 pub timeouts: ::core::option::Option<http::Timeouts>,
+                /// How calls wait for a slot. Since level 11.
+                #[prost(message, optional, tag = "10021")]
+                pub queue: ::core::option::Option<llm::Queue>,
+                /// What each caller may take. Default: no limit. Since level 11.
+                #[prost(message, optional, tag = "10022")]
+                pub callers: ::core::option::Option<llm::Callers>,
             }
             /// Nested message and enum types in `LLM`.
             pub mod llm {
@@ -3933,19 +3999,22 @@ pub mod service {
                     }
                     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                     pub enum Type {
-                        /// An amount that all providers know.
+                        /// A model gets its highest effort that doesn't exceed this, or a budget from 1024 to 16384 tokens.
                         #[prost(enumeration = "Level", tag = "1")]
                         Level(i32),
-                        /// Most tokens of thinking.
+                        /// Most tokens of thinking, 1 to 1000000. Models that take only an effort are refused.
                         #[prost(uint64, tag = "2")]
                         TokenBudget(u64),
-                        /// A CEL expression over `ctx` that makes the amount.
+                        /// A CEL expression over `ctx` that makes a string: a level, a number of tokens or an effort. An empty one
+                        /// sets nothing. At most 10000 bytes.
                         #[prost(string, tag = "3")]
                         Eval(::prost::alloc::string::String),
-                        /// A Rego module, package `octelium.eval`, whose rule `result` is the amount.
+                        /// A Rego module, package `octelium.eval`, whose rule `result` is the amount, as with `eval`. At most 20000
+                        /// bytes.
                         #[prost(string, tag = "4")]
                         Opa(::prost::alloc::string::String),
-                        /// The provider's own name for an amount.
+                        /// The provider's own word, of at most 64 bytes, which is sent as it is. Models that take only a budget are
+                        /// refused.
                         #[prost(string, tag = "5")]
                         Effort(::prost::alloc::string::String),
                     }
@@ -4145,7 +4214,7 @@ pub mod service {
                     pub is_shadow: bool,
                     #[prost(
                         oneof = "plugin::Type",
-                        tags = "5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+                        tags = "5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 10002"
                     )]
                     pub r#type: ::core::option::Option<plugin::Type>,
                 }
@@ -4169,13 +4238,13 @@ pub mod service {
                         pub mod content {
                             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                             pub enum Type {
-                                /// The text, as written.
+                                /// The text, as written. At most 64 KiB.
                                 #[prost(string, tag = "1")]
                                 Value(::prost::alloc::string::String),
-                                /// A CEL expression over `ctx` that makes it.
+                                /// A CEL expression over `ctx` that makes it. At most 10000 bytes, and 256 KiB for its result.
                                 #[prost(string, tag = "2")]
                                 Eval(::prost::alloc::string::String),
-                                /// A Rego module, package `octelium.eval`, whose rule `result` is it.
+                                /// A Rego module, package `octelium.eval`, whose rule `result` is it. At most 20000 bytes.
                                 #[prost(string, tag = "3")]
                                 Opa(::prost::alloc::string::String),
                             }
@@ -4198,7 +4267,7 @@ pub mod service {
                             /// What happens to the caller's system prompt.
                             #[prost(enumeration = "system::Mode", tag = "1")]
                             pub mode: i32,
-                            /// The text.
+                            /// The text. Required, except with STRIP and REJECT.
                             #[prost(message, optional, tag = "2")]
                             pub content: ::core::option::Option<Content>,
                         }
@@ -4218,7 +4287,7 @@ pub mod service {
                             )]
                             #[repr(i32)]
                             pub enum Mode {
-                                /// Not chosen.
+                                /// Not chosen: PREPEND.
                                 Unset = 0,
                                 /// The content goes before it.
                                 Prepend = 1,
@@ -4228,7 +4297,7 @@ pub mod service {
                                 Replace = 3,
                                 /// It is removed.
                                 Strip = 4,
-                                /// A request with one is refused.
+                                /// A request with one is refused. Others get the content, if there is any.
                                 Reject = 5,
                             }
                             impl Mode {
@@ -4277,7 +4346,7 @@ pub mod service {
                         /// Changes or adds messages.
                         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                         pub struct Message {
-                            /// Whose messages.
+                            /// Whose messages. Results of tools aren't the user's. Required.
                             #[prost(enumeration = "message::Role", tag = "1")]
                             pub role: i32,
                             /// Where the content goes.
@@ -4286,7 +4355,7 @@ pub mod service {
                             /// Which messages of the role.
                             #[prost(enumeration = "message::Selector", tag = "3")]
                             pub selector: i32,
-                            /// The text.
+                            /// The text. Required.
                             #[prost(message, optional, tag = "4")]
                             pub content: ::core::option::Option<Content>,
                         }
@@ -4306,7 +4375,7 @@ pub mod service {
                             )]
                             #[repr(i32)]
                             pub enum Role {
-                                /// Not chosen.
+                                /// Not chosen, which is refused.
                                 Unset = 0,
                                 /// The user's.
                                 User = 1,
@@ -4351,7 +4420,7 @@ pub mod service {
                             )]
                             #[repr(i32)]
                             pub enum Position {
-                                /// Not chosen.
+                                /// Not chosen: APPEND.
                                 Unset = 0,
                                 /// At the start of the message.
                                 Prepend = 1,
@@ -4404,13 +4473,13 @@ pub mod service {
                             )]
                             #[repr(i32)]
                             pub enum Selector {
-                                /// Not chosen.
+                                /// Not chosen: LAST.
                                 Unset = 0,
                                 /// The last.
                                 Last = 1,
                                 /// The first.
                                 First = 2,
-                                /// All.
+                                /// All. Not for a new message.
                                 All = 3,
                             }
                             impl Selector {
@@ -4477,16 +4546,18 @@ pub mod service {
                     /// Changes the tools that a request offers.
                     #[derive(Clone, PartialEq, ::prost::Message)]
                     pub struct Tools {
-                        /// Decisions about the caller's tools.
+                        /// The first that matches a tool decides. Where none does, a function stays and any other tool is removed.
+                        /// At most 256.
                         #[prost(message, repeated, tag = "1")]
                         pub filters: ::prost::alloc::vec::Vec<tools::Filter>,
-                        /// Tools that are added.
+                        /// Tools that are added. Each displaces the caller's of the same name. At most 128.
                         #[prost(message, repeated, tag = "2")]
                         pub tools: ::prost::alloc::vec::Vec<tools::Tool>,
                         /// What becomes of the caller's choice of a tool.
                         #[prost(enumeration = "tools::Choice", tag = "3")]
                         pub choice: i32,
-                        /// What a refused caller is told.
+                        /// What a caller is told whose tool is denied. At most 1024 bytes. Default: the names of the plugin and the
+                        /// tool.
                         #[prost(string, tag = "4")]
                         pub deny_message: ::prost::alloc::string::String,
                     }
@@ -4516,13 +4587,13 @@ pub mod service {
                             pub mod replace {
                                 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                                 pub enum Type {
-                                    /// Its definition, as written.
+                                    /// Its definition, a JSON object of at most 64 KiB. A function is rewritten for the caller's format.
                                     #[prost(string, tag = "1")]
                                     Value(::prost::alloc::string::String),
-                                    /// A CEL expression over `ctx` that makes it.
+                                    /// A CEL expression over `ctx` that makes it. At most 10000 bytes, and 256 KiB for its result.
                                     #[prost(string, tag = "2")]
                                     Eval(::prost::alloc::string::String),
-                                    /// A Rego module, package `octelium.eval`, whose rule `result` is it.
+                                    /// A Rego module, package `octelium.eval`, whose rule `result` is it. At most 20000 bytes.
                                     #[prost(string, tag = "3")]
                                     Opa(::prost::alloc::string::String),
                                 }
@@ -4553,7 +4624,7 @@ pub mod service {
                             )]
                             #[repr(i32)]
                             pub enum Decision {
-                                /// Not chosen.
+                                /// Not chosen: REMOVE.
                                 Unset = 0,
                                 /// It stays.
                                 Allow = 1,
@@ -4594,10 +4665,10 @@ pub mod service {
                             }
                             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                             pub enum Match {
-                                /// Tools of this name.
+                                /// Tools of this name, in which `*` stands for any characters. At most 256 bytes.
                                 #[prost(string, tag = "1")]
                                 Name(::prost::alloc::string::String),
-                                /// Tools of this type.
+                                /// Tools of this type, such as `function`, `mcp` or `web_search*`. At most 256 bytes.
                                 #[prost(string, tag = "2")]
                                 Type(::prost::alloc::string::String),
                             }
@@ -4639,7 +4710,7 @@ pub mod service {
                             )]
                             #[repr(i32)]
                             pub enum Position {
-                                /// Not chosen.
+                                /// Not chosen: APPEND.
                                 Unset = 0,
                                 /// Before the caller's.
                                 Prepend = 1,
@@ -4672,13 +4743,13 @@ pub mod service {
                             }
                             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                             pub enum Type {
-                                /// Its definition, as written.
+                                /// Its definition, a JSON object of at most 64 KiB. A function is rewritten for the caller's format.
                                 #[prost(string, tag = "1")]
                                 Value(::prost::alloc::string::String),
-                                /// A CEL expression over `ctx` that makes it.
+                                /// A CEL expression over `ctx` that makes it. At most 10000 bytes, and 256 KiB for its result.
                                 #[prost(string, tag = "2")]
                                 Eval(::prost::alloc::string::String),
-                                /// A Rego module, package `octelium.eval`, whose rule `result` is it.
+                                /// A Rego module, package `octelium.eval`, whose rule `result` is it. At most 20000 bytes.
                                 #[prost(string, tag = "3")]
                                 Opa(::prost::alloc::string::String),
                             }
@@ -4709,7 +4780,7 @@ pub mod service {
                         )]
                         #[repr(i32)]
                         pub enum Choice {
-                            /// Not chosen.
+                            /// Not chosen: PRESERVE.
                             Unset = 0,
                             /// It stays.
                             Preserve = 1,
@@ -4980,7 +5051,7 @@ pub mod service {
                         /// A moderation service.
                         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                         pub struct External {
-                            /// The named configuration that has its `upstream`, `tls`, `auth` and `header`. Required.
+                            /// The named configuration, without a `parent`, that has its `upstream`, `tls`, `auth` and `header`. Required.
                             #[prost(string, tag = "1")]
                             pub config: ::prost::alloc::string::String,
                             /// How it is asked. Required.
@@ -5684,19 +5755,20 @@ pub mod service {
                         /// Edits the path.
                         #[prost(message, tag = "11")]
                         Path(super::super::http::plugin::Path),
-                        /// Changes the prompt.
+                        /// Changes the instructions or messages. Since level 11.
                         #[prost(message, tag = "12")]
                         Prompt(Prompt),
-                        /// Changes the tools that a request offers.
+                        /// Changes the tools that a request offers. Since level 11.
                         #[prost(message, tag = "13")]
                         Tools(Tools),
                         /// Looks for patterns in requests and responses.
                         #[prost(message, tag = "14")]
                         Guardrail(Guardrail),
-                        /// Changes the model.
+                        /// Serves another name of `models`, or overrules `llm.model`. Policies see the caller's name, and must also
+                        /// allow one that an expression makes. Since level 11.
                         #[prost(message, tag = "15")]
                         Model(super::Model),
-                        /// Changes how much the model thinks.
+                        /// Overrules `llm.reasoning`. Since level 11.
                         #[prost(message, tag = "16")]
                         Reasoning(super::Reasoning),
                         /// A budget in tokens or in money.
@@ -5708,6 +5780,11 @@ pub mod service {
                         /// Chooses the model by what the prompt is about.
                         #[prost(message, tag = "19")]
                         SemanticRouter(SemanticRouter),
+                        /// Asks another server whether the request may go on. Since level 11.
+                        #[prost(message, tag = "10002")]
+                        ExternalAuthorization(
+                            super::super::http::plugin::ExternalAuthorization,
+                        ),
                     }
                 }
                 impl ::prost::Name for Plugin {
@@ -6006,6 +6083,57 @@ pub mod service {
                             .into()
                     }
                 }
+                /// How calls wait for a slot of `maxConcurrent`.
+                #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                pub struct Queue {
+                    /// The most calls that wait for one configuration, on all nodes. With 0 none does. At most 4096. Default: 256.
+                    #[prost(uint32, optional, tag = "1")]
+                    pub size: ::core::option::Option<u32>,
+                    /// How long a call waits. From 1 millisecond to 1 hour. Default: 1 minute.
+                    #[prost(message, optional, tag = "2")]
+                    pub timeout: ::core::option::Option<
+                        super::super::super::super::super::super::meta::v1::Duration,
+                    >,
+                    /// A CEL expression over `ctx` that gives a whole number. Calls with a higher one go first, and those for which it
+                    /// fails go last. At most 10000 bytes. Default: 0 for all.
+                    #[prost(string, tag = "3")]
+                    pub priority: ::prost::alloc::string::String,
+                }
+                impl ::prost::Name for Queue {
+                    const NAME: &'static str = "Queue";
+                    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                    fn full_name() -> ::prost::alloc::string::String {
+                        "octelium.api.main.core.v1.Service.Spec.Config.LLM.Queue".into()
+                    }
+                    fn type_url() -> ::prost::alloc::string::String {
+                        "/octelium.api.main.core.v1.Service.Spec.Config.LLM.Queue".into()
+                    }
+                }
+                /// What each caller may take.
+                #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                pub struct Callers {
+                    /// The most calls of one caller that the Service sends at once, from all nodes. Others wait in the `queue`. From 1
+                    /// to 100000. Required.
+                    #[prost(uint32, tag = "1")]
+                    pub max_concurrent: u32,
+                    /// Whose calls are counted together. Default: those of one User.
+                    #[prost(message, optional, tag = "2")]
+                    pub key: ::core::option::Option<
+                        super::http::plugin::rate_limit::Key,
+                    >,
+                }
+                impl ::prost::Name for Callers {
+                    const NAME: &'static str = "Callers";
+                    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                    fn full_name() -> ::prost::alloc::string::String {
+                        "octelium.api.main.core.v1.Service.Spec.Config.LLM.Callers"
+                            .into()
+                    }
+                    fn type_url() -> ::prost::alloc::string::String {
+                        "/octelium.api.main.core.v1.Service.Spec.Config.LLM.Callers"
+                            .into()
+                    }
+                }
                 /// A table of prices.
                 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                 pub struct Prices {
@@ -6037,8 +6165,8 @@ pub mod service {
                     /// Which target is tried first. Default: ORDER.
                     #[prost(enumeration = "model_route::Choose", tag = "3")]
                     pub choose: i32,
-                    /// After which failures the next target is tried. Default: CONNECT, TIMEOUT, RATE_LIMITED, OVERLOADED and
-                    /// SERVER_ERROR.
+                    /// After which failures the next target is tried. Default: CONNECT, TIMEOUT, RATE_LIMITED, OVERLOADED,
+                    /// SERVER_ERROR and QUEUE_FULL.
                     #[prost(enumeration = "model_route::Cause", repeated, tag = "4")]
                     pub fallback_on: ::prost::alloc::vec::Vec<i32>,
                     /// Longest wait of one attempt until a stream has content or begins to think. Default: no limit but `timeout`.
@@ -6110,6 +6238,10 @@ pub mod service {
                         /// It is tried only after the other targets, whatever `choose` and `stickyTo` say. Default: false. Since level 6.
                         #[prost(bool, tag = "10")]
                         pub is_standby: bool,
+                        /// The most calls that its configuration gets at once, from all nodes. Others wait in the `queue`. It also holds for
+                        /// the Service's other targets with that configuration. At most 100000. Default: no limit. Since level 11.
+                        #[prost(uint32, tag = "11")]
+                        pub max_concurrent: u32,
                     }
                     impl ::prost::Name for Target {
                         const NAME: &'static str = "Target";
@@ -6206,6 +6338,8 @@ pub mod service {
                         ContextTooLong = 6,
                         /// The provider's filter refused the prompt.
                         ContentFilter = 7,
+                        /// The call got no slot, because the queue was full or too slow. Since level 11.
+                        QueueFull = 8,
                     }
                     impl Cause {
                         /// String value of the enum field names used in the ProtoBuf definition.
@@ -6222,6 +6356,7 @@ pub mod service {
                                 Self::ServerError => "SERVER_ERROR",
                                 Self::ContextTooLong => "CONTEXT_TOO_LONG",
                                 Self::ContentFilter => "CONTENT_FILTER",
+                                Self::QueueFull => "QUEUE_FULL",
                             }
                         }
                         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6237,6 +6372,7 @@ pub mod service {
                                 "SERVER_ERROR" => Some(Self::ServerError),
                                 "CONTEXT_TOO_LONG" => Some(Self::ContextTooLong),
                                 "CONTENT_FILTER" => Some(Self::ContentFilter),
+                                "QUEUE_FULL" => Some(Self::QueueFull),
                                 _ => None,
                             }
                         }
@@ -7382,6 +7518,12 @@ pub mod service {
                 /// `url` only. Default: the gateway connects itself.
                 #[prost(string, tag = "1")]
                 pub user: ::prost::alloc::string::String,
+                /// Sends requests only to the endpoints that pass it, if any does. Default: no checks. Since level 11.
+                #[prost(message, optional, tag = "10001")]
+                pub health_check: ::core::option::Option<upstream::HealthCheck>,
+                /// Other upstreams that get copies of requests. Their responses are dropped. At most 4. Since level 11.
+                #[prost(message, repeated, tag = "10002")]
+                pub mirrors: ::prost::alloc::vec::Vec<upstream::Mirror>,
                 #[prost(oneof = "upstream::Type", tags = "2, 3, 4, 10000")]
                 pub r#type: ::core::option::Option<upstream::Type>,
             }
@@ -7465,6 +7607,57 @@ pub mod service {
                     }
                     fn type_url() -> ::prost::alloc::string::String {
                         "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.Loadbalance"
+                            .into()
+                    }
+                }
+                /// A GET that each node sends to each endpoint. A 2xx passes.
+                #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                pub struct HealthCheck {
+                    /// Its path and query, like `/health`. At most 1024 bytes. Required.
+                    #[prost(string, tag = "1")]
+                    pub path: ::prost::alloc::string::String,
+                    /// The pause between two checks, from 100 milliseconds to 5 minutes. Default: 5 seconds.
+                    #[prost(message, optional, tag = "2")]
+                    pub interval: ::core::option::Option<
+                        super::super::super::super::super::super::meta::v1::Duration,
+                    >,
+                    /// How long a check may take, from 10 milliseconds to 1 minute. Default: 2 seconds.
+                    #[prost(message, optional, tag = "3")]
+                    pub timeout: ::core::option::Option<
+                        super::super::super::super::super::super::meta::v1::Duration,
+                    >,
+                }
+                impl ::prost::Name for HealthCheck {
+                    const NAME: &'static str = "HealthCheck";
+                    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                    fn full_name() -> ::prost::alloc::string::String {
+                        "octelium.api.main.core.v1.Service.Spec.Config.Upstream.HealthCheck"
+                            .into()
+                    }
+                    fn type_url() -> ::prost::alloc::string::String {
+                        "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.HealthCheck"
+                            .into()
+                    }
+                }
+                /// Another upstream that gets copies of requests.
+                #[derive(Clone, PartialEq, ::prost::Message)]
+                pub struct Mirror {
+                    /// The named configuration that has its `upstream`, `tls`, `auth` and `header`. Required.
+                    #[prost(string, tag = "1")]
+                    pub config: ::prost::alloc::string::String,
+                    /// Its share of the requests, from 0 to 100. Default: 100.
+                    #[prost(double, optional, tag = "2")]
+                    pub percent: ::core::option::Option<f64>,
+                }
+                impl ::prost::Name for Mirror {
+                    const NAME: &'static str = "Mirror";
+                    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                    fn full_name() -> ::prost::alloc::string::String {
+                        "octelium.api.main.core.v1.Service.Spec.Config.Upstream.Mirror"
+                            .into()
+                    }
+                    fn type_url() -> ::prost::alloc::string::String {
+                        "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.Mirror"
                             .into()
                     }
                 }
@@ -13886,6 +14079,11 @@ pub mod access_log {
                     pub duration: ::core::option::Option<
                         super::super::super::super::super::super::meta::v1::Duration,
                     >,
+                    /// How long it waited for a slot before that.
+                    #[prost(message, optional, tag = "6")]
+                    pub queued: ::core::option::Option<
+                        super::super::super::super::super::super::meta::v1::Duration,
+                    >,
                 }
                 impl ::prost::Name for Attempt {
                     const NAME: &'static str = "Attempt";
@@ -14578,8 +14776,8 @@ pub mod identity_provider {
         /// Groups that people get at each log-in and recheck. The provider's groups count in no other way. At most 1000.
         #[prost(message, repeated, tag = "10002")]
         pub group_rules: ::prost::alloc::vec::Vec<spec::GroupRule>,
-        /// Only with `oidcIdentityToken`: the User of a token whose `sub` no User has among its `identities`. The first rule
-        /// whose condition is true says. At most 128.
+        /// Only with `oidcIdentityToken` or `clientCertificate`: the User of a token or certificate whose `sub` no User has among
+        /// its `identities`. The first rule whose condition is true says. At most 128.
         #[prost(message, repeated, tag = "10003")]
         pub user_rules: ::prost::alloc::vec::Vec<spec::UserRule>,
         /// Domains whose addresses count as verified where the provider doesn't say. At most 100.
@@ -14604,7 +14802,7 @@ pub mod identity_provider {
         pub recheck_grace_period: ::core::option::Option<
             super::super::super::meta::v1::Duration,
         >,
-        #[prost(oneof = "spec::Type", tags = "5, 6, 7, 8")]
+        #[prost(oneof = "spec::Type", tags = "5, 6, 7, 8, 10009")]
         pub r#type: ::core::option::Option<spec::Type>,
     }
     /// Nested message and enum types in `Spec`.
@@ -14959,6 +15157,25 @@ pub mod identity_provider {
                     .into()
             }
         }
+        /// Authorities that issue client certificates.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct ClientCertificate {
+            /// Their certificates as PEM. 1 to 32.
+            #[prost(string, repeated, tag = "1")]
+            pub trusted_c_as: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        }
+        impl ::prost::Name for ClientCertificate {
+            const NAME: &'static str = "ClientCertificate";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.IdentityProvider.Spec.ClientCertificate"
+                    .into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.IdentityProvider.Spec.ClientCertificate"
+                    .into()
+            }
+        }
         /// A condition, and how sure a log-in is when it is true.
         #[derive(Clone, PartialEq, ::prost::Message)]
         pub struct AalRule {
@@ -15111,6 +15328,9 @@ pub mod identity_provider {
             /// An issuer of tokens for programs, e.g. of a CI system or of Kubernetes. The identifier is `sub`.
             #[prost(message, tag = "8")]
             OidcIdentityToken(OidcIdentityToken),
+            /// Authorities whose client certificates identify programs. Since level 11.
+            #[prost(message, tag = "10009")]
+            ClientCertificate(ClientCertificate),
         }
     }
     impl ::prost::Name for Spec {
@@ -15159,6 +15379,8 @@ pub mod identity_provider {
             Saml = 3,
             /// Tokens for programs.
             OidcIdentityToken = 4,
+            /// Client certificates. Since level 11.
+            ClientCertificate = 10000,
         }
         impl Type {
             /// String value of the enum field names used in the ProtoBuf definition.
@@ -15172,6 +15394,7 @@ pub mod identity_provider {
                     Self::Oidc => "OIDC",
                     Self::Saml => "SAML",
                     Self::OidcIdentityToken => "OIDC_IDENTITY_TOKEN",
+                    Self::ClientCertificate => "CLIENT_CERTIFICATE",
                 }
             }
             /// Creates an enum from field names used in the ProtoBuf definition.
@@ -15182,6 +15405,7 @@ pub mod identity_provider {
                     "OIDC" => Some(Self::Oidc),
                     "SAML" => Some(Self::Saml),
                     "OIDC_IDENTITY_TOKEN" => Some(Self::OidcIdentityToken),
+                    "CLIENT_CERTIFICATE" => Some(Self::ClientCertificate),
                     _ => None,
                 }
             }
@@ -17745,7 +17969,7 @@ pub struct RequestContext {
     /// Who would serve the request. Set only when Policies decide again, for each connected Session that serves the upstream.
     #[prost(message, optional, tag = "10000")]
     pub upstream: ::core::option::Option<request_context::Upstream>,
-    /// The claims of the caller's JWT, if one of the Service's `bearerProviders` has issued it; otherwise empty.
+    /// The claims of the caller's JWT or client certificate, if one of the Service's providers has issued it; otherwise empty.
     #[prost(message, optional, tag = "10001")]
     pub claims: ::core::option::Option<::prost_types::Struct>,
     /// Set when Policies decide about one of the resources that a call of the control API reads or changes.

@@ -3137,6 +3137,9 @@ pub struct ListTargetsResponse {
     pub nodes: u64,
     #[prost(uint64, tag = "3")]
     pub silent_nodes: u64,
+    /// Those that are balanced or checked, if the request names a Service.
+    #[prost(message, repeated, tag = "4")]
+    pub endpoints: ::prost::alloc::vec::Vec<EndpointState>,
 }
 impl ::prost::Name for ListTargetsResponse {
     const NAME: &'static str = "ListTargetsResponse";
@@ -3146,6 +3149,35 @@ impl ::prost::Name for ListTargetsResponse {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.ListTargetsResponse".into()
+    }
+}
+/// An endpoint or pod of a configuration.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndpointState {
+    #[prost(string, tag = "1")]
+    pub config: ::prost::alloc::string::String,
+    /// Its scheme, host and port, or the address of a pod.
+    #[prost(string, tag = "2")]
+    pub origin: ::prost::alloc::string::String,
+    /// On how many nodes it fails its health check, is ejected, or is returning to its full share.
+    #[prost(uint64, tag = "3")]
+    pub unhealthy_nodes: u64,
+    #[prost(uint64, tag = "4")]
+    pub ejected_nodes: u64,
+    #[prost(uint64, tag = "5")]
+    pub recovering_nodes: u64,
+    /// Why, such as `status 503`.
+    #[prost(string, tag = "6")]
+    pub cause: ::prost::alloc::string::String,
+}
+impl ::prost::Name for EndpointState {
+    const NAME: &'static str = "EndpointState";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.EndpointState".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.EndpointState".into()
     }
 }
 /// Counted since the start of each node.
@@ -3175,6 +3207,13 @@ pub struct TargetState {
     pub last_failure: ::prost::alloc::string::String,
     #[prost(string, tag = "10")]
     pub service: ::prost::alloc::string::String,
+    /// With `maxConcurrent`: the slots of its configuration, and the calls that now hold one or wait.
+    #[prost(uint64, tag = "11")]
+    pub max_concurrent: u64,
+    #[prost(uint64, tag = "12")]
+    pub running: u64,
+    #[prost(uint64, tag = "13")]
+    pub waiting: u64,
 }
 impl ::prost::Name for TargetState {
     const NAME: &'static str = "TargetState";

@@ -23,6 +23,12 @@ pub fn says_how_to_read(body: &Body) -> bool {
 /// `upstream.user` belongs to `upstream.url`, and isn't inherited by another kind of upstream.
 pub fn merge(parent: &Config, child: &Config) -> Config {
     let mut merged = parent.clone();
+    // A health check belongs to the upstream for which it was written.
+    if let Some(inherited) = &mut merged.upstream
+        && child.upstream.as_ref().is_some_and(|own| own.r#type.is_some())
+    {
+        inherited.health_check = None;
+    }
     if let (Some(inherited), Some(own)) = (&mut merged.upstream, &child.upstream)
         && let Some(kind) = own.r#type.as_ref().filter(|kind| !matches!(kind, upstream::Type::Url(_)))
     {

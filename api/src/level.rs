@@ -29,8 +29,10 @@ impl Level {
     pub const TEAMS: Self = Self(9);
     /// OpenAPI documents, tools from APIs, pins and approvals.
     pub const APPROVALS: Self = Self(10);
+    /// Slots for calls to models, health checks, mirrors, external authorization, client certificates and edits of prompts.
+    pub const SLOTS: Self = Self(11);
     /// This program's level.
-    pub const CURRENT: Self = Self::APPROVALS;
+    pub const CURRENT: Self = Self::SLOTS;
 }
 
 impl fmt::Display for Level {

@@ -33,6 +33,7 @@ pub mod reference;
 pub mod revision;
 pub mod status;
 pub mod strict;
+pub mod subrequests;
 pub mod suggest;
 pub mod team;
 pub mod text;

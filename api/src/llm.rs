@@ -119,6 +119,7 @@ fn plugin(block: &llm::Plugin) -> http::Plugin {
     use {http::plugin::Type as To, llm::plugin::Type as From};
     let common = match block.r#type.clone() {
         Some(From::ExtProc(block)) => Some(To::ExtProc(block)),
+        Some(From::ExternalAuthorization(block)) => Some(To::ExternalAuthorization(block)),
         Some(From::Lua(block)) => Some(To::Lua(block)),
         Some(From::Direct(block)) => Some(To::Direct(block)),
         Some(From::RateLimit(block)) => Some(To::RateLimit(block)),

@@ -115,6 +115,7 @@ fn plugin(block: mcp::Plugin) -> http::Plugin {
     let is_shadow = block.is_shadow && !is_guard(&block);
     let kind = block.r#type.map(|kind| match kind {
         From::ExtProc(block) => To::ExtProc(block),
+        From::ExternalAuthorization(block) => To::ExternalAuthorization(block),
         From::Lua(block) => To::Lua(block),
         From::Direct(block) => To::Direct(block),
         From::RateLimit(block) => To::RateLimit(block),

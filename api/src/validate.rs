@@ -32,6 +32,7 @@ mod references;
 mod retry;
 mod secret;
 mod service;
+mod subrequests;
 mod supported;
 mod team;
 pub mod telemetry;
@@ -117,6 +118,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 }
                 mcp::check(&expanded, &mut report);
                 guard::check(&expanded, &mut report);
+                subrequests::check(&expanded, &mut report);
                 timeouts::check_targets(&expanded, &mut report);
                 crate::long_form::as_written(spec, &mut report.list[earlier..]);
                 llm::check_blocks(spec, &mut report);

@@ -97,6 +97,8 @@ codes! {
     BatchUnsettled = "BATCH_UNSETTLED", CONFLICT,
     /// A guard has refused the request.
     GuardDenied = "GUARD_DENIED", BAD_REQUEST,
+    /// A plugin has refused the request's instructions, tools or model.
+    PromptDenied = "PROMPT_DENIED", BAD_REQUEST,
     /// A guard has withheld the response.
     GuardBlocked = "GUARD_BLOCKED", BAD_GATEWAY,
     /// A guard has no verdict, because its moderation service or an expression has failed.
@@ -129,6 +131,12 @@ codes! {
     UpstreamAuth = "UPSTREAM_AUTH", BAD_GATEWAY,
     /// The provider is overloaded.
     UpstreamOverloaded = "UPSTREAM_OVERLOADED", SERVICE_UNAVAILABLE,
+    /// Too many calls wait for the model. Try again later.
+    QueueFull = "QUEUE_FULL", TOO_MANY_REQUESTS,
+    /// The call has waited too long for the model. Try again later.
+    QueueTimeout = "QUEUE_TIMEOUT", TOO_MANY_REQUESTS,
+    /// The node can't reach the leader, which counts the model's calls. Try again.
+    QueueUnavailable = "QUEUE_UNAVAILABLE", SERVICE_UNAVAILABLE,
     /// The provider limits the rate of the gateway.
     UpstreamRateLimited = "UPSTREAM_RATE_LIMITED", TOO_MANY_REQUESTS,
     /// The provider refused the request.
@@ -171,6 +179,8 @@ codes! {
     ScriptFailed = "SCRIPT_FAILED", INTERNAL_SERVER_ERROR,
     /// The external processor failed.
     ProcessorFailed = "PROCESSOR_FAILED", BAD_GATEWAY,
+    /// The authorization server of the Service gave no decision.
+    AuthorizerFailed = "AUTHORIZER_FAILED", BAD_GATEWAY,
     /// A plugin made a change that isn't allowed.
     EditRefused = "EDIT_REFUSED", INTERNAL_SERVER_ERROR,
     /// The upstream of the Service leads back to the Service.

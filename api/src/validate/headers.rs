@@ -152,6 +152,11 @@ fn check_name(path: &str, name: &str, operation: Operation, report: &mut Report)
     }
 }
 
+/// The name of a header that is passed from one message on to a request.
+pub(super) fn passed_name(path: &str, name: &str, report: &mut Report) {
+    check_name(path, name, Operation::AddToRequest, report);
+}
+
 /// The name of a header in which a Secret is sent.
 pub(super) fn credential_name(path: &str, name: &str, report: &mut Report) {
     if !is_name(path, name, report) {

@@ -1,6 +1,8 @@
 //! Models, their targets and budgets. Amounts of money, time zones and expressions are parsed where they are used.
 
+mod amend;
 pub(super) mod providers;
+mod queue;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -20,7 +22,7 @@ use crate::{
                 Llm, Type,
                 http::plugin::{Phase, rate_limit},
                 llm::{
-                    ModelRoute, PassThrough, Plugin, Protocol, Translation, model, model_route,
+                    ModelRoute, PassThrough, Plugin, Protocol, Translation, model_route,
                     plugin::{
                         self, SemanticCache, TokenRateLimit, semantic_cache::scope, token_rate_limit::calendar::Every,
                     },
@@ -64,6 +66,7 @@ pub(super) fn check_blocks(spec: &Spec, report: &mut Report) {
 
 /// Checks a Service in the [long form](crate::long_form).
 pub(super) fn check(spec: &Spec, report: &mut Report) {
+    queue::check(spec, report);
     let (targets, mut budgets) = (targets(spec), HashMap::new());
     let mut rules = spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.rules);
     let is_generated = rules.any(|rule| !matches!(rule.r#type, Some(rule::Type::ConfigName(_))));
@@ -111,8 +114,11 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
             let unused = [
                 (".models", !block.models.is_empty()),
                 (".model", block.model.is_some()),
+                (".reasoning", block.reasoning.is_some()),
                 (".plugins", !block.plugins.is_empty()),
                 (".keepAlive", block.keep_alive.is_some()),
+                (".queue", block.queue.is_some()),
+                (".callers", block.callers.is_some()),
                 (".callerID", block.caller_id != 0),
                 (".unsupported", block.unsupported != 0),
             ];
@@ -154,16 +160,11 @@ fn settings(path: &str, block: &Llm, spec: &Spec, report: &mut Report) {
     if !block.end_user_header.is_empty() {
         headers::recorded_name(&format!("{path}.endUserHeader"), &block.end_user_header, report);
     }
-    match block.model.as_ref().map(|model| &model.r#type) {
-        Some(Some(model::Type::Value(name))) => model_name(&format!("{path}.model.value"), name, report),
-        Some(Some(model::Type::Eval(text))) => {
-            access::expression(&format!("{path}.model.eval"), text, access::EXPRESSION_BYTES_MAX, report);
-        }
-        Some(Some(model::Type::Opa(text))) => {
-            access::expression(&format!("{path}.model.opa"), text, access::OPA_BYTES_MAX, report)
-        }
-        Some(None) => report.add(&format!("{path}.model"), "needs `value`, `eval` or `opa`"),
-        None => {}
+    if let Some(model) = &block.model {
+        amend::model(&format!("{path}.model"), model, report);
+    }
+    if let Some(reasoning) = &block.reasoning {
+        amend::reasoning(&format!("{path}.reasoning"), reasoning, report);
     }
     if report.count(&format!("{path}.models"), block.models.len(), MODELS_MAX) {
         let mut seen = HashSet::new();
@@ -333,6 +334,18 @@ fn check_plugins<'s>(
                     report.add(&format!("{path}.isShadow"), plugins::NO_SHADOW);
                 }
                 cache(&format!("{path}.semanticCache"), settings, report);
+            }
+            Some(plugin::Type::Prompt(prompt)) => {
+                amend::prompt(&amend::head(&path, "prompt", block, report), prompt, report)
+            }
+            Some(plugin::Type::Tools(tools)) => {
+                amend::tools(&amend::head(&path, "tools", block, report), tools, report)
+            }
+            Some(plugin::Type::Model(model)) => {
+                amend::model(&amend::head(&path, "model", block, report), model, report)
+            }
+            Some(plugin::Type::Reasoning(amount)) => {
+                amend::reasoning(&amend::head(&path, "reasoning", block, report), amount, report);
             }
             Some(plugin::Type::Guardrail(_)) => {}
             Some(_) if is_checked => {}

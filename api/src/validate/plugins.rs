@@ -62,6 +62,9 @@ pub(super) fn check(path: &str, plugins: &[Plugin], report: &mut Report) {
             Some(Type::RateLimit(limit)) => rate_limit(&format!("{path}.rateLimit"), limit, report),
             Some(Type::Cache(block)) => cache(&format!("{path}.cache"), block, report),
             Some(Type::ExtProc(block)) => ext_proc::check(&format!("{path}.extProc"), block, report),
+            Some(Type::ExternalAuthorization(block)) => {
+                super::subrequests::authorization(&format!("{path}.externalAuthorization"), block, report);
+            }
             Some(Type::Lua(script)) => lua(&format!("{path}.lua"), script, report),
             Some(Type::JsonSchema(schema)) => json_schema(&format!("{path}.jsonSchema"), schema, report),
             Some(Type::Direct(direct)) => fixed(&format!("{path}.direct"), direct, report),

@@ -232,6 +232,7 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
             None => report
                 .add(&format!("{path}.upstream"), "needs `url`, `loadbalance`, `container` or `kubernetesService`"),
         }
+        endpoints::http_health_check(&format!("{path}.upstream.healthCheck"), upstream, report);
         if let Some((member, text)) = config::sticky_to(config) {
             access::expression(&format!("{path}.{member}"), text, access::EXPRESSION_BYTES_MAX, report);
         }
@@ -279,7 +280,7 @@ pub(super) fn check_tls(path: &str, tls: &Tls, report: &mut Report) {
     }
 }
 
-fn trusted_cas(path: &str, bundles: &[String], report: &mut Report) {
+pub(super) fn trusted_cas(path: &str, bundles: &[String], report: &mut Report) {
     if report.count(path, bundles.len(), TRUSTED_CAS_MAX) {
         for (index, pem) in bundles.iter().enumerate() {
             let mut certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).peekable();

@@ -197,6 +197,18 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              clientCertificate:
+                description: Authorities whose client certificates identify programs. Since level 11.
+                nullable: true
+                properties:
+                  trustedCAs:
+                    description: Their certificates as PEM. 1 to 32.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               createUsers:
                 description: "Makes a User for each admitted person who has none. Needs `admission`. Default: false."
                 nullable: true
@@ -614,7 +626,7 @@ spec:
                 nullable: true
                 type: array
               userRules:
-                description: "Only with `oidcIdentityToken`: the User of a token whose `sub` no User has among its `identities`. The first rule whose condition is true says. At most 128."
+                description: "Only with `oidcIdentityToken` or `clientCertificate`: the User of a token or certificate whose `sub` no User has among its `identities`. The first rule whose condition is true says. At most 128."
                 items:
                   properties:
                     condition:

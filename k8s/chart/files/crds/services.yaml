@@ -81,6 +81,14 @@ spec:
                       type: string
                     nullable: true
                     type: array
+                  certificateProviders:
+                    description: >-
+                      IdentityProviders of type `clientCertificate` whose certificates identify
+                      callers here. At most 16. Since level 11.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
                   keyHeader:
                     description: >-
                       A header in which callers may send their key or token alone, such as
@@ -1282,6 +1290,40 @@ spec:
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            externalAuthorization:
+                              description: Asks another server whether the request may go on. Since level 11.
+                              nullable: true
+                              properties:
+                                config:
+                                  description: >-
+                                    The named configuration, without a `parent`, that has the server's `upstream`,
+                                    `tls`, `auth` and `header`. Required.
+                                  nullable: true
+                                  type: string
+                                path:
+                                  description: "The path and query that are asked for. At most 1024 bytes. Default: `/`."
+                                  nullable: true
+                                  type: string
+                                requestHeaders:
+                                  description: "The caller's headers that the server gets. At most 64. Default: all."
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                                timeout:
+                                  description: "How long the server may take. At most 1 minute. Default: 5 seconds."
+                                  nullable: true
+                                  x-kubernetes-preserve-unknown-fields: true
+                                upstreamHeaders:
+                                  description: >-
+                                    The server's headers that the upstream gets. A caller's own are always removed.
+                                    At most 64.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             isDisabled:
                               description: "Skips the step. Default: false."
                               nullable: true
@@ -1522,6 +1564,10 @@ spec:
                         description: Repeats failed requests; being there is enough to switch it on.
                         nullable: true
                         properties:
+                          budgetPercent:
+                            description: "How many retries a node adds to each 100 requests, beyond 10 a second. At most 10000. Default: 20. Since level 11."
+                            nullable: true
+                            type: integer
                           initialInterval:
                             description: "Pause before the second attempt. At least 1 second. Default: half a second."
                             nullable: true
@@ -1650,6 +1696,44 @@ spec:
                         - PSEUDONYM
                         nullable: true
                         type: string
+                      callers:
+                        description: "What each caller may take. Default: no limit. Since level 11."
+                        nullable: true
+                        properties:
+                          key:
+                            description: "Whose calls are counted together. Default: those of one User."
+                            nullable: true
+                            properties:
+                              eval:
+                                description: >-
+                                  Those for which this CEL expression over `ctx` gives the same text. At most
+                                  10000 bytes.
+                                nullable: true
+                                type: string
+                              opa:
+                                description: >-
+                                  A Rego module, package `octelium.eval`, whose rule `result` is the key, as with
+                                  `eval`. At most 20000 bytes.
+                                nullable: true
+                                type: string
+                              perSession:
+                                description: "true: those of one Session."
+                                nullable: true
+                                type: boolean
+                              perUser:
+                                description: "true: those of one User, on all its Sessions."
+                                nullable: true
+                                type: boolean
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxConcurrent:
+                            description: >-
+                              The most calls of one caller that the Service sends at once, from all nodes.
+                              Others wait in the `queue`. From 1 to 100000. Required.
+                            nullable: true
+                            type: integer
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       cors:
                         description: What pages of other origins may do. `spec.config` only.
                         nullable: true
@@ -1933,7 +2017,7 @@ spec:
                               nullable: true
                               type: string
                             fallbackOn:
-                              description: "After which failures the next target is tried. Default: CONNECT, TIMEOUT, RATE_LIMITED, OVERLOADED and SERVER_ERROR."
+                              description: "After which failures the next target is tried. Default: CONNECT, TIMEOUT, RATE_LIMITED, OVERLOADED, SERVER_ERROR and QUEUE_FULL."
                               items:
                                 enum:
                                 - CAUSE_UNSET
@@ -1944,6 +2028,7 @@ spec:
                                 - SERVER_ERROR
                                 - CONTEXT_TOO_LONG
                                 - CONTENT_FILTER
+                                - QUEUE_FULL
                                 type: string
                               nullable: true
                               type: array
@@ -2081,6 +2166,10 @@ spec:
                                     description: "It is tried only after the other targets, whatever `choose` and `stickyTo` say. Default: false. Since level 6."
                                     nullable: true
                                     type: boolean
+                                  maxConcurrent:
+                                    description: "The most calls that its configuration gets at once, from all nodes. Others wait in the `queue`. It also holds for the Service's other targets with that configuration. At most 100000. Default: no limit. Since level 11."
+                                    nullable: true
+                                    type: integer
                                   maxOutputTokens:
                                     description: >-
                                       The most tokens of output that it is asked for. A request with a higher limit,
@@ -2433,6 +2522,40 @@ spec:
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            externalAuthorization:
+                              description: Asks another server whether the request may go on. Since level 11.
+                              nullable: true
+                              properties:
+                                config:
+                                  description: >-
+                                    The named configuration, without a `parent`, that has the server's `upstream`,
+                                    `tls`, `auth` and `header`. Required.
+                                  nullable: true
+                                  type: string
+                                path:
+                                  description: "The path and query that are asked for. At most 1024 bytes. Default: `/`."
+                                  nullable: true
+                                  type: string
+                                requestHeaders:
+                                  description: "The caller's headers that the server gets. At most 64. Default: all."
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                                timeout:
+                                  description: "How long the server may take. At most 1 minute. Default: 5 seconds."
+                                  nullable: true
+                                  x-kubernetes-preserve-unknown-fields: true
+                                upstreamHeaders:
+                                  description: >-
+                                    The server's headers that the upstream gets. A caller's own are always removed.
+                                    At most 64.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             guardrail:
                               description: Looks for patterns in requests and responses.
                               nullable: true
@@ -2451,8 +2574,8 @@ spec:
                                       type: integer
                                     config:
                                       description: >-
-                                        The named configuration that has its `upstream`, `tls`, `auth` and `header`.
-                                        Required.
+                                        The named configuration, without a `parent`, that has its `upstream`, `tls`,
+                                        `auth` and `header`. Required.
                                       nullable: true
                                       type: string
                                     format:
@@ -2635,6 +2758,30 @@ spec:
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            model:
+                              description: >-
+                                Serves another name of `models`, or overrules `llm.model`. Policies see the
+                                caller's name, and must also allow one that an expression makes. Since level 11.
+                              nullable: true
+                              properties:
+                                eval:
+                                  description: >-
+                                    A CEL expression over `ctx` that makes the name; an empty result keeps the
+                                    caller's. At most 10000 bytes.
+                                  nullable: true
+                                  type: string
+                                opa:
+                                  description: >-
+                                    A Rego module, package `octelium.eval`, whose rule `result` is the name, as
+                                    with `eval`. At most 20000 bytes.
+                                  nullable: true
+                                  type: string
+                                value:
+                                  description: Its name, 1 to 256 bytes.
+                                  nullable: true
+                                  type: string
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             name:
                               description: A plain name, unique in the configuration. Required.
                               nullable: true
@@ -2663,6 +2810,106 @@ spec:
                               - POST_AUTH
                               nullable: true
                               type: string
+                            prompt:
+                              description: Changes the instructions or messages. Since level 11.
+                              nullable: true
+                              properties:
+                                message:
+                                  description: Changes or adds messages.
+                                  nullable: true
+                                  properties:
+                                    content:
+                                      description: The text. Required.
+                                      nullable: true
+                                      properties:
+                                        eval:
+                                          description: >-
+                                            A CEL expression over `ctx` that makes it. At most 10000 bytes, and 256 KiB for
+                                            its result.
+                                          nullable: true
+                                          type: string
+                                        opa:
+                                          description: >-
+                                            A Rego module, package `octelium.eval`, whose rule `result` is it. At most
+                                            20000 bytes.
+                                          nullable: true
+                                          type: string
+                                        value:
+                                          description: The text, as written. At most 64 KiB.
+                                          nullable: true
+                                          type: string
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                    position:
+                                      description: Where the content goes.
+                                      enum:
+                                      - POSITION_UNSET
+                                      - PREPEND
+                                      - APPEND
+                                      - NEW_BEFORE
+                                      - NEW_AFTER
+                                      nullable: true
+                                      type: string
+                                    role:
+                                      description: Whose messages. Results of tools aren't the user's. Required.
+                                      enum:
+                                      - ROLE_UNSET
+                                      - USER
+                                      - ASSISTANT
+                                      nullable: true
+                                      type: string
+                                    selector:
+                                      description: Which messages of the role.
+                                      enum:
+                                      - SELECTOR_UNSET
+                                      - LAST
+                                      - FIRST
+                                      - ALL
+                                      nullable: true
+                                      type: string
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                system:
+                                  description: Changes the system prompt.
+                                  nullable: true
+                                  properties:
+                                    content:
+                                      description: The text. Required, except with STRIP and REJECT.
+                                      nullable: true
+                                      properties:
+                                        eval:
+                                          description: >-
+                                            A CEL expression over `ctx` that makes it. At most 10000 bytes, and 256 KiB for
+                                            its result.
+                                          nullable: true
+                                          type: string
+                                        opa:
+                                          description: >-
+                                            A Rego module, package `octelium.eval`, whose rule `result` is it. At most
+                                            20000 bytes.
+                                          nullable: true
+                                          type: string
+                                        value:
+                                          description: The text, as written. At most 64 KiB.
+                                          nullable: true
+                                          type: string
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                    mode:
+                                      description: What happens to the caller's system prompt.
+                                      enum:
+                                      - MODE_UNSET
+                                      - PREPEND
+                                      - APPEND
+                                      - REPLACE
+                                      - STRIP
+                                      - REJECT
+                                      nullable: true
+                                      type: string
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             rateLimit:
                               description: Refuses callers that ask too often.
                               nullable: true
@@ -2756,6 +3003,49 @@ spec:
                                   description: How far back requests are counted. At least 1 second; required.
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            reasoning:
+                              description: Overrules `llm.reasoning`. Since level 11.
+                              nullable: true
+                              properties:
+                                effort:
+                                  description: >-
+                                    The provider's own word, of at most 64 bytes, which is sent as it is. Models
+                                    that take only a budget are refused.
+                                  nullable: true
+                                  type: string
+                                eval:
+                                  description: "A CEL expression over `ctx` that makes a string: a level, a number of tokens or an effort. An empty one sets nothing. At most 10000 bytes."
+                                  nullable: true
+                                  type: string
+                                level:
+                                  description: >-
+                                    A model gets its highest effort that doesn't exceed this, or a budget from 1024
+                                    to 16384 tokens.
+                                  enum:
+                                  - LEVEL_UNSET
+                                  - NONE
+                                  - MINIMAL
+                                  - LOW
+                                  - MEDIUM
+                                  - HIGH
+                                  - XHIGH
+                                  - MAX
+                                  nullable: true
+                                  type: string
+                                opa:
+                                  description: >-
+                                    A Rego module, package `octelium.eval`, whose rule `result` is the amount, as
+                                    with `eval`. At most 20000 bytes.
+                                  nullable: true
+                                  type: string
+                                tokenBudget:
+                                  description: >-
+                                    Most tokens of thinking, 1 to 1000000. Models that take only an effort are
+                                    refused.
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             semanticCache:
@@ -2944,6 +3234,113 @@ spec:
                                     `calendar`.
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            tools:
+                              description: Changes the tools that a request offers. Since level 11.
+                              nullable: true
+                              properties:
+                                choice:
+                                  description: What becomes of the caller's choice of a tool.
+                                  enum:
+                                  - CHOICE_UNSET
+                                  - PRESERVE
+                                  - NONE
+                                  - AUTO
+                                  nullable: true
+                                  type: string
+                                denyMessage:
+                                  description: "What a caller is told whose tool is denied. At most 1024 bytes. Default: the names of the plugin and the tool."
+                                  nullable: true
+                                  type: string
+                                filters:
+                                  description: >-
+                                    The first that matches a tool decides. Where none does, a function stays and
+                                    any other tool is removed. At most 256.
+                                  items:
+                                    properties:
+                                      decision:
+                                        description: What happens to them.
+                                        enum:
+                                        - DECISION_UNSET
+                                        - ALLOW
+                                        - REMOVE
+                                        - DENY
+                                        - REPLACE
+                                        nullable: true
+                                        type: string
+                                      name:
+                                        description: Tools of this name, in which `*` stands for any characters. At most 256 bytes.
+                                        nullable: true
+                                        type: string
+                                      replace:
+                                        description: The tool that takes their place.
+                                        nullable: true
+                                        properties:
+                                          eval:
+                                            description: >-
+                                              A CEL expression over `ctx` that makes it. At most 10000 bytes, and 256 KiB for
+                                              its result.
+                                            nullable: true
+                                            type: string
+                                          opa:
+                                            description: >-
+                                              A Rego module, package `octelium.eval`, whose rule `result` is it. At most
+                                              20000 bytes.
+                                            nullable: true
+                                            type: string
+                                          value:
+                                            description: >-
+                                              Its definition, a JSON object of at most 64 KiB. A function is rewritten for
+                                              the caller's format.
+                                            nullable: true
+                                            type: string
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      type:
+                                        description: >-
+                                          Tools of this type, such as `function`, `mcp` or `web_search*`. At most 256
+                                          bytes.
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  nullable: true
+                                  type: array
+                                tools:
+                                  description: Tools that are added. Each displaces the caller's of the same name. At most 128.
+                                  items:
+                                    properties:
+                                      eval:
+                                        description: >-
+                                          A CEL expression over `ctx` that makes it. At most 10000 bytes, and 256 KiB for
+                                          its result.
+                                        nullable: true
+                                        type: string
+                                      opa:
+                                        description: >-
+                                          A Rego module, package `octelium.eval`, whose rule `result` is it. At most
+                                          20000 bytes.
+                                        nullable: true
+                                        type: string
+                                      position:
+                                        description: Where it goes.
+                                        enum:
+                                        - POSITION_UNSET
+                                        - PREPEND
+                                        - APPEND
+                                        nullable: true
+                                        type: string
+                                      value:
+                                        description: >-
+                                          Its definition, a JSON object of at most 64 KiB. A function is rewritten for
+                                          the caller's format.
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  nullable: true
+                                  type: array
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                           type: object
@@ -3301,6 +3698,67 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                         nullable: true
                         type: array
+                      queue:
+                        description: How calls wait for a slot. Since level 11.
+                        nullable: true
+                        properties:
+                          priority:
+                            description: "A CEL expression over `ctx` that gives a whole number. Calls with a higher one go first, and those for which it fails go last. At most 10000 bytes. Default: 0 for all."
+                            nullable: true
+                            type: string
+                          size:
+                            description: "The most calls that wait for one configuration, on all nodes. With 0 none does. At most 4096. Default: 256."
+                            nullable: true
+                            type: integer
+                          timeout:
+                            description: "How long a call waits. From 1 millisecond to 1 hour. Default: 1 minute."
+                            nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      reasoning:
+                        description: "How much models think, whatever the caller asks for. A model that can't think so little is refused. Default: the caller decides. Since level 11."
+                        nullable: true
+                        properties:
+                          effort:
+                            description: >-
+                              The provider's own word, of at most 64 bytes, which is sent as it is. Models
+                              that take only a budget are refused.
+                            nullable: true
+                            type: string
+                          eval:
+                            description: "A CEL expression over `ctx` that makes a string: a level, a number of tokens or an effort. An empty one sets nothing. At most 10000 bytes."
+                            nullable: true
+                            type: string
+                          level:
+                            description: >-
+                              A model gets its highest effort that doesn't exceed this, or a budget from 1024
+                              to 16384 tokens.
+                            enum:
+                            - LEVEL_UNSET
+                            - NONE
+                            - MINIMAL
+                            - LOW
+                            - MEDIUM
+                            - HIGH
+                            - XHIGH
+                            - MAX
+                            nullable: true
+                            type: string
+                          opa:
+                            description: >-
+                              A Rego module, package `octelium.eval`, whose rule `result` is the amount, as
+                              with `eval`. At most 20000 bytes.
+                            nullable: true
+                            type: string
+                          tokenBudget:
+                            description: >-
+                              Most tokens of thinking, 1 to 1000000. Models that take only an effort are
+                              refused.
+                            nullable: true
+                            x-kubernetes-int-or-string: true
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       timeouts:
                         description: >-
                           Time limits beside those of each model. Targets inherit those that they don't
@@ -3700,6 +4158,12 @@ spec:
                             description: "Most bytes of a request. At most 16 MiB. Default: 1 MiB."
                             nullable: true
                             x-kubernetes-int-or-string: true
+                          maxStreamEventBytes:
+                            description: >-
+                              A larger event of a server's stream fails its call. At most 32 MiB, which is
+                              the default. Since level 11.
+                            nullable: true
+                            x-kubernetes-int-or-string: true
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       listenHTTP2:
@@ -3993,6 +4457,40 @@ spec:
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            externalAuthorization:
+                              description: Asks another server whether the request may go on. Since level 11.
+                              nullable: true
+                              properties:
+                                config:
+                                  description: >-
+                                    The named configuration, without a `parent`, that has the server's `upstream`,
+                                    `tls`, `auth` and `header`. Required.
+                                  nullable: true
+                                  type: string
+                                path:
+                                  description: "The path and query that are asked for. At most 1024 bytes. Default: `/`."
+                                  nullable: true
+                                  type: string
+                                requestHeaders:
+                                  description: "The caller's headers that the server gets. At most 64. Default: all."
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                                timeout:
+                                  description: "How long the server may take. At most 1 minute. Default: 5 seconds."
+                                  nullable: true
+                                  x-kubernetes-preserve-unknown-fields: true
+                                upstreamHeaders:
+                                  description: >-
+                                    The server's headers that the upstream gets. A caller's own are always removed.
+                                    At most 64.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             guardrail:
                               description: Looks for patterns in requests and results.
                               nullable: true
@@ -4011,8 +4509,8 @@ spec:
                                       type: integer
                                     config:
                                       description: >-
-                                        The named configuration that has its `upstream`, `tls`, `auth` and `header`.
-                                        Required.
+                                        The named configuration, without a `parent`, that has its `upstream`, `tls`,
+                                        `auth` and `header`. Required.
                                       nullable: true
                                       type: string
                                     format:
@@ -4940,6 +5438,24 @@ spec:
                             type: array
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
+                      healthCheck:
+                        description: "Sends requests only to the endpoints that pass it, if any does. Default: no checks. Since level 11."
+                        nullable: true
+                        properties:
+                          interval:
+                            description: "The pause between two checks, from 100 milliseconds to 5 minutes. Default: 5 seconds."
+                            nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                          path:
+                            description: Its path and query, like `/health`. At most 1024 bytes. Required.
+                            nullable: true
+                            type: string
+                          timeout:
+                            description: "How long a check may take, from 10 milliseconds to 1 minute. Default: 2 seconds."
+                            nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       kubernetesService:
                         description: The pods of a Kubernetes Service.
                         nullable: true
@@ -5016,6 +5532,26 @@ spec:
                             type: string
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
+                      mirrors:
+                        description: >-
+                          Other upstreams that get copies of requests. Their responses are dropped. At
+                          most 4. Since level 11.
+                        items:
+                          properties:
+                            config:
+                              description: >-
+                                The named configuration that has its `upstream`, `tls`, `auth` and `header`.
+                                Required.
+                              nullable: true
+                              type: string
+                            percent:
+                              description: "Its share of the requests, from 0 to 100. Default: 100."
+                              nullable: true
+                              type: number
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        nullable: true
+                        type: array
                       url:
                         description: >-
                           Scheme, host and port, e.g. `https://api.example.com`, at most 2048 bytes. The
@@ -5732,6 +6268,30 @@ spec:
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
+                                  externalAuthorization:
+                                    nullable: true
+                                    properties:
+                                      config:
+                                        nullable: true
+                                        type: string
+                                      path:
+                                        nullable: true
+                                        type: string
+                                      requestHeaders:
+                                        items:
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                      timeout:
+                                        nullable: true
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      upstreamHeaders:
+                                        items:
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   isDisabled:
                                     nullable: true
                                     type: boolean
@@ -5921,6 +6481,9 @@ spec:
                             retry:
                               nullable: true
                               properties:
+                                budgetPercent:
+                                  nullable: true
+                                  type: integer
                                 initialInterval:
                                   nullable: true
                                   x-kubernetes-preserve-unknown-fields: true
@@ -6023,6 +6586,31 @@ spec:
                               - PSEUDONYM
                               nullable: true
                               type: string
+                            callers:
+                              nullable: true
+                              properties:
+                                key:
+                                  nullable: true
+                                  properties:
+                                    eval:
+                                      nullable: true
+                                      type: string
+                                    opa:
+                                      nullable: true
+                                      type: string
+                                    perSession:
+                                      nullable: true
+                                      type: boolean
+                                    perUser:
+                                      nullable: true
+                                      type: boolean
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                maxConcurrent:
+                                  nullable: true
+                                  type: integer
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             cors:
                               nullable: true
                               properties:
@@ -6236,6 +6824,7 @@ spec:
                                       - SERVER_ERROR
                                       - CONTEXT_TOO_LONG
                                       - CONTENT_FILTER
+                                      - QUEUE_FULL
                                       type: string
                                     nullable: true
                                     type: array
@@ -6332,6 +6921,9 @@ spec:
                                         isStandby:
                                           nullable: true
                                           type: boolean
+                                        maxConcurrent:
+                                          nullable: true
+                                          type: integer
                                         maxOutputTokens:
                                           nullable: true
                                           type: integer
@@ -6606,6 +7198,30 @@ spec:
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
+                                  externalAuthorization:
+                                    nullable: true
+                                    properties:
+                                      config:
+                                        nullable: true
+                                        type: string
+                                      path:
+                                        nullable: true
+                                        type: string
+                                      requestHeaders:
+                                        items:
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                      timeout:
+                                        nullable: true
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      upstreamHeaders:
+                                        items:
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   guardrail:
                                     nullable: true
                                     properties:
@@ -6771,6 +7387,20 @@ spec:
                                         type: string
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
+                                  model:
+                                    nullable: true
+                                    properties:
+                                      eval:
+                                        nullable: true
+                                        type: string
+                                      opa:
+                                        nullable: true
+                                        type: string
+                                      value:
+                                        nullable: true
+                                        type: string
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   name:
                                     nullable: true
                                     type: string
@@ -6792,6 +7422,83 @@ spec:
                                     - POST_AUTH
                                     nullable: true
                                     type: string
+                                  prompt:
+                                    nullable: true
+                                    properties:
+                                      message:
+                                        nullable: true
+                                        properties:
+                                          content:
+                                            nullable: true
+                                            properties:
+                                              eval:
+                                                nullable: true
+                                                type: string
+                                              opa:
+                                                nullable: true
+                                                type: string
+                                              value:
+                                                nullable: true
+                                                type: string
+                                            type: object
+                                            x-kubernetes-preserve-unknown-fields: true
+                                          position:
+                                            enum:
+                                            - POSITION_UNSET
+                                            - PREPEND
+                                            - APPEND
+                                            - NEW_BEFORE
+                                            - NEW_AFTER
+                                            nullable: true
+                                            type: string
+                                          role:
+                                            enum:
+                                            - ROLE_UNSET
+                                            - USER
+                                            - ASSISTANT
+                                            nullable: true
+                                            type: string
+                                          selector:
+                                            enum:
+                                            - SELECTOR_UNSET
+                                            - LAST
+                                            - FIRST
+                                            - ALL
+                                            nullable: true
+                                            type: string
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      system:
+                                        nullable: true
+                                        properties:
+                                          content:
+                                            nullable: true
+                                            properties:
+                                              eval:
+                                                nullable: true
+                                                type: string
+                                              opa:
+                                                nullable: true
+                                                type: string
+                                              value:
+                                                nullable: true
+                                                type: string
+                                            type: object
+                                            x-kubernetes-preserve-unknown-fields: true
+                                          mode:
+                                            enum:
+                                            - MODE_UNSET
+                                            - PREPEND
+                                            - APPEND
+                                            - REPLACE
+                                            - STRIP
+                                            - REJECT
+                                            nullable: true
+                                            type: string
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   rateLimit:
                                     nullable: true
                                     properties:
@@ -6863,6 +7570,35 @@ spec:
                                       window:
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  reasoning:
+                                    nullable: true
+                                    properties:
+                                      effort:
+                                        nullable: true
+                                        type: string
+                                      eval:
+                                        nullable: true
+                                        type: string
+                                      level:
+                                        enum:
+                                        - LEVEL_UNSET
+                                        - NONE
+                                        - MINIMAL
+                                        - LOW
+                                        - MEDIUM
+                                        - HIGH
+                                        - XHIGH
+                                        - MAX
+                                        nullable: true
+                                        type: string
+                                      opa:
+                                        nullable: true
+                                        type: string
+                                      tokenBudget:
+                                        nullable: true
+                                        x-kubernetes-int-or-string: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   semanticCache:
@@ -7006,6 +7742,81 @@ spec:
                                       window:
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  tools:
+                                    nullable: true
+                                    properties:
+                                      choice:
+                                        enum:
+                                        - CHOICE_UNSET
+                                        - PRESERVE
+                                        - NONE
+                                        - AUTO
+                                        nullable: true
+                                        type: string
+                                      denyMessage:
+                                        nullable: true
+                                        type: string
+                                      filters:
+                                        items:
+                                          properties:
+                                            decision:
+                                              enum:
+                                              - DECISION_UNSET
+                                              - ALLOW
+                                              - REMOVE
+                                              - DENY
+                                              - REPLACE
+                                              nullable: true
+                                              type: string
+                                            name:
+                                              nullable: true
+                                              type: string
+                                            replace:
+                                              nullable: true
+                                              properties:
+                                                eval:
+                                                  nullable: true
+                                                  type: string
+                                                opa:
+                                                  nullable: true
+                                                  type: string
+                                                value:
+                                                  nullable: true
+                                                  type: string
+                                              type: object
+                                              x-kubernetes-preserve-unknown-fields: true
+                                            type:
+                                              nullable: true
+                                              type: string
+                                          type: object
+                                          x-kubernetes-preserve-unknown-fields: true
+                                        nullable: true
+                                        type: array
+                                      tools:
+                                        items:
+                                          properties:
+                                            eval:
+                                              nullable: true
+                                              type: string
+                                            opa:
+                                              nullable: true
+                                              type: string
+                                            position:
+                                              enum:
+                                              - POSITION_UNSET
+                                              - PREPEND
+                                              - APPEND
+                                              nullable: true
+                                              type: string
+                                            value:
+                                              nullable: true
+                                              type: string
+                                          type: object
+                                          x-kubernetes-preserve-unknown-fields: true
+                                        nullable: true
+                                        type: array
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                 type: object
@@ -7289,6 +8100,49 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                               nullable: true
                               type: array
+                            queue:
+                              nullable: true
+                              properties:
+                                priority:
+                                  nullable: true
+                                  type: string
+                                size:
+                                  nullable: true
+                                  type: integer
+                                timeout:
+                                  nullable: true
+                                  x-kubernetes-preserve-unknown-fields: true
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            reasoning:
+                              nullable: true
+                              properties:
+                                effort:
+                                  nullable: true
+                                  type: string
+                                eval:
+                                  nullable: true
+                                  type: string
+                                level:
+                                  enum:
+                                  - LEVEL_UNSET
+                                  - NONE
+                                  - MINIMAL
+                                  - LOW
+                                  - MEDIUM
+                                  - HIGH
+                                  - XHIGH
+                                  - MAX
+                                  nullable: true
+                                  type: string
+                                opa:
+                                  nullable: true
+                                  type: string
+                                tokenBudget:
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             timeouts:
                               nullable: true
                               properties:
@@ -7604,6 +8458,9 @@ spec:
                                 maxRequestBytes:
                                   nullable: true
                                   x-kubernetes-int-or-string: true
+                                maxStreamEventBytes:
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             listenHTTP2:
@@ -7829,6 +8686,30 @@ spec:
                                             type: array
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
+                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
+                                  externalAuthorization:
+                                    nullable: true
+                                    properties:
+                                      config:
+                                        nullable: true
+                                        type: string
+                                      path:
+                                        nullable: true
+                                        type: string
+                                      requestHeaders:
+                                        items:
+                                          type: string
+                                        nullable: true
+                                        type: array
+                                      timeout:
+                                        nullable: true
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      upstreamHeaders:
+                                        items:
+                                          type: string
+                                        nullable: true
+                                        type: array
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   guardrail:
@@ -8587,6 +9468,20 @@ spec:
                                   type: array
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            healthCheck:
+                              nullable: true
+                              properties:
+                                interval:
+                                  nullable: true
+                                  x-kubernetes-preserve-unknown-fields: true
+                                path:
+                                  nullable: true
+                                  type: string
+                                timeout:
+                                  nullable: true
+                                  x-kubernetes-preserve-unknown-fields: true
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             kubernetesService:
                               nullable: true
                               properties:
@@ -8642,6 +9537,19 @@ spec:
                                   type: string
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            mirrors:
+                              items:
+                                properties:
+                                  config:
+                                    nullable: true
+                                    type: string
+                                  percent:
+                                    nullable: true
+                                    type: number
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                              nullable: true
+                              type: array
                             url:
                               nullable: true
                               type: string
