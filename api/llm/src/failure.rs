@@ -64,6 +64,8 @@ pub enum Cause {
     ContextTooLong,
     /// The provider's filter refused the prompt.
     ContentFilter,
+    /// The request got no slot at the target, and wasn't sent.
+    QueueFull,
     /// The gateway's credential or account is at fault.
     Credential,
     /// The provider doesn't have the model, or the route.
@@ -83,6 +85,7 @@ impl Cause {
             Self::ServerError => "SERVER_ERROR",
             Self::ContextTooLong => "CONTEXT_TOO_LONG",
             Self::ContentFilter => "CONTENT_FILTER",
+            Self::QueueFull => "QUEUE_FULL",
             Self::Credential => "CREDENTIAL",
             Self::NotFound => "NOT_FOUND",
             Self::Request => "REQUEST",
@@ -91,7 +94,7 @@ impl Cause {
 
     /// Whether the provider is unwell, and other requests would fail too.
     pub fn is_of_provider(self) -> bool {
-        !matches!(self, Self::ContextTooLong | Self::ContentFilter | Self::NotFound | Self::Request)
+        !matches!(self, Self::ContextTooLong | Self::ContentFilter | Self::QueueFull | Self::NotFound | Self::Request)
     }
 
     /// Whether it is a rate limit that this one request exceeds by itself.

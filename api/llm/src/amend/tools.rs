@@ -160,7 +160,9 @@ impl Tools {
             Format::Converse if !outcome.has_tools || self.choice == Choice::None => {
                 let mut parts = member(body, "messages")?.items().flat_map(|message| message.get("content").items());
                 if config.is_set() && parts.any(|part| has_any(part, &["toolUse", "toolResult"])) {
-                    return Err(Error::Unfit("a conversation with calls of tools, which Converse refuses without tools"));
+                    return Err(Error::Unfit(
+                        "a conversation with calls of tools, which Converse refuses without tools",
+                    ));
                 }
                 changes.extend(config.is_set().then(|| ("toolConfig", Vec::new())));
             }
