@@ -37,6 +37,14 @@ impl Expression {
         Self::compile_where(text, path, "a string", |ty| matches!(ty, Ty::String))
     }
 
+    /// As [`Self::compile`], for an expression that returns a whole number.
+    ///
+    /// # Errors
+    /// As there, and if it can never return one.
+    pub fn compile_integer(text: &str, path: &str) -> Result<Self, Vec<Error>> {
+        Self::compile_where(text, path, "a whole number", |ty| matches!(ty, Ty::Int | Ty::UInt))
+    }
+
     /// As [`Self::compile`], for an expression that returns a map.
     ///
     /// # Errors

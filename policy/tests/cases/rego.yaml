@@ -67,7 +67,7 @@
 - {rego: 'result := net.cidr_contains("10.0.0.0/8", "::ffff:10.1.2.3")', is: true}
 - {rego: 'result := json.remove({"a": {"secret": 1, "b": 2}}, ["/a/secret"])', is: {a: {b: 2}}}
 - {rego: 'result := json.marshal([1.0, 1, -2.0, 0.0, 1.5, max([1.0]), object.get({}, "a", 1.0)])', is: "[1.0,1,-2.0,0.0,1.5,1.0,1.0]"}
-- {rego: 'result := json.marshal([json.unmarshal("[1.0, 1]"), to_number(1.0), to_number("1")])', is: "[[1.0,1],1.0,1]"}
+- {rego: 'result := json.marshal([json.unmarshal("[1.0, 1]"), to_number("1.0"), to_number("1")])', is: "[[1.0,1],1.0,1]"}
 - {rego: 'result := json.marshal([1.0 + 1, 4.0 / 2, 1 / 0.5, abs(-1.0), round(1.0), sum([1.0]), numbers.range(1.0, 2.0)])', is: "[2,2,2,1,1,1,[1,2]]"}
 - {rego: 'result := json.marshal(input.ctx.user.spec.attrs.level)', is: "5"}
 - {rego: 'result := sprintf("%v %v %.1f", [1.0, [1.0], 2.0])', is: "1 [1.0] 2.0"}

@@ -123,7 +123,7 @@ fn to_number(value: &Rego) -> Result<Rego, EvalError> {
     };
     let whole = decimal(text).and_then(|number| scaled(number, 0));
     match (text.parse::<f64>(), whole) {
-        (Ok(number), Some(_)) if text.ends_with(".0") && number.abs() < 2f64.powi(53) => Ok(number.into()),
+        (Ok(number), _) if text.ends_with(".0") && number.abs() < 2f64.powi(53) => Ok(number.into()),
         (Ok(_), Some(whole)) => Ok(whole.into()),
         (Ok(number), None) if !number.is_finite() => Err(REFUSED),
         (Ok(number), None) if number.abs() < i128::MAX as f64 => values::number(number),
