@@ -1,0 +1,81 @@
+//! Recognizes the turns of one conversation by its start, so that they reach the server that has cached it.
+
+use crc32fast::Hasher;
+use octelium_llm::{
+    Prompt,
+    json::{Json, repeated},
+};
+
+/// Of a plain prompt, whose end changes with each request.
+const PROMPT_BYTES: usize = 1024;
+/// Claude Code begins its instructions with this line, which may change with each request.
+const ATTRIBUTION: &[u8] = b"x-anthropic-billing-header";
+/// A message, its list of parts, and a part.
+const DEPTH_MAX: u8 = 3;
+
+/// A hash of the model, the instructions and the first message; `None` if the request has no prompt. Nodes of different versions
+/// must agree on it. `prompt` was read from `body`.
+pub fn prefix(prompt: &Prompt, body: &[u8]) -> Option<u64> {
+    let [_, instructions, messages] = prompt.sections.clone().map(|at| Json::new(body.get(at).unwrap_or_default()));
+    let mut hasher = Hasher::new();
+    hasher.update(prompt.model.as_bytes());
+    add_texts(&mut hasher, instructions, 0);
+    if !messages.is_set() {
+        let text = Json::new(body).get("prompt").escaped()?;
+        hasher.update(&text[..text.len().min(PROMPT_BYTES)]);
+    }
+    for message in repeated(messages) {
+        add_texts(&mut hasher, message, 0);
+        if !matches!(message.get("role").escaped(), Some(b"system" | b"developer")) {
+            break;
+        }
+    }
+    Some(hasher.finalize().into())
+}
+
+/// Only texts count: clients move `cache_control` from turn to turn, and turn a string into a list of parts for it.
+fn add_texts(hasher: &mut Hasher, value: Json<'_>, depth: u8) {
+    match value.escaped() {
+        Some(text) if text.starts_with(ATTRIBUTION) => {}
+        Some(text) => hasher.update(text),
+        None if depth < DEPTH_MAX => {
+            let inner = value.items().chain(value.pick(["content", "parts", "text"]));
+            inner.filter(|inner| inner.is_set()).for_each(|inner| add_texts(hasher, inner, depth + 1));
+        }
+        None => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use octelium_llm::{Protocol, Recognized};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn of(path: &str, protocol: Protocol, mut body: Value) -> Option<u64> {
+        body["model"] = "m".into();
+        let (route, body) = (Recognized::of("POST", path, protocol).unwrap(), body.to_string());
+        prefix(&Prompt::read(&route, body.as_bytes()).unwrap(), body.as_bytes())
+    }
+
+    #[test]
+    fn later_turns_and_other_spellings_have_the_prefix_of_the_first() {
+        let said = |role: &str, content: Value| json!({ "role": role, "content": content });
+        let chat = |messages: Value| of("/v1/chat/completions", Protocol::OpenAi, json!({ "messages": messages }));
+        let (rules, hello) = (said("system", json!("Be brief.")), said("user", json!("Hello")));
+        let first = chat(json!([rules, hello])).unwrap();
+        let later = json!([rules, hello, said("assistant", json!("Hi")), said("user", json!("More"))]);
+        let part = |text: &str| json!({ "type": "text", "text": text, "cache_control": { "type": "ephemeral" } });
+        let system = [part("x-anthropic-billing-header: cch=1;"), part("Be brief.")];
+        let messages = json!({ "max_tokens": 1, "system": system, "messages": [said("user", json!([part("Hello")]))] });
+        let responses = json!({ "instructions": "Be brief.", "input": "Hello" });
+        assert_eq!(chat(later), Some(first));
+        assert_eq!(of("/v1/messages", Protocol::Anthropic, messages), Some(first));
+        assert_eq!(of("/v1/responses", Protocol::OpenAi, responses), Some(first));
+        assert_ne!(chat(json!([rules, said("user", json!("Bye"))])), Some(first));
+        assert_ne!(chat(json!([hello])), Some(first));
+        assert!(of("/v1/completions", Protocol::OpenAi, json!({ "prompt": "fn main" })).is_some());
+        assert_eq!(of("/v1/embeddings", Protocol::OpenAi, json!({ "input": "Hello" })), None);
+    }
+}

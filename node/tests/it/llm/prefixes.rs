@@ -1,0 +1,85 @@
+//! Conversations stay with one endpoint of a target, unless it has far more to do than the others.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use crate::support::{
+    llm::{
+        Gateway,
+        ask::{Ask, chat},
+        model,
+    },
+    provider::{Provider, Vendor},
+    until,
+};
+
+async fn serve(gateway: &Gateway) -> [Provider; 2] {
+    let servers = [Provider::start(Vendor::Own).await, Provider::start(Vendor::Own).await];
+    let endpoints = servers.each_ref().map(|server| json!({ "url": server.url() }));
+    let mut service = gateway.service("ai", json!({ "models": [model("own", &["gpus/gpt-ok"])] }));
+    service["spec"]["dynamicConfig"]["configs"] =
+        json!([{ "name": "gpus", "upstream": { "loadbalance": { "endpoints": endpoints } } }]);
+    service["spec"]["port"] = 80.into();
+    gateway.apply(&[service]).await;
+    servers
+}
+
+fn turn(conversation: usize, turns: usize) -> Ask {
+    let mut messages = vec![json!({ "role": "system", "content": "Be brief." })];
+    messages.push(json!({ "role": "user", "content": format!("Question {conversation}") }));
+    for _ in 0..turns {
+        messages.extend(["assistant", "user"].map(|role| json!({ "role": role, "content": "And so on" })));
+    }
+    chat("own").with(json!({ "messages": messages }))
+}
+
+/// The server that answers.
+async fn served_by(gateway: &Gateway, servers: &[Provider; 2], ask: &Ask) -> usize {
+    let before = servers[1].calls();
+    assert_eq!(gateway.ask(ask).await.status, 200);
+    servers[1].calls() - before
+}
+
+#[tokio::test]
+async fn all_nodes_agree_on_a_conversation_until_the_load_of_one_node_moves_it() {
+    let gateway = Gateway::three().await;
+    let (servers, mut homes) = (serve(&gateway).await, Vec::new());
+    for conversation in 0..24 {
+        let mut used = BTreeSet::new();
+        for node in 0..3 {
+            used.insert(served_by(&gateway, &servers, &turn(conversation, node).on(node)).await);
+        }
+        assert_eq!(used.len(), 1, "conversation {conversation}");
+        homes.extend(used);
+    }
+    let at = |server: usize| (0..24).filter(|conversation| homes[*conversation] == server).collect::<Vec<_>>();
+    let (busy, conversations) = (0..2).map(|server| (server, at(server))).max_by_key(|(_, all)| all.len()).unwrap();
+    assert!(conversations.len() < 24);
+
+    servers[busy].behave("stalled");
+    let mut stalled = Vec::new();
+    for conversation in &conversations[..5] {
+        let calls = servers[busy].calls();
+        stalled.push(gateway.open(&turn(*conversation, 3).stream()).await);
+        servers[busy].called(calls + 1).await;
+    }
+    servers[busy].behave("ok");
+    let ask = turn(conversations[5], 3).on(1);
+    until("the move", async || (served_by(&gateway, &servers, &ask).await != busy).then_some(())).await;
+    servers[busy].release(5);
+    until("the return", async || (served_by(&gateway, &servers, &ask).await == busy).then_some(())).await;
+}
+
+#[tokio::test]
+async fn a_prefix_that_everybody_shares_uses_all_endpoints() {
+    let gateway = Gateway::start().await;
+    let (servers, mut stalled) = (serve(&gateway).await, Vec::new());
+    servers.iter().for_each(|server| server.behave("stalled"));
+    for _ in 0..8 {
+        let mut exchange = gateway.open(&turn(0, 0).stream()).await;
+        exchange.read_until(|text| text.contains("Hello")).await;
+        stalled.push(exchange);
+    }
+    assert_eq!(servers.map(|server| server.calls()), [4, 4]);
+}
