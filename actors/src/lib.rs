@@ -8,6 +8,7 @@ pub mod cache;
 pub mod cluster_clock;
 mod follow;
 pub mod issuers;
+pub mod loads;
 pub mod login;
 pub mod membership;
 pub mod plans;
@@ -16,6 +17,7 @@ pub mod rate_limiter;
 pub mod rehearsal;
 pub mod router;
 pub mod sessions;
+pub mod slots;
 pub mod stored;
 pub mod subject;
 pub mod supervisor;
@@ -48,6 +50,10 @@ pub struct Views {
     pub limiter: rate_limiter::Limiter,
     /// This node's shares of budgets.
     pub budgets: budgets::Budgets,
+    /// The slots of `maxConcurrent`, and the calls that wait for one.
+    pub slots: Arc<slots::Slots>,
+    /// The calls that all nodes have at the endpoints of models.
+    pub loads: Arc<loads::Loads>,
     /// The usage of models that this node hasn't put into the log yet.
     pub usage: Arc<usage::Ledger>,
     /// Where both are kept until the log has them. Without it, a crash loses them.
@@ -74,6 +80,8 @@ impl Views {
             limiter: rate_limiter::Limiter::default(),
             usage: budgets.usage(),
             budgets,
+            slots: Arc::default(),
+            loads: Arc::default(),
             journal_directory: None,
             clock: Arc::default(),
             traffic: Arc::default(),

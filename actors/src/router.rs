@@ -2,6 +2,7 @@
 //! Told by: the feed of the replicated state. Publishes: [`Routes`].
 
 pub mod authentication;
+pub mod balancing;
 pub mod compile;
 pub mod configs;
 pub mod cors;
@@ -21,6 +22,7 @@ pub mod retry;
 pub mod route;
 mod sending;
 pub mod share;
+pub mod subrequests;
 pub mod table;
 pub mod upstream_auth;
 mod upstreams;

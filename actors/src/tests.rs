@@ -161,6 +161,8 @@ pub(crate) fn route() -> Route {
         llm: None,
         mcp: None,
         openapi: None,
+        balancing: None,
+        subrequests: None,
         rules: Box::default(),
         rule_index: PathIndex::default(),
         broken: None,

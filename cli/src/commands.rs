@@ -195,7 +195,7 @@ enum Command {
     Usage(usage::Arguments),
     /// Show or load the prices of language models
     Price(price::Arguments),
-    /// Show how the providers of a Service's models are doing
+    /// Show how a Service's endpoints and the providers of its models are doing
     Upstream(upstream::Arguments),
     /// List, approve or reject the requests that wait for a person
     #[command(alias = "approvals")]

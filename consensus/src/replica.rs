@@ -135,6 +135,7 @@ pub(crate) struct Inner {
     /// What other nodes may ask of this one; see [`Replica::inspected_by`].
     pub inspected: OnceLock<InspectHandler>,
     pub conversations: OnceLock<crate::transport::ConversationsHandler>,
+    pub handlers: Mutex<std::collections::HashMap<crate::transport::Method, crate::transport::Handler>>,
     pub started: tokio::time::Instant,
     pub wall_clock: WallClock,
     pub metrics: Metrics,
@@ -231,6 +232,7 @@ impl Replica {
                 decided: OnceLock::new(),
                 inspected: OnceLock::new(),
                 conversations: OnceLock::new(),
+                handlers: Mutex::default(),
                 started: tokio::time::Instant::now(),
                 wall_clock: WallClock::default(),
                 metrics,

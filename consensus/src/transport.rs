@@ -1,5 +1,6 @@
 //! Requests between nodes, each with one answer. The node carries them: TLS, connections and deadlines are implemented there.
 
+mod calls;
 mod client;
 mod conversations;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{future::BoxFuture, stream::BoxStream};
 
+pub(crate) use calls::Handler;
 pub use client::Network;
 pub use conversations::CONVERSATIONS_BYTES_MAX;
 pub(crate) use conversations::ConversationsHandler;
@@ -54,11 +56,15 @@ pub enum Method {
     Accounts,
     /// A node copies stored conversations to another, or asks for them. Since level 8.
     Conversations,
+    /// A node tells the leader of its calls that need a slot. Since level 11.
+    Slots,
+    /// A node tells another how many calls it has at each endpoint. An older one refuses that, without harm.
+    Loads,
 }
 
 impl Method {
     /// All methods with a name of their own.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::Append,
         Self::Vote,
         Self::PreVote,
@@ -73,6 +79,8 @@ impl Method {
         Self::Reverted,
         Self::Accounts,
         Self::Conversations,
+        Self::Slots,
+        Self::Loads,
     ];
 
     /// Its name on the wire.
@@ -92,6 +100,8 @@ impl Method {
             Self::Reverted => "reverted",
             Self::Accounts => "accounts",
             Self::Conversations => "conversations",
+            Self::Slots => "slots",
+            Self::Loads => "loads",
         }
     }
 
@@ -102,6 +112,7 @@ impl Method {
             Self::Propose => crate::raft::COMMAND_BYTES_MAX,
             Self::Snapshot => usize::MAX,
             Self::Conversations => CONVERSATIONS_BYTES_MAX,
+            Self::Slots => 32 << 20,
             _ => 64 << 10,
         }
     }

@@ -121,6 +121,13 @@ impl Node {
         tasks.restarting("view_age", (freshness.clone(), replica.clone()), |(freshness, replica)| {
             freshness.keep(replica)
         });
+        tasks.restarting(
+            "slots",
+            (sources.views.slots.clone(), replica.clone(), freshness.clone()),
+            |(slots, replica, freshness)| slots.run(replica, freshness),
+        );
+        tasks
+            .restarting("loads", (sources.views.loads.clone(), replica.clone()), |(loads, replica)| loads.run(replica));
         tasks.restarting("certificate_files", certificates, |certificates| certificates.watch());
         let listen = addresses.iter().map(Listen::to_string).collect::<Vec<_>>().join(",");
         tracing::info!(domain = config.domain, workers = config.workers, listen, "ready");

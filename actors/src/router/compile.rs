@@ -30,6 +30,7 @@ use url::Url;
 pub use super::upstreams::Upstreams;
 use super::{
     authentication::Authentication,
+    balancing::{Balancing, Named},
     cors::Cors,
     delivery::{self, endpoints},
     direct,
@@ -37,6 +38,7 @@ use super::{
     mcp, models,
     openapi::Api,
     route::{Access, Body, Choice, ConfigRule, EffectiveConfig, Route, Scheme, Tls, Upstream},
+    subrequests::{self, Subrequests},
     upstream_auth::{TokenClient, UpstreamAuth},
     visibility::Visibility,
 };
@@ -59,7 +61,7 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 pub fn check(service: &Service) -> Result<Vec<models::Unpriced>, Vec<Violation>> {
     let spec = long_form(service);
     let mut violations = Vec::new();
-    let (.., mut unpriced) = configs(service, &spec, &Upstreams::default(), &mut violations);
+    let (.., mut unpriced) = configs(service, &spec, &Upstreams::default(), &mut Vec::new(), &mut violations);
     cors(&spec, &mut violations);
     pre_auth(service, &spec, &mut violations);
     let written = service.spec.as_ref().unwrap_or(&spec);
@@ -100,7 +102,11 @@ pub fn route(
     let confinement = confinement.map_err(|violation| violations.push(violation)).ok().flatten().map(Arc::new);
     violations.extend(confinement.iter().flat_map(|confinement| confinement.violations(&stored.object)));
     let upstreams = &upstreams.within(confinement.as_deref());
-    let (config, rules, _) = configs(service, &spec, upstreams, &mut violations);
+    let mut deliveries = Vec::new();
+    let (config, rules, _) = configs(service, &spec, upstreams, &mut deliveries, &mut violations);
+    let generates = rules.iter().any(|rule| matches!(rule.choice, Choice::Generated(_)));
+    let balancing = (!deliveries.is_empty() || generates || octelium_api::mcp::is_served(&spec))
+        .then(|| Box::new(Balancing::new(stored.object.uid(), deliveries, generates, upstreams)));
     let cors = cors(&spec, &mut violations);
     let (pre_auth, pre_auth_shadows) = shadow::split(pre_auth(service, &spec, &mut violations));
 
@@ -159,6 +165,8 @@ pub fn route(
         Choice::Generated(expression) => reads | rule.condition.reads() | expression.reads(),
     });
     reads |= config_reads(config.as_ref());
+    let subrequests = Subrequests::compile(service, &spec, upstreams).map(Box::new);
+    reads |= subrequests.as_deref().map(Subrequests::reads).unwrap_or_default();
     let llm = models::service(&spec, state, upstreams).map(Box::new);
     let openapi = Api::compile(&spec, state, upstreams).map_err(|violation| violations.push(violation));
     let mcp = mcp::service(&spec, state, upstreams).map_err(|violation| violations.push(violation));
@@ -191,6 +199,8 @@ pub fn route(
         llm,
         mcp: mcp.ok().flatten().map(Box::new),
         openapi: openapi.ok().flatten().map(Box::new),
+        subrequests,
+        balancing,
         pre_auth,
         pre_auth_shadows,
         revision: state.index(),
@@ -273,13 +283,21 @@ fn default_config<'s>(service: &Service, spec: &'s Spec) -> Option<Cow<'s, spec:
     Some(config)
 }
 
-fn configs(service: &Service, spec: &Spec, upstreams: &Upstreams, violations: &mut Vec<Violation>) -> Configs {
+fn configs(
+    service: &Service,
+    spec: &Spec,
+    upstreams: &Upstreams,
+    deliveries: &mut Vec<Named>,
+    violations: &mut Vec<Violation>,
+) -> Configs {
     let mut compiler = models::Compiler::new(service, spec, upstreams);
     let mut of_mcp = mcp::Compiler::new(service, spec, upstreams);
     let mut compile = |config: &spec::Config, path: &str, is_chosen: bool, violations: &mut Vec<Violation>| {
         let models = is_chosen.then(|| compiler.models(config, path, violations)).flatten();
         let servers = is_chosen.then(|| of_mcp.servers(config, path, violations)).flatten();
-        Arc::new(EffectiveConfig { models, servers, ..effective(config, spec.mode(), path, upstreams, violations) })
+        let compiled = effective(config, spec.mode(), path, upstreams, violations);
+        deliveries.extend(compiled.delivery.clone().map(|delivery| (compiled.name.clone(), delivery)));
+        Arc::new(EffectiveConfig { models, servers, ..compiled })
     };
     let default = default_config(service, spec).map(|config| compile(&config, "spec.config", true, violations));
     let Some(dynamic) = &spec.dynamic_config else { return (default, Vec::new(), compiler.unpriced) };
@@ -403,6 +421,11 @@ pub fn generated(
     if http_of(&own).is_some_and(|http| http.plugins.iter().any(|plugin| plugin.phase() == plugin::Phase::PreAuth)) {
         return Err("only plugins of `spec.config` can be PRE_AUTH".into());
     }
+    if octelium_api::subrequests::without(own.clone()) != own {
+        return Err(
+            "an expression can't set `mirrors` or `externalAuthorization`; name a `parent` that has them".into()
+        );
+    }
     if container::is_in(&own) {
         return Err("an expression can't start a container; name a `parent` that has one".into());
     }
@@ -415,6 +438,7 @@ pub fn generated(
     let parent = std::mem::take(&mut config.parent);
     // Inherited models, servers and guards were checked where the configurations are that they name.
     spec.config = Some(super::guards::without(octelium_api::mcp::without_servers(llm::without_models(config.clone()))));
+    spec.config = spec.config.take().map(octelium_api::subrequests::without);
     let object = Object::Service(parsed);
     let mut violations = octelium_api::validate::check(&object, std::time::UNIX_EPOCH);
     violations.extend(octelium_api::validate::unsupported(&object));
@@ -482,8 +506,9 @@ pub(super) fn effective(
         forward_headers: http
             .and_then(|http| http.llm.as_ref()?.forward_headers.as_ref())
             .map(|list| Box::new(octelium_api::forward_headers::names(list).collect())),
+        mirrors: subrequests::mirrors(config),
         awaits_container: container::of_upstream(config).is_some(),
-        delivery: delivery::compile(config, &endpoints, path, violations),
+        delivery: delivery::compile(config, mode, &endpoints, path, violations),
         total_timeout: delivery::total_timeout(config),
         auth: auth.map(Box::new),
         path: http.and_then(|http| http.path.as_ref()).and_then(rewrite).map(Box::new),

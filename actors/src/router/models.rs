@@ -1,13 +1,16 @@
 //! The models of a configuration, compiled: which targets serve a name, and which budgets a request passes.
 
+pub mod amend;
 pub mod budget;
 mod cache;
 mod compile;
+pub mod conversation;
 mod cooling;
 mod health;
 mod prefixes;
 mod prices;
 mod provider;
+mod queue;
 pub mod tables;
 mod token_limit;
 
@@ -33,6 +36,7 @@ pub use self::{
     prefixes::{CachedPrefix, Prefixes},
     prices::Unpriced,
     provider::Api,
+    queue::Queue,
     token_limit::{OUTPUT_DEFAULT, TokenLimit, series},
 };
 use super::{Choice, EffectiveConfig, Route, guards::Guard};
@@ -75,12 +79,16 @@ pub struct Models {
     pub unsupported: Unsupported,
     /// Its guards.
     pub guards: Box<[Arc<Guard>]>,
+    /// What it changes in requests.
+    pub amendments: amend::Amendments,
     /// Its shadow budgets.
     pub shadow_limits: Box<[Arc<TokenLimit>]>,
     /// Its shadow guards.
     pub shadow_guards: Box<[Arc<Guard>]>,
     /// How long a stream may be silent before it gets a comment.
     pub keep_alive: Option<Duration>,
+    /// How its calls wait for a slot.
+    pub queue: Queue,
     /// Whether providers get a pseudonym of the User.
     pub has_pseudonyms: bool,
     /// What its expressions read, and those of its targets' configurations.
@@ -139,6 +147,8 @@ pub struct Target {
     pub overrides: Overrides,
     /// Whether it comes after the other targets.
     pub is_standby: bool,
+    /// How many calls its configuration gets at once, over the cluster; 0 for no limit.
+    pub max_concurrent: u32,
     /// Its share with [`Choose::Weight`].
     pub weight: u32,
     /// The price that is written in it.

@@ -1,6 +1,6 @@
 //! A Service as the request path needs it: every name resolved, every rule compiled, every header value made.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use http::HeaderValue;
 use octelium_api::{Reference, core::service::spec::config::upstream::KubernetesService};
@@ -10,6 +10,7 @@ use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
 use super::{
     authentication::Authentication,
+    balancing::Balancing,
     cors::Cors,
     header_rules::HeaderRules,
     health_check::HealthCheck,
@@ -18,6 +19,7 @@ use super::{
     openapi::Api,
     retry::Retry,
     share::Share,
+    subrequests::{Mirror, Subrequests},
     upstream_auth::{SecretName, UpstreamAuth},
     user_token::UserClient,
     visibility::Visibility,
@@ -65,8 +67,12 @@ pub struct Route {
     pub llm: Option<Box<LlmService>>,
     /// Set if it serves MCP.
     pub mcp: Option<Box<McpService>>,
+    /// See [`Self::balancing`].
+    pub(crate) balancing: Option<Box<Balancing>>,
     /// Set if it has an OpenAPI document.
     pub openapi: Option<Box<Api>>,
+    /// Set if it has mirrors or authorization servers.
+    pub subrequests: Option<Box<Subrequests>>,
     /// HTTP, WEB, GRPC, LLM or MCP, as policies name it.
     pub mode: octelium_api::core::service::spec::Mode,
     /// The log index of the state that this route was compiled from.
@@ -202,7 +208,7 @@ pub struct EffectiveConfig {
     /// How headers change; `None`: only as for every Service.
     pub headers: Option<HeaderRules>,
     /// How a request may be sent more than once; `None`: it isn't.
-    pub delivery: Option<Box<Delivery>>,
+    pub delivery: Option<Arc<Delivery>>,
     /// The limit for a whole request; `None`: the node's.
     pub total_timeout: Option<TimeLimit>,
     /// Its models, if the Service serves any.
@@ -211,6 +217,8 @@ pub struct EffectiveConfig {
     pub servers: Option<Arc<Servers>>,
     /// The callers' headers that it gets as a provider of models, if it lists them.
     pub forward_headers: Option<Box<super::forward_headers::HeaderNames>>,
+    /// Those that get copies of its requests.
+    pub mirrors: Box<[Mirror]>,
     /// `default`, or the name of a named one.
     pub name: Arc<str>,
     /// Whether its upstream is a managed container without a ready replica.
@@ -260,7 +268,7 @@ impl EffectiveConfig {
     }
 }
 
-/// Several upstreams for a request, several attempts, or an upstream that several Sessions or pods may serve.
+/// Several upstreams for a request, several attempts, a health check, or an upstream that several Sessions or pods may serve.
 pub struct Delivery {
     /// All upstreams that serve the same, without those of weight 0.
     pub endpoints: Box<[Arc<Upstream>]>,
@@ -275,7 +283,18 @@ pub struct Delivery {
     /// When a request that failed is sent again; `None`: never, if it may have reached anybody.
     pub retry: Option<Retry>,
     /// How the endpoints are asked whether they are serving; `None`: they aren't.
-    pub health_check: Option<Arc<HealthCheck>>,
+    pub health_check: Option<HealthCheck>,
+    /// Equal for configurations that reach and check their endpoints alike. Within a Service, these share what is known of one.
+    pub(super) group: u64,
+    /// When [`Balancing::note`] has last looked at it.
+    pub(super) noted_at: AtomicU64,
+}
+
+impl Delivery {
+    /// Identifies the endpoint or pod with this share within its Service.
+    pub fn id_of(&self, share: &Share) -> u64 {
+        self.group ^ share.id()
+    }
 }
 
 /// Where requests go.

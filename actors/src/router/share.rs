@@ -20,6 +20,11 @@ impl Share {
         Self { weight, seed: key(name) }
     }
 
+    /// Names its endpoint, the same on every node.
+    pub fn id(self) -> u64 {
+        self.seed
+    }
+
     /// Its lot for this key. Lots are exponentially distributed, so it wins as often as its weight says.
     pub fn lot(self, key: u64) -> u64 {
         let uniform = ((mix(key ^ self.seed) >> 11) + 1) as f64 / 2_f64.powi(53);

@@ -50,6 +50,7 @@ impl Replica {
             Method::Snapshot | Method::TransferLeader => true,
             Method::Propose | Method::Confirm | Method::Change | Method::Members => false,
             Method::Status | Method::Inspect | Method::Reverted | Method::Accounts | Method::Conversations => false,
+            Method::Slots | Method::Loads => false,
         };
         let members = self.known_members();
         if is_raft || members.is_empty() || members.iter().any(|member| member.id == from) {
@@ -117,6 +118,7 @@ impl Replica {
             Method::Inspect => self.inspect_here(&request).await,
             Method::Accounts => Excerpt::of(&self.state(), &wire::message(&request).map_err(invalid)?).encode_to_vec(),
             Method::Conversations => self.conversations_here(request).await.unwrap_or_default(),
+            Method::Slots | Method::Loads => self.handle(from, method, request).await,
             Method::Reverted => {
                 if self.leader() != Some(from) {
                     return Err(invalid(format!("node {from:016x} doesn't lead")));

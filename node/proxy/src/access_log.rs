@@ -199,6 +199,13 @@ impl AccessLog {
         }
     }
 
+    /// Counts a copy by its Service, its mirror and its outcome.
+    pub(crate) fn count_mirror(&self, labels: [&str; 3]) {
+        if self.options().metrics {
+            self.0.recorder.measure(&telemetry::metrics::MIRRORS, &labels, Measurement::default());
+        }
+    }
+
     /// Marks an exchange as a stream, and exports its opening record. The file gets only the final one.
     pub(super) fn open_stream(&self, exchange: &mut Exchange, response: &ResponseSummary) {
         exchange.outcome.is_stream = true;

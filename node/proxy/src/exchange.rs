@@ -47,6 +47,8 @@ pub struct Peer {
     /// The host name that the caller sent in the TLS handshake (SNI). Not set for a trusted proxy, which speaks for
     /// others.
     pub tls_name: OnceCell<Box<str>>,
+    /// Set if the handshake has asked for a certificate. Not for a trusted proxy, whose own isn't its callers'.
+    pub certificate: OnceCell<Box<super::certificate::Presented>>,
     /// Set if the connection came through a tunnel.
     pub tunnel: Option<Box<TunnelPeer>>,
     /// Set if the listener serves only one Service: a host of that Service.
@@ -190,10 +192,18 @@ pub struct Outcome {
     pub is_connect_timeout: bool,
     /// Whether `retry` must not repeat it once it may have had an effect.
     pub is_at_most_once: bool,
+    /// Whether mirrors were offered a copy. A fallback offers none again.
+    pub is_mirrored: bool,
     /// Whether an MCP server wants to be told who calls.
     pub asks_for_caller: bool,
     /// The chosen endpoint, if there are several upstreams.
     pub endpoint: Option<super::forward::endpoints::EndpointGuard>,
+    /// Whether the last attempt's endpoint is to blame for its failure, and another one is well.
+    pub has_spare_endpoint: bool,
+    /// For a call to a model: the hash of its conversation's start, which chooses among endpoints.
+    pub prefix: Option<u64>,
+    /// Counts such a call at its endpoint, for all nodes.
+    pub load: Option<octelium_actors::loads::Load>,
     /// Bytes of the request's body as declared, 0 if unknown. After an upgrade, the bytes that were received.
     pub received_bytes: u64,
     /// Headers and bodies for the record, if the configuration asks for any.

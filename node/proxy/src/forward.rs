@@ -1,6 +1,7 @@
 //! Sends an allowed request to its upstream: [`Forwarder::prepare`] makes it, [`Forwarder::deliver`] sends it.
 
 mod addresses;
+mod affinity;
 mod balance;
 mod call;
 mod client_certificate;
@@ -9,10 +10,11 @@ mod destinations;
 pub mod egress;
 mod empty_body;
 pub mod endpoints;
-mod health;
+pub(crate) mod health;
 mod interims;
 pub mod kubernetes;
 mod prepare;
+pub mod probes;
 pub(crate) mod recording;
 pub mod resolver;
 pub mod retry;
@@ -88,8 +90,10 @@ pub struct Forwarder {
     pub upstream_tokens: UpstreamTokens,
     /// People's own tokens for upstreams.
     pub user_tokens: UserTokens,
-    /// Load and failures of upstreams, where requests are balanced.
+    /// The load of upstreams, where requests are balanced.
     pub endpoints: Endpoints,
+    /// The calls that all nodes have at the endpoints of models.
+    pub loads: Arc<octelium_actors::loads::Loads>,
     /// The pods of Kubernetes Services.
     pub kubernetes: Arc<KubernetesServices>,
     /// The node's time limit for one attempt to connect.

@@ -1,13 +1,15 @@
 //! Requests to language models (`docs/src/models.md`). They pass the same pipeline as any request; these are the steps that
 //! [`protocol`](crate::protocol) adds to it.
 //!
-//! [`admit`] recognizes the route and reads the body, and [`view`] shows it to rules. Then [`plan`] orders the targets,
+//! [`admit`] recognizes the route and reads the body, and [`view`] shows it to rules. After the guards, [`amend`] makes the operator's
+//! changes. Then [`plan`] orders the targets,
 //! [`cache`] may answer, and [`budgets`] reserves. [`attempts`] tries one target after the other: [`outgoing`] makes its request,
-//! translated if need be, and [`receive`] waits for content. [`relay`] passes a stream on, and [`meter`] settles.
+//! translated if need be, [`queue`] waits for a slot, and [`receive`] waits for content. [`relay`] passes a stream on, and [`meter`] settles.
 //! [`stored`] binds what providers store to its User and account, and [`conversations`] stores for translated models.
 //! [`files`] serves files and batches, and [`background`] starts responses that are charged like batches.
 
 pub(crate) mod admit;
+pub(crate) mod amend;
 mod attempts;
 mod background;
 mod budgets;
@@ -21,6 +23,7 @@ mod list;
 pub(crate) mod meter;
 mod outgoing;
 mod plan;
+mod queue;
 mod receive;
 pub(crate) mod record;
 pub(crate) mod refusal;
@@ -83,6 +86,8 @@ pub struct Call {
     alias: Option<octelium_llm::Alias>,
     /// The body as the caller sent it, once it is read.
     pub(crate) prompt: OnceCell<Rc<Prompt>>,
+    /// What plugins have decided about it.
+    amended: OnceCell<Box<amend::Amended>>,
     /// Its texts, while rules read them.
     texts: RefCell<Option<Value>>,
     /// Whether it stands for a later request, of which rules know only the input and perhaps the model.
@@ -109,6 +114,7 @@ impl Call {
             route,
             alias: None,
             prompt,
+            amended: OnceCell::new(),
             texts,
             has_only_input: false,
             plugin_headers: RefCell::default(),
@@ -166,6 +172,13 @@ pub(crate) async fn send(
     let trials = guard::shadow::select(proxy, exchange, (route, routes), &models.shadow_guards);
     let answer = async |exchange: &mut Exchange, read: (Bytes, Rc<Prompt>)| {
         guard::models::try_request(&trials, &read.0);
+        let read = match models.amendments.is_empty() {
+            true => read,
+            false => {
+                let selected = amend::Selected::new(exchange, route, &models.amendments)?;
+                Box::pin(selected.apply((&call, recognized), &exchange.request, route, read)).await?
+            }
+        };
         answer(&call, proxy, exchange, (route, routes), (models, recognized), read, reads).await
     };
     let mut response = match Guards::select(proxy, exchange, (route, routes), &models.guards)? {

@@ -217,6 +217,10 @@ async fn admit<'r>(
     }
     // Before any rule: they may be about what the protocol reads in the path.
     protocol::check(&proxy.token_verifier, &mut exchange.request, route, routes)?;
+    // Before all plugins, so that it holds whichever of them run.
+    if let Some(subrequests) = &route.subrequests {
+        crate::external_authorization::remove_forged(exchange, subrequests)?;
+    }
     // Plugins that need no caller run before the token is verified, which costs more.
     if !(route.pre_auth.is_empty() && route.pre_auth_shadows.is_empty())
         && let Some(response) = Box::pin(plugins::pre_auth(proxy, exchange, route, routes, now)).await?

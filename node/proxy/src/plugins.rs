@@ -325,6 +325,16 @@ impl Host for PluginHost<'_> {
         ))
     }
 
+    fn ask_authorization<'a>(
+        &'a self,
+        config: &'a str,
+        request: octelium_http::Request,
+        timeout: Duration,
+    ) -> octelium_plugins::Asking<'a> {
+        let (cause, service) = ((self.request, self.caller), (&**self.route, &**self.routes));
+        Box::pin(crate::external_authorization::ask(self.proxy, cause, service, config, request, timeout))
+    }
+
     fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent> {
         spend(self.proxy, self.route, (self.request, self.session), limit, key)
     }

@@ -185,6 +185,7 @@ pub(crate) async fn send(
         }
         Protocol::Grpc(_) | Protocol::Http => {}
     }
+    crate::mirrors::start(proxy, exchange, (route, routes), config);
     let prepared = proxy.forwarder.prepare(exchange, route, config, routes, reads.headers).await?;
     proxy.forwarder.deliver(exchange, route, routes, prepared).await
 }

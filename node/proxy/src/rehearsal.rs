@@ -156,7 +156,7 @@ impl Means<'_> {
 fn unknown_model(exchange: &Exchange, config: &EffectiveConfig) -> Option<Rejection> {
     let call = exchange.request.protocol.llm()?;
     let prompt = call.prompt.get().filter(|_| call.route.as_ref().is_some_and(|route| route.endpoint.names_model()))?;
-    config.models.as_ref()?.find(&prompt.model).is_none().then(|| llm::unknown_model(&prompt.model))
+    llm::amend::obstacle(exchange, config.models.as_ref()?, &prompt.model)
 }
 
 /// The caller, as if it had shown a valid token of its Session.
@@ -213,6 +213,7 @@ fn exchange(question: &Question) -> Exchange {
         is_tls: question.is_https,
         is_https: question.is_https,
         tls_name: OnceCell::new(),
+        certificate: OnceCell::new(),
         tunnel: None,
         service_host: None,
         is_redirected: false,

@@ -204,6 +204,7 @@ async fn run(
             tunnels: Box::new(dial::Dialer(parts.tunnels.clone())),
             sessions: parts.views.sessions.clone(),
             endpoints: Endpoints::default(),
+            loads: parts.views.loads.clone(),
             kubernetes: parts.kubernetes.clone(),
             connect_timeout: parts.pool.connect_timeout,
             access_log: access_log.clone(),
@@ -237,6 +238,7 @@ async fn run(
         ("tunnels", loops.spawn_local(tunneled::serve(server.clone(), tunnels))),
     ];
     if index == 0 {
+        names.push(("probes", loops.spawn_local(octelium_proxy::forward::probes::run(server.proxy.clone()))));
         names.push(("batches", loops.spawn_local(octelium_proxy::llm::settlement::run(server.proxy.clone()))));
     }
     for socket in sockets {
@@ -288,7 +290,6 @@ async fn flush_and_sweep(server: Rc<Server>, index: usize) {
         in_flight.tick(Now::read().unix);
         if now >= gauges_due {
             gauges_due = now + GAUGES_EVERY;
-            server.parts.views.traffic.set_avoided(index, forwarder.endpoints.avoided(now.into_std()));
             if access_log.options().metrics {
                 server.parts.gauges[index].publish(forwarder);
             }
@@ -541,6 +542,7 @@ async fn open(
             is_tls: listen.is_tls,
             is_https: listen.is_tls,
             tls_name: OnceCell::new(),
+            certificate: OnceCell::new(),
             tunnel: None,
             service_host: listen.service_host.clone(),
             is_redirected: listen.is_redirected,
@@ -559,11 +561,14 @@ async fn open(
         }
         is_api || server.has_place(ip, handler.permit.make_regular())
     };
-    let accepted = Box::pin(server.parts.tls.accept(io, listen.service_host.is_none(), has_place)).await;
-    let Accepted { stream, is_api, is_http2, name } =
+    let accepted = Box::pin(server.parts.tls.accept(io, listen.service_host.as_deref(), has_place)).await;
+    let Accepted { stream, is_api, is_http2, name, certificate } =
         accepted.inspect_err(|error| tracing::debug!(%error, client = %ip, "a TLS handshake failed")).ok()?;
     if let Some(name) = name {
         handler.peer.tls_name.set(name).ok(); // set only here
+    }
+    if let Some(certificate) = certificate {
+        handler.peer.certificate.set(certificate).ok(); // as above
     }
     let protocol = match (is_api, is_http2) {
         (true, _) => Protocol::Api { local: stream.get_ref().0.get_ref().local_addr().ok()?.ip() },

@@ -113,6 +113,21 @@ impl Shop {
 }
 
 #[tokio::test]
+async fn an_approved_request_is_not_mirrored() {
+    let (shop, mirror) = (Shop::start(json!({})).await, Upstream::ok().await);
+    let spec = json!({
+        "config": { "upstream": { "mirrors": [{ "config": "copy" }] } },
+        "dynamicConfig": { "configs": [{ "name": "copy", "upstream": { "url": mirror.url() } }] },
+    });
+    shop.cluster.api.apply(&[with(orders(&shop.upstream, json!({})), json!({ "spec": spec }))]).await;
+    approve(&shop.ann, &asked(&shop.refund(REFUND).await)).await.unwrap();
+    assert_eq!(shop.refund(REFUND).await.status, 200);
+    assert_eq!(shop.cluster.call(&Call::new("GET", "orders", "/").token(&shop.agent)).await.status, 200);
+    crate::support::until("the GET", async || mirror.seen().into_iter().find(|seen| seen.method == "GET")).await;
+    assert_eq!(mirror.seen().len(), 1);
+}
+
+#[tokio::test]
 async fn an_approval_is_good_once_for_exactly_the_request_that_was_shown() {
     let shop = Shop::start(json!({})).await;
     let id = asked(&shop.refund(REFUND).await);

@@ -88,8 +88,7 @@ async fn only_a_share_of_allowed_requests_is_copied_and_each_once() {
         Upstream::start(|seen| answer(if seen.target == "/retried" { "503 No" } else { "200 OK" }, &[], "")).await;
     let share =
         |percent: u8| json!({ "config": { "upstream": { "mirrors": [{ "config": "copy", "percent": percent }] } } });
-    let retry =
-        json!({ "config": { "http": { "retry": { "maxRetries": 3 } } } });
+    let retry = json!({ "config": { "http": { "retry": { "maxRetries": 3 } } } });
     let generated = json!({ "dynamicConfig": { "rules": [{ "condition": { "matchAny": true }, "eval": "{'parent': 'default'}" }] } });
     let services = [("api", retry), ("half", share(50)), ("none", share(0)), ("made", generated)];
     gateway.apply(&services.map(|(name, more)| mirrored(name, &primary, &mirror.url(), more, json!({})))).await;

@@ -3,10 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 #![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
 
+mod auth_request;
 mod cache;
 mod containers;
 mod docker;
 mod grpc;
+mod health;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod llm;

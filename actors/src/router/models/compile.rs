@@ -24,7 +24,9 @@ use octelium_llm::{Cause, Endpoint, Overrides, Protocol, model::Site};
 use octelium_policy::{Condition, Expression, Reads};
 
 use super::{
-    Cache, LlmService, ModelName, ModelRoute, Models, Target, TokenLimit, Unpriced, prices, provider::Provider,
+    Cache, LlmService, ModelName, ModelRoute, Models, Target, TokenLimit, Unpriced, prices,
+    provider::Provider,
+    queue::{self, Queue},
     tables::Prices,
 };
 use crate::router::{
@@ -34,8 +36,8 @@ use crate::router::{
 
 /// Targets of all configurations of a Service together.
 const TARGETS_MAX: usize = 20_000;
-const FALLBACK_DEFAULT: [Cause; 5] =
-    [Cause::Connect, Cause::Timeout, Cause::RateLimited, Cause::Overloaded, Cause::ServerError];
+const FALLBACK_DEFAULT: [Cause; 6] =
+    [Cause::Connect, Cause::Timeout, Cause::RateLimited, Cause::Overloaded, Cause::ServerError, Cause::QueueFull];
 
 pub(super) fn violations(errors: Vec<octelium_policy::Error>) -> Vec<Violation> {
     errors.into_iter().map(Violation::from).collect()
@@ -90,13 +92,15 @@ pub struct Compiler<'a> {
     spec: &'a Spec,
     upstreams: &'a Upstreams,
     targets: usize,
+    /// The `maxConcurrent` of configurations, by name.
+    slots: HashMap<&'a str, u32>,
     /// They keep a Service from being applied, but not from being served.
     pub unpriced: Vec<Unpriced>,
 }
 
 impl<'a> Compiler<'a> {
     pub fn new(service: &'a Service, spec: &'a Spec, upstreams: &'a Upstreams) -> Self {
-        Self { service, spec, upstreams, targets: 0, unpriced: Vec::new() }
+        Self { service, spec, upstreams, targets: 0, slots: queue::limits(spec), unpriced: Vec::new() }
     }
 
     /// The models of a configuration that has its parent merged in; `None` if the Service serves none.
@@ -117,6 +121,7 @@ impl<'a> Compiler<'a> {
                 format!("the configurations have more than {TARGETS_MAX} targets together, with those of parents");
             return Err(vec![Violation { path: path.to_owned(), message }]);
         }
+        let amendments = super::amend::Amendments::compile(block, path, &mut found);
         let (mut limits, mut routes) = (Vec::new(), Vec::new());
         let mut caches = Vec::new();
         for (index, plugin) in block.plugins.iter().enumerate().filter(|(_, plugin)| !plugin.is_disabled) {
@@ -154,6 +159,7 @@ impl<'a> Compiler<'a> {
         if block.models.is_empty() {
             routes.push(Arc::new(self.own_route(config, block, path)?));
         }
+        let queue = Queue::compile(self.spec, block, path).map_err(|errors| found.extend(errors)).unwrap_or_default();
         if !found.is_empty() {
             return Err(found);
         }
@@ -166,16 +172,19 @@ impl<'a> Compiler<'a> {
         let reads = routes.iter().map(|route| reads(route)).chain(limits.iter().map(|limit| limit.reads()));
         let reads =
             reads.chain(caches.iter().map(|cache| cache.reads())).chain(guards.iter().map(|guard| guard.reads()));
+        let reads = reads.chain([amendments.reads]);
         let keep_alive = block.keep_alive.as_ref().and_then(duration::to_std).unwrap_or(Duration::from_secs(15));
         Ok(Models {
             has_own_upstream: block.models.is_empty(),
             exact: exact.collect(),
             wildcards: wildcards.into(),
-            reads: reads.fold(Reads::default(), |all, reads| all | reads),
+            reads: reads.fold(queue.reads(), |all, reads| all | reads),
+            queue,
             routes: routes.into(),
             limits: limits.into(),
             caches: caches.into(),
             guards,
+            amendments,
             shadow_limits: shadow_limits.into(),
             shadow_guards,
             unsupported: block.unsupported(),
@@ -230,7 +239,8 @@ impl<'a> Compiler<'a> {
             Some(model::Type::Opa(text)) => eval(Expression::compile_rego(text, &format!("{path}.model.opa")))?,
         };
         let spoken = self.spec.config.as_ref().and_then(llm::block).and_then(|block| protocol(block.protocol()));
-        let has_one_model = matches!(model, ModelName::Fixed(_));
+        let is_overruled = block.plugins.iter().any(|plugin| matches!(plugin.r#type, Some(plugin::Type::Model(_))));
+        let has_one_model = matches!(model, ModelName::Fixed(_)) && !is_overruled;
         let target = Target { model, has_one_model, ..self.target(self.provider(&sending::own(config), spoken), path) };
         self.route_to(vec![Arc::new(target)], &block::ModelRoute { name: "*".to_owned(), ..Default::default() }, path)
     }
@@ -249,6 +259,7 @@ impl<'a> Compiler<'a> {
             model_route::Cause::ServerError => Cause::ServerError,
             model_route::Cause::ContextTooLong => Cause::ContextTooLong,
             model_route::Cause::ContentFilter => Cause::ContentFilter,
+            model_route::Cause::QueueFull => Cause::QueueFull,
         });
         let sticky_to = (!model.sticky_to.is_empty())
             .then(|| Expression::compile_text(&model.sticky_to, &format!("{path}.stickyTo")));
@@ -272,6 +283,7 @@ impl<'a> Compiler<'a> {
         Target {
             site: Site::new(known, config.upstream.as_ref().map_or("", |upstream| &upstream.host), &api.base),
             described: Default::default(),
+            max_concurrent: self.slots.get(&*config.name).copied().unwrap_or_default(),
             config,
             known,
             account,

@@ -15,7 +15,7 @@ use http::{HeaderName, HeaderValue, StatusCode, header};
 use octelium_actors::{
     router::{
         Route, Routes,
-        models::{Models, Target},
+        models::{Models, Target, conversation},
     },
     sessions::SessionEntry,
 };
@@ -31,9 +31,10 @@ use super::{
     budgets::{self, Admission},
     events::Events,
     failed::{Failed, Verdict},
-    meter::{Account, Ending, UPDATE_INTERVAL},
+    meter::{Account, Attempt, Ending, UPDATE_INTERVAL},
     outgoing::{Incoming, Outgoing},
     plan::Plan,
+    queue,
     receive::{Receiver, set_type},
     shadow,
     stored::{self, Accounts, Owner, Sealing},
@@ -177,23 +178,50 @@ impl Attempts {
             attempts_left = (attempts_left - 1).min(self.plan.candidates.len());
             let config = target.api_for(&candidate.model).config.as_ref().unwrap_or(&target.config);
             header_rules::switch_config(&mut self.exchange, &self.route, config)?;
+            let has_choice =
+                config.delivery.as_ref().is_some_and(|it| it.endpoints.len() > 1 || it.kubernetes.is_some())
+                    || config.upstream.as_ref().is_some_and(|upstream| upstream.user.is_some());
             let Exchange { request, outcome, .. } = &mut self.exchange;
-            (request.body, outcome.effects.edits, outcome.endpoint) = (Body::full(body), edits, None);
+            (request.body, outcome.effects.edits, outcome.endpoint, outcome.load) =
+                (Body::full(body), edits, None, None);
+            outcome.prefix = has_choice.then(|| conversation::prefix(&self.plan.prompt, &self.incoming.body)).flatten();
+            let (mut slot, mut queued) = (Ok(None), None);
+            if self.plan.place.needs_slot(&target) {
+                let arrived = Instant::now();
+                slot = Box::pin(self.plan.place.wait(&self.proxy, &self.route, &target, deadline)).await.map(Some);
+                queued = Some(arrived.elapsed());
+            }
             let endpoint = translated.as_ref().map(|route| route.endpoint);
-            let (began, first_step) = (Instant::now(), request.timeline.len());
-            let running = call.meter.borrow().begin(&candidate, endpoint, &self.incoming.body, began);
+            let (began, first_step) = (Instant::now(), self.exchange.request.timeline.len());
+            let is_sent = slot.is_ok();
+            let running = is_sent.then(|| call.meter.borrow().begin(&candidate, endpoint, &self.incoming.body, began));
             self.await_journal().await?;
-            call.meter.borrow_mut().open(candidate, running, began, first_step, endpoint, dropped);
+            let attempt =
+                Attempt { candidate, began, first_step, status: None, cause: None, took: None, queued, is_sent };
+            call.meter.borrow_mut().open(attempt, running.flatten(), endpoint, dropped);
             // Without a stream, the first token comes with the last.
             let first_token_timeout = self.plan.model.first_token_timeout.filter(|_| self.plan.prompt.is_stream);
             let limit = first_token_timeout.map_or(deadline, |timeout| deadline.min(began + timeout));
-            let outcome = {
-                let attempt =
-                    pin!(self.attempt(translated.as_ref().unwrap_or(recognized), back, sealing, attempts_left > 0));
-                metered(&call, attempt, began, limit).await
+            let outcome = match slot {
+                Ok(mut slot) => {
+                    let mut outcome = {
+                        let route = translated.as_ref().unwrap_or(recognized);
+                        let attempt = pin!(self.attempt(route, back, sealing, attempts_left > 0));
+                        metered(&call, pin!(queue::while_held(&mut slot, attempt)), began, limit).await
+                    };
+                    if let Some(Ok(Answer { rest: Some((_, events)), .. })) = &mut outcome {
+                        events.slot = slot;
+                    }
+                    outcome
+                }
+                Err(failed) => Some(Err(failed)),
             };
             let mut failed = match outcome {
                 Some(Ok(answer)) => return Ok(answer),
+                Some(Err(failed)) if is_sent && failed.cause == Cause::QueueFull => {
+                    self.exchange.request.timeline.end(timeline::Ending::Failed(failed.rejection.code));
+                    failed
+                }
                 Some(Err(mut failed)) => {
                     let is_connect_timeout = std::mem::take(&mut self.exchange.outcome.is_connect_timeout);
                     if failed.rejection.code == Code::UpstreamTimeout && !is_connect_timeout {
@@ -219,8 +247,11 @@ impl Attempts {
             }
             let is_last = ready.is_none();
             call.meter.borrow_mut().fail(failed.cause, ending, is_last);
-            if let Some(outage) = outage {
-                target.health.failed(failed.cause, began.elapsed(), outage);
+            match (outage, std::mem::take(&mut self.exchange.outcome.has_spare_endpoint)) {
+                // The endpoint is ejected, and the target stays.
+                (Some(_), true) => target.health.count_failure(failed.cause),
+                (Some(outage), false) => target.health.failed(failed.cause, began.elapsed(), outage),
+                (None, _) => {}
             }
             if failed.cause == Cause::Credential {
                 warn(&self.route, &target.config.name, &failed.rejection.cause);
@@ -302,7 +333,11 @@ impl Attempts {
         let Self { incoming, exchange: Exchange { request, .. }, plan, .. } = self;
         let candidate = &plan.candidates[0];
         let is_translated = match candidate.way {
-            Way::Same => needs_translation(recognized, candidate.provider, &candidate.model, &incoming.body),
+            Way::Same => {
+                let (provider, amount) = (candidate.provider, super::amend::reasoning(request));
+                needs_translation(recognized, provider, &candidate.model, &incoming.body)
+                    || octelium_translate::needs_translation_to_reason(recognized, provider, &incoming.body, amount)
+            }
             Way::Translated => true,
             Way::Estimated => return Ok(Ok(Outgoing::default())),
         };
@@ -364,6 +399,10 @@ impl Attempts {
     ) -> Result<Answer, Failed> {
         let Self { call, proxy, route, routes, exchange, .. } = self;
         let config = exchange.outcome.config.clone().expect("the request was made for one");
+        // A check is no caller's request.
+        if self.models.is_some() {
+            crate::mirrors::start(proxy, exchange, (&*route, &*routes), &config);
+        }
         let prepared =
             proxy.forwarder.prepare(exchange, route, &config, routes, may_fall_back || self.reads.headers).await?;
         let mut response = proxy.forwarder.deliver(exchange, route, routes, prepared).await?;
@@ -385,6 +424,8 @@ impl Attempts {
             reservation: reserver.reserve(),
             tail: Vec::new(),
             _endpoint: exchange.outcome.endpoint.take(),
+            _load: exchange.outcome.load.take(),
+            slot: None,
         };
         let (prompt, owner) = (&*self.plan.prompt, exchange.request.owner());
         let back = back.map(|back| back.with_key(super::conversations::key(call)));

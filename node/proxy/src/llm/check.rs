@@ -186,6 +186,9 @@ impl Checker<'_> {
             limits: Vec::new(),
             shadow_limits: Vec::new(),
             payer: Rc::default(),
+            place: super::queue::Place::unranked(
+                self.route.models().next().map_or(&Default::default(), |it| &it.queue),
+            ),
             unix_nanos: self.proxy.views.clock.unix_nanos(crate::Now::at(exchange.request.started).unix_nanos),
             caller_id: None,
             unsupported: Default::default(),

@@ -3,10 +3,11 @@
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use octelium_actors::{loads::Load, slots::Slot};
 use octelium_http::{Body, BodyError, Code};
 use octelium_plugins::Reservation;
 
-use super::{Call, stream::Stream};
+use super::{Call, queue, stream::Stream};
 use crate::forward::endpoints::EndpointGuard;
 
 /// So much of an unfinished event is held without counting it against the node's memory for bodies.
@@ -24,11 +25,24 @@ pub(super) struct Events {
     pub tail: Vec<u8>,
     /// Counts the response towards its endpoint's load.
     pub _endpoint: Option<EndpointGuard>,
+    pub _load: Option<Load>,
+    /// The last field, so that the connection is closed before another call gets the slot.
+    pub slot: Option<Slot>,
 }
 
 impl Events {
+    /// Closes the connection if the call has lost its slot.
+    pub fn check_slot(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
+        if self.slot.as_mut().is_some_and(|slot| slot.poll_lost(cx).is_ready()) {
+            self.body = Body::default();
+            return Err(queue::LOST_WITHIN_RESPONSE);
+        }
+        Ok(())
+    }
+
     /// The next bytes for the caller, which may be none, and whether the body has ended with them.
     pub fn poll(&mut self, call: &Call, cx: &mut Context<'_>) -> Poll<Result<(Bytes, bool), BodyError>> {
+        self.check_slot(cx)?;
         let piece = ready!(self.body.poll_next(cx)).transpose()?;
         let mut meter = call.meter.borrow_mut();
         Poll::Ready(Ok(match (piece, &mut meter.stream) {

@@ -49,6 +49,7 @@ pub(super) fn code_of(cause: Cause) -> Code {
         Cause::Timeout => Code::UpstreamTimeout,
         Cause::RateLimited => Code::UpstreamRateLimited,
         Cause::Overloaded => Code::UpstreamOverloaded,
+        Cause::QueueFull => Code::QueueFull,
         Cause::Credential => Code::UpstreamAuth,
         Cause::ContextTooLong | Cause::ContentFilter | Cause::NotFound | Cause::Request => Code::UpstreamRefused,
     }
@@ -117,6 +118,7 @@ impl Failed {
     fn is_lost(&self, status: Option<u16>) -> bool {
         matches!((self.cause, status), (Cause::Timeout, None | Some(200)) | (Cause::Connect, Some(200)))
             || (self.rejection.code, status) == (Code::Overloaded, Some(200))
+            || self.rejection.code == Code::QueueUnavailable
     }
 
     /// Which other requests to the target would fail too, if any.
@@ -141,9 +143,8 @@ impl Failed {
 
     /// Tells the caller when the first of the targets will take requests again.
     pub fn set_pause(&mut self, pause: Option<Duration>, call: &Call) {
-        let Some(pause) = pause.filter(|_| matches!(self.cause, Cause::RateLimited | Cause::Overloaded)) else {
-            return;
-        };
+        let is_busy = matches!(self.cause, Cause::RateLimited | Cause::Overloaded | Cause::QueueFull);
+        let Some(pause) = pause.filter(|_| is_busy) else { return };
         match &mut self.response {
             Some(response) => super::refusal::set_pause(&mut response.headers, pause),
             None => call.meter.borrow_mut().pause = Some(pause),

@@ -55,6 +55,10 @@ pub(crate) struct Attempt {
     pub cause: Option<Cause>,
     /// Until it failed, or until its first content.
     pub took: Option<Duration>,
+    /// How long it had waited for a slot before it began.
+    pub queued: Option<Duration>,
+    /// False if it got none.
+    pub is_sent: bool,
 }
 
 /// Whom a request is accounted to.
@@ -151,18 +155,18 @@ impl Meter {
 
     pub(super) fn open(
         &mut self,
-        candidate: Candidate,
+        attempt: Attempt,
         running: Option<Running>,
-        began: Instant,
-        first_step: usize,
         translated: Option<Endpoint>,
         dropped: Vec<String>,
     ) {
-        candidate.target.health.attempted(&candidate.model);
+        if attempt.is_sent {
+            attempt.candidate.target.health.attempted(&attempt.candidate.model);
+        }
         (self.is_open, self.stream, self.whole) = (true, None, Reading::default());
         (self.running, self.translated, self.dropped) = (running, translated, dropped);
         self.message.clear();
-        self.attempts.push(Attempt { candidate, began, first_step, status: None, cause: None, took: None });
+        self.attempts.push(attempt);
     }
 
     /// The last attempt has content, and no other follows.

@@ -16,7 +16,7 @@ use octelium_plugins::RequestView;
 use octelium_policy::{Budget, Expression, Value};
 use octelium_translate::{Provider, Refused, Way, way};
 
-use super::stored::Accounts;
+use super::{queue::Place, stored::Accounts};
 use crate::{
     Now, Proxy, body,
     context::RequestContext,
@@ -44,6 +44,7 @@ pub(super) struct Plan {
     pub shadow_limits: Limits,
     /// The Group that pays, or empty.
     pub payer: Rc<str>,
+    pub place: Place,
     /// When the request began by the cluster's clock, which decides its periods.
     pub unix_nanos: i64,
     pub caller_id: Option<String>,
@@ -119,7 +120,9 @@ impl Plan {
         prompt: Rc<Prompt>,
         end_user: &str,
     ) -> Result<Self, Rejection> {
-        let model = models.find(&prompt.model).ok_or_else(|| super::unknown_model(&prompt.model))?;
+        let chosen = super::amend::model(&exchange.request);
+        let name = chosen.unwrap_or(&prompt.model);
+        let model = models.find(name).ok_or_else(|| super::unknown_model(name))?;
         let (request, session) = (&exchange.request, exchange.session().map(AsRef::as_ref));
         let reparsed = models.reads.body_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
         let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
@@ -129,14 +132,23 @@ impl Plan {
             RequestView { context: &context, caller: session.map(plugins::caller), budget: Budget::default() };
 
         let unix_nanos = proxy.views.clock.unix_nanos(started);
-        let (payer, budgets) = routes.budgets.select(session, route, &prompt.model);
+        let (mut payer, mut budgets) = routes.budgets.select(session, route, &prompt.model);
+        if chosen.is_some() {
+            // Neither name is a way around the Budgets of the other.
+            let (other_payer, mut others) = routes.budgets.select(session, route, name);
+            others.retain(|other| !budgets.iter().any(|own| std::ptr::eq(*own, *other)));
+            payer = if others.is_empty() { payer } else { other_payer };
+            budgets.append(&mut others);
+        }
         let budgets = if recognized.endpoint.is_metered() { budgets.as_slice() } else { &[] };
         let user_name = session.map(|session| session.user.reference.name.as_str());
         let (mut limits, shadow_limits) = limits_of(budgets, user_name, end_user, unix_nanos)?;
         for limit in models.limits.iter().filter(|_| recognized.endpoint.is_metered()) {
             select(&mut limits, limit, &mut view)?;
         }
-        let mut candidates = candidates(route, model, recognized, &prompt, &mut view)?;
+        // A plugin overrules `llm.model`.
+        let is_final = chosen.is_some() && models.has_own_upstream;
+        let mut candidates = candidates(route, (model, name, is_final), recognized, &prompt, &mut view)?;
         if candidates.len() > 1 {
             let sticky = model.sticky_to.as_ref().and_then(|expression| text(expression, &mut view).ok());
             candidates.sort_by_key(|candidate| candidate.target.is_standby);
@@ -154,6 +166,11 @@ impl Plan {
             let caller = super::caller_key(request);
             candidates.sort_by_cached_key(|candidate| candidate.target.health.is_cooling(&candidate.model, caller));
         }
+        let may_wait = models.queue.caller_max > 0 || candidates.iter().any(|one| one.target.max_concurrent > 0);
+        let place = match may_wait {
+            true => Place::new(&models.queue, session, payer, &mut view)?,
+            false => Place::unranked(&models.queue),
+        };
         let user = session.filter(|_| models.has_pseudonyms).map(|session| &session.user.reference.uid);
         let caller_id = user.map(|user| super::pseudonym(&route.uid, user));
         let applies =
@@ -168,6 +185,7 @@ impl Plan {
             limits,
             shadow_limits,
             payer: payer.into(),
+            place,
             unix_nanos,
             caller_id,
             unsupported: models.unsupported,
@@ -236,7 +254,7 @@ fn text(expression: &Expression, view: &mut RequestView<'_>) -> Result<Arc<str>,
 
 fn candidates(
     route: &Route,
-    model: &ModelRoute,
+    (model, asked, is_final): (&ModelRoute, &Arc<str>, bool),
     recognized: &Recognized,
     prompt: &Prompt,
     view: &mut RequestView<'_>,
@@ -251,13 +269,14 @@ fn candidates(
             continue;
         }
         let name = match &target.model {
-            ModelName::Asked => prompt.model.clone(),
+            _ if is_final => asked.clone(),
+            ModelName::Asked => asked.clone(),
             ModelName::Fixed(name) => name.clone(),
-            ModelName::Matched { .. } => target.model_for(&prompt.model).into(),
+            ModelName::Matched { .. } => target.model_for(asked).into(),
             ModelName::Eval(expression) => {
                 let name = text(expression, view)
                     .map_err(|error| Rejection::new(Code::ConfigInvalid, format!("`llm.model` {error}")))?;
-                if name.is_empty() { prompt.model.clone() } else { name }
+                if name.is_empty() { asked.clone() } else { name }
             }
         };
         // In a path, these would name no model but another route.
@@ -279,7 +298,7 @@ fn candidates(
     match refusal {
         _ if !candidates.is_empty() => Ok(candidates),
         Some(refused) => Err(Rejection::new(Code::TranslationUnsupported, refused.message)),
-        None => Err(Rejection::new(Code::ModelUnknown, format!("no target of `{}` serves this request", prompt.model))),
+        None => Err(Rejection::new(Code::ModelUnknown, format!("no target of `{asked}` serves this request"))),
     }
 }
 

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use octelium_llm::Prompt;
+use octelium_llm::{Prompt, Reasoning};
+use octelium_translate::reasoning::{Setting, resolve};
 
 use super::{
     Call,
+    amend::Amended,
     cache::Outcome,
     meter::{Meter, State},
     view,
@@ -23,7 +25,7 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
         out.plain("operation", operation.as_bytes());
         out.plain("route", route.as_bytes());
     }
-    let is_invoked = !meter.attempts.is_empty();
+    let is_invoked = meter.attempts.iter().any(|attempt| attempt.is_sent);
     out.plain(
         "source",
         if is_invoked && (meter.is_relayed || record.exchange.outcome.rejection.is_none()) {
@@ -36,9 +38,11 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     );
     out.boolean("isUpstreamInvoked", is_invoked);
     let Some(prompt) = call.prompt.get() else { return };
-    request(out, prompt, &meter, call.guards.has_objected());
+    let amended = call.amended.get().map(|amended| &**amended);
+    request(out, prompt, amended, &meter, call.guards.has_objected());
+    reasoning(out, amended.and_then(|amended| amended.reasoning.as_ref()), call, &meter);
     guards(out, &call.guards);
-    if is_invoked {
+    if !meter.attempts.is_empty() {
         response(out, call, &meter);
     }
     if let Some((cache, outcome)) = &meter.cache {
@@ -67,14 +71,18 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     }
 }
 
-fn request(out: &mut impl Members, prompt: &Prompt, meter: &Meter, hides_names: bool) {
+fn request(out: &mut impl Members, prompt: &Prompt, amended: Option<&Amended>, meter: &Meter, hides_names: bool) {
     out.object("model", |out| {
         out.text("requested", &prompt.model);
-        if let Some(last) = meter.attempts.last() {
-            out.text("effective", &last.candidate.model);
-            if last.candidate.model != prompt.model {
-                out.plain("source", b"CONFIG");
-            }
+        let effective = meter.attempts.last().map(|last| &last.candidate.model);
+        if let Some(effective) = effective {
+            out.text("effective", effective);
+        }
+        if let Some((_, plugin)) = amended.and_then(|amended| amended.model.as_ref()) {
+            out.plain("source", b"PLUGIN");
+            out.text("plugin", plugin);
+        } else if effective.is_some_and(|effective| *effective != prompt.model) {
+            out.plain("source", b"CONFIG");
         }
         if !meter.reading().model.is_empty() {
             out.text("reported", &meter.reading().model);
@@ -93,12 +101,33 @@ fn request(out: &mut impl Members, prompt: &Prompt, meter: &Meter, hides_names: 
     out.boolean("hasAudioInput", prompt.has_audio);
     out.size("estimatedInputTokens", prompt.estimate);
     out.plain("estimateQuality", view::estimate_quality(prompt).as_bytes());
-    if !prompt.tools.is_empty() {
+    let tools = amended.and_then(|amended| amended.tools.as_ref()).unwrap_or(&prompt.tools);
+    let removed = amended.map_or(&[][..], |amended| &amended.removed_tools[..]);
+    if !tools.is_empty() || !removed.is_empty() {
         out.object("tools", |out| {
-            out.size("count", prompt.tools.len() as u64);
+            out.size("count", tools.len() as u64);
             if !hides_names {
-                out.json("names", &prompt.tools.iter().take(TOOLS_MAX).map(|name| &**name).collect());
+                out.json("names", &tools.iter().take(TOOLS_MAX).map(|name| &**name).collect());
             }
+            if !removed.is_empty() {
+                out.size("removedCount", removed.len() as u64);
+                if !hides_names {
+                    out.json("removedNames", &removed.iter().take(TOOLS_MAX).map(String::as_str).collect());
+                }
+            }
+        });
+    }
+}
+
+/// What the operator's amount has become for the last target.
+fn reasoning(out: &mut impl Members, amount: Option<&Reasoning>, call: &Call, meter: &Meter) {
+    let generates = call.route.as_ref().is_some_and(|route| route.endpoint.has_output() && !route.endpoint.is_passed());
+    let Some((amount, last)) = amount.zip(meter.attempts.last()).filter(|_| generates) else { return };
+    if let Ok(setting) = resolve(amount, last.candidate.provider, &last.candidate.model) {
+        out.object("reasoning", |out| match setting {
+            Setting::Absent | Setting::Off => out.boolean("isDisabled", true),
+            Setting::Effort(effort) => out.text("effort", effort),
+            Setting::Budget(tokens) => out.size("tokenBudget", tokens),
         });
     }
 }
@@ -156,6 +185,7 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
             out.plain("cause", cause.name().as_bytes());
         }
         duration(out, "duration", attempt.took);
+        duration(out, "queued", attempt.queued);
     });
 }
 

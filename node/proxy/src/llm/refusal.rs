@@ -39,6 +39,7 @@ fn describe(code: Code) -> (&'static str, bool) {
         Code::ConnectionRequired => ("octelium_connection_required", true),
         code if crate::approval::is_told(code) => ("octelium_approval", true),
         Code::GuardDenied | Code::GuardBlocked => ("octelium_guardrail", true),
+        Code::PromptDenied => ("octelium_prompt_denied", true),
         Code::GuardFailed => ("octelium_guardrail", false),
         Code::UpstreamAuth => ("octelium_upstream_auth", false),
         Code::UpstreamOverloaded => ("overloaded", false),

@@ -229,6 +229,14 @@ impl Source for Relay {
         if self.poll_timer(cx, None).is_ready() {
             return Err(BodyError::Timeout);
         }
-        if let State::Passing(events) = &mut self.state { events.body.poll_progress(cx) } else { Ok(()) }
+        // A slot that is granted meanwhile mustn't lie idle because the caller doesn't read.
+        if let State::Waiting(attempts) = &mut self.state
+            && let Poll::Ready(outcome) = attempts.as_mut().poll(cx)
+        {
+            self.answered(outcome);
+            self.heard();
+        }
+        let State::Passing(events) = &mut self.state else { return Ok(()) };
+        events.check_slot(cx).and_then(|()| events.body.poll_progress(cx))
     }
 }

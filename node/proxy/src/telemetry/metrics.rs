@@ -105,6 +105,12 @@ pub(crate) static SHADOWS: Instrument = Instrument {
     outputs: &[(Output::Count, Descriptor::plain("octelium.shadow.findings", "What shadows would have done"))],
 };
 
+pub(crate) static MIRRORS: Instrument = Instrument {
+    labels: &["octelium.service", "octelium.mirror", "octelium.mirror.outcome"],
+    bounds: &[],
+    outputs: &[(Output::Count, Descriptor::plain("octelium.mirror.requests", "Copies of requests for mirrors"))],
+};
+
 pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, by_user: bool) {
     let Finished { exchange, response, .. } = finished;
     let request = &exchange.request;

@@ -27,6 +27,7 @@ fn the_metrics_of_a_release_are_there() {
         &metrics::ATTEMPTS,
         &metrics::PLUGINS,
         &metrics::SHADOWS,
+        &metrics::MIRRORS,
     ] {
         for (output, metric) in instrument.outputs {
             let line = |label| format!("{} [{}] {output:?} {{{label}}}\n", metric.name, metric.unit);

@@ -312,7 +312,9 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
         Code::ScriptFailed => {
             (Cause::Plugin, format!("{} failed.", the("Lua script")), format!("Correct the script: {edit}."))
         }
-        Code::ProcessorFailed | Code::ConditionFailed | Code::EditRefused => (Cause::Plugin, sentence, see()),
+        Code::ProcessorFailed | Code::AuthorizerFailed | Code::ConditionFailed | Code::EditRefused => {
+            (Cause::Plugin, sentence, see())
+        }
         Code::UpstreamMissing => (Cause::Gateway, sentence, format!("Give it one: {edit}.")),
         Code::UpstreamUnreachable | Code::UpstreamClosed | Code::UpstreamTimeout => (
             Cause::Upstream,

@@ -105,6 +105,7 @@ impl Problem {
             Cause::Connect => "Check the provider's `url`, and that the nodes can reach it.",
             Cause::Timeout => "Try again. A server of your own may still be loading the model.",
             Cause::RateLimited => "Try again later, or raise the account's limit for this model.",
+            Cause::QueueFull => "Try again when one of its slots is free.",
             _ if probe == Probe::ToolCall => ENABLE_TOOLS,
             Cause::Overloaded | Cause::ServerError => "Try again later, and give the model a second target.",
             _ if Cause::mentions(&failed.body, &["stream_options"]) => "Give the target `omit: [stream_options]`.",

@@ -174,6 +174,8 @@ pub(crate) async fn open_plain(proxy: &Proxy, exchange: &mut Exchange, route: &R
         Some(opened) => utf8_percent_encode(&opened.raw, ESCAPED).to_string(),
         None => segment.to_owned(),
     };
+    // A mirror must not get the provider's own ID.
+    exchange.outcome.is_mirrored = true;
     let asked = asked(exchange);
     let mut target = asked.path().split('/').map(open).collect::<Vec<_>>().join("/");
     target.extend(asked.query().into_iter().flat_map(|query| ["?", query]));

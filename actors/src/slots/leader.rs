@@ -1,0 +1,163 @@
+//! What the leader knows of every node's calls during one term.
+
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    mem,
+    time::Duration,
+};
+
+use tokio::sync::oneshot;
+
+use super::{
+    LEASE, MARGIN,
+    queue::{Queue, Ticket},
+    wire::{Call, Decision, Reply, Report},
+};
+
+/// So that a reply fits into a message between nodes.
+const DECISIONS_MAX: usize = 10_000;
+
+#[derive(Default)]
+struct Node {
+    start: u64,
+    epoch: u64,
+    /// Whether its calls were dropped, so that only a whole report makes sense.
+    has_lapsed: bool,
+    heard_at: Duration,
+    /// The Service of each call.
+    calls: HashMap<u64, u64>,
+    unheard: VecDeque<Decision>,
+    last_decision: u64,
+    /// Dropping it answers the node's poll.
+    poll: Option<oneshot::Sender<()>>,
+}
+
+impl Node {
+    fn expects(&self, report: &Report) -> bool {
+        (self.start, self.epoch) == (report.start, report.epoch) && !self.has_lapsed
+    }
+
+    fn tell(&mut self, id: u64, is_granted: bool) {
+        self.last_decision += 1;
+        self.unheard.push_back(Decision { number: self.last_decision, id, is_granted });
+        self.poll = None;
+    }
+}
+
+pub(super) struct Leader {
+    pub term: u64,
+    /// Until then, a node that hasn't reported may hold slots from an earlier leader. `None` once none can.
+    closed_until: Option<Duration>,
+    nodes: HashMap<u64, Node>,
+    /// By Service.
+    queues: HashMap<u64, Queue>,
+    /// The Services whose calls have changed since their last dispatch.
+    touched: HashSet<u64>,
+}
+
+impl Leader {
+    pub fn new(term: u64, now: Duration) -> Self {
+        let (nodes, queues, touched) = Default::default();
+        Self { term, closed_until: Some(now + LEASE + MARGIN), nodes, queues, touched }
+    }
+
+    /// Takes a report, unless it is void. For a poll without news, returns what resolves when there is some.
+    pub fn take(
+        &mut self,
+        from: u64,
+        report: &Report,
+        members: impl FnOnce() -> Vec<u64>,
+        now: Duration,
+    ) -> Option<Option<oneshot::Receiver<()>>> {
+        self.expire(now);
+        let is_taken = self.update(from, report, now).is_some();
+        let have_all_reported = || members().iter().all(|member| self.nodes.contains_key(member));
+        if self.closed_until.is_some_and(|until| now >= until || have_all_reported()) {
+            self.closed_until = None;
+            self.touched.extend(self.queues.keys());
+        }
+        self.dispatch();
+        let node = self.nodes.get_mut(&from).filter(|_| is_taken)?;
+        Some((report.is_poll && node.unheard.is_empty()).then(|| {
+            let (poll, news) = oneshot::channel();
+            node.poll = Some(poll);
+            news
+        }))
+    }
+
+    pub fn reply(&self, from: u64, report: &Report, lease: Duration) -> Option<Reply> {
+        let node = self.nodes.get(&from).filter(|node| node.expects(report))?;
+        let decisions = node.unheard.iter().take(DECISIONS_MAX).copied().collect();
+        Some(Reply { lease_millis: lease.as_millis() as u64, decisions })
+    }
+
+    fn expire(&mut self, now: Duration) {
+        let is_silent = |node: &Node| !node.calls.is_empty() && now >= node.heard_at + LEASE + MARGIN;
+        while let Some((&id, node)) = self.nodes.iter_mut().find(|(_, node)| is_silent(node)) {
+            (node.has_lapsed, node.unheard) = (true, VecDeque::new());
+            let calls = mem::take(&mut node.calls);
+            tracing::warn!(node = format!("{id:016x}"), calls = calls.len(), "freed the slots of a silent node");
+            calls.into_iter().for_each(|(call, service)| self.remove((id, call), service));
+        }
+    }
+
+    fn update(&mut self, from: u64, report: &Report, now: Duration) -> Option<()> {
+        if report.is_whole {
+            self.replace(from, report)?;
+        }
+        let node = self.nodes.get_mut(&from).filter(|node| node.expects(report))?;
+        node.heard_at = now;
+        node.unheard.drain(..node.unheard.partition_point(|decision| decision.number <= report.heard));
+        for Call { id, claim, is_held } in &report.added {
+            let queue = self.queues.entry(claim.service).or_default();
+            self.touched.insert(claim.service);
+            // A call keeps its place, or its slot, through a whole report.
+            match node.calls.insert(*id, claim.service) {
+                None => queue.add((from, *id), *claim, *is_held),
+                Some(_) if !is_held && queue.is_held((from, *id)) => node.tell(*id, true),
+                Some(_) => {}
+            }
+        }
+        let removed: Vec<_> = report.removed.iter().filter_map(|id| node.calls.remove_entry(id)).collect();
+        removed.into_iter().for_each(|(id, service)| self.remove((from, id), service));
+        Some(())
+    }
+
+    /// Begins a node's next epoch, and drops the calls that it no longer has. `None` for a report that was overtaken.
+    fn replace(&mut self, from: u64, report: &Report) -> Option<()> {
+        let node = self.nodes.entry(from).or_default();
+        let is_same_process = node.start == report.start;
+        if is_same_process && report.epoch <= node.epoch {
+            return None;
+        }
+        let remaining: HashSet<_> = report.added.iter().filter(|_| is_same_process).map(|call| call.id).collect();
+        let (calls, gone): (HashMap<_, _>, HashMap<_, _>) =
+            mem::take(&mut node.calls).into_iter().partition(|(id, _)| remaining.contains(id));
+        *node = Node { start: report.start, epoch: report.epoch, calls, ..Node::default() };
+        gone.into_iter().for_each(|(id, service)| self.remove((from, id), service));
+        Some(())
+    }
+
+    fn remove(&mut self, ticket: Ticket, service: u64) {
+        if let Some(queue) = self.queues.get_mut(&service) {
+            queue.remove(ticket);
+            self.touched.insert(service);
+        }
+    }
+
+    fn dispatch(&mut self) {
+        for service in self.touched.drain() {
+            let Some(queue) = self.queues.get_mut(&service) else { continue };
+            for ((node, id), is_granted) in queue.dispatch(self.closed_until.is_none()) {
+                let Some(node) = self.nodes.get_mut(&node) else { continue };
+                if !is_granted {
+                    node.calls.remove(&id);
+                }
+                node.tell(id, is_granted);
+            }
+            if queue.is_empty() {
+                self.queues.remove(&service);
+            }
+        }
+    }
+}
