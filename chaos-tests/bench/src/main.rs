@@ -16,6 +16,7 @@ mod login;
 mod mcp;
 mod names;
 mod openapi;
+mod pool;
 mod process;
 mod scim;
 mod soak;
@@ -40,7 +41,7 @@ struct Options {
     #[arg(long, group = "mode", value_delimiter = ',', value_parser = table::row_names())]
     rows: Vec<String>,
     /// Compare with the octelium-node and octeliumctl in this directory instead of the peers; of --llm, only `responses` does
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "mcp", "guards", "login", "scim", "names", "console", "openapi"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "mcp", "guards", "login", "scim", "names", "console", "openapi", "pool"])]
     baseline: Option<PathBuf>,
     /// Rounds; each has one window for each gateway
     #[arg(long, default_value_t = 12, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
@@ -67,13 +68,16 @@ struct Options {
     #[arg(long, group = "mode")]
     mcp: bool,
     /// Instead of the table: validation against OpenAPI documents beside a plain Service, and their tools beside FastMCP
-    #[arg(long, group = "mode")]
+    #[arg(long, groups = ["mode", "takes_binaries"])]
     openapi: bool,
-    /// The octelium-node for --openapi
-    #[arg(long, value_name = "FILE", requires = "openapi")]
+    /// Instead of the table: a failing endpoint, prompt caches beside vllm-router, and scarce slots [default: all parts]
+    #[arg(long, groups = ["mode", "takes_binaries"], value_name = "PARTS", num_args = 0.., value_delimiter = ',')]
+    pool: Option<Vec<pool::Part>>,
+    /// The octelium-node for --openapi and --pool
+    #[arg(long, value_name = "FILE", requires = "takes_binaries")]
     node_binary: Option<String>,
-    /// The octeliumctl for --openapi
-    #[arg(long, value_name = "FILE", requires = "openapi")]
+    /// The octeliumctl for --openapi and --pool
+    #[arg(long, value_name = "FILE", requires = "takes_binaries")]
     cli_binary: Option<String>,
     /// Instead of the table: how fast the built-in guards read prompts of up to 30 MiB
     #[arg(long, group = "mode")]
@@ -112,7 +116,7 @@ fn main() -> Result<()> {
         return table::floor::run(address, upstream);
     }
     if !options.pinned {
-        return pin(options.llm.is_some() || options.mcp || options.login || options.openapi);
+        return pin(options.llm.is_some() || options.mcp || options.login || options.openapi || options.pool.is_some());
     }
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
@@ -144,6 +148,7 @@ async fn run(options: &Options) -> Result<()> {
         (.., Some(parts)) => llm::run(parts, options).await,
         _ if options.mcp => mcp::run(options).await,
         _ if options.openapi => openapi::run(options).await,
+        _ if let Some(parts) = &options.pool => pool::run(parts, options).await,
         _ if options.guards => guards::run(),
         _ if options.login => login::run(options).await,
         _ if let Some(names) = options.names => names::run(names, options).await,
