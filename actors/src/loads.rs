@@ -6,14 +6,14 @@ use std::{
     collections::{HashMap, HashSet},
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use octelium_consensus::{Replica, transport::Method};
+use octelium_consensus::{Replica, boot_time_ns, transport::Method};
 use prost::Message;
 use tokio::{
     sync::Notify,
@@ -28,6 +28,12 @@ const ENDPOINTS_MAX: usize = 2048;
 
 /// This node's calls by the start of their conversation. Starts that collide count together.
 static STARTS: [AtomicU32; 1 << 14] = [const { AtomicU32::new(0) }; _];
+
+/// Prefixes that many conversations have, each above the second of its last use.
+static POPULAR: [AtomicU64; 1 << 10] = [const { AtomicU64::new(0) }; _];
+/// Two calls at once may be a retry, or one conversation's next turn that overtakes the end of a stream.
+const POPULAR_CALLS_MIN: u32 = 2;
+const POPULAR_SECONDS: u32 = 600;
 
 #[derive(Clone, Message)]
 struct Counts {
@@ -64,6 +70,18 @@ fn of_start(prefix: u64) -> &'static AtomicU32 {
 /// Whether a call with this prefix is under way on this node. The turns of one conversation follow each other, so many share it.
 pub fn is_shared(prefix: u64) -> bool {
     of_start(prefix).load(Relaxed) > 0
+}
+
+/// Whether a prefix fails to tell conversations apart. That lasts while it is used, so that they don't move back and forth.
+pub fn is_popular(prefix: u64) -> bool {
+    let (entry, now) = (&POPULAR[prefix as usize % POPULAR.len()], (boot_time_ns() / 1_000_000_000) as u32);
+    let (known, renewed) = (entry.load(Relaxed), prefix << 32 | u64::from(now));
+    let is_known = known >> 32 == renewed >> 32 && now.wrapping_sub(known as u32) < POPULAR_SECONDS;
+    let is_popular = is_known || of_start(prefix).load(Relaxed) >= POPULAR_CALLS_MIN;
+    if is_popular {
+        entry.store(renewed, Relaxed);
+    }
+    is_popular
 }
 
 impl Loads {

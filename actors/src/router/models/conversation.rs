@@ -6,6 +6,8 @@ use octelium_llm::{
     json::{Json, repeated},
 };
 
+use crate::loads;
+
 /// Of a plain prompt, whose end changes with each request.
 const PROMPT_BYTES: usize = 1024;
 /// Claude Code begins its instructions with this line, which may change with each request.
@@ -13,9 +15,15 @@ const ATTRIBUTION: &[u8] = b"x-anthropic-billing-header";
 /// A message, its list of parts, and a part.
 const DEPTH_MAX: u8 = 3;
 
-/// A hash of the model, the instructions and the first message; `None` if the request has no prompt. Nodes of different versions
-/// must agree on it. `prompt` was read from `body`.
+/// A hash of the model, the instructions and the first message; `None` if the request has no prompt. Where many conversations begin
+/// alike, it also covers the first answer and the next message. `prompt` was read from `body`.
 pub fn prefix(prompt: &Prompt, body: &[u8]) -> Option<u64> {
+    let short = hash(prompt, body, 1)?;
+    if loads::is_popular(short) { hash(prompt, body, 3) } else { Some(short) }
+}
+
+/// Covers `count` messages beside the instructions. Nodes of different versions must agree on it.
+fn hash(prompt: &Prompt, body: &[u8], mut count: usize) -> Option<u64> {
     let [_, instructions, messages] = prompt.sections.clone().map(|at| Json::new(body.get(at).unwrap_or_default()));
     let mut hasher = Hasher::new();
     hasher.update(prompt.model.as_bytes());
@@ -26,7 +34,8 @@ pub fn prefix(prompt: &Prompt, body: &[u8]) -> Option<u64> {
     }
     for message in repeated(messages) {
         add_texts(&mut hasher, message, 0);
-        if !matches!(message.get("role").escaped(), Some(b"system" | b"developer")) {
+        count -= usize::from(!matches!(message.get("role").escaped(), Some(b"system" | b"developer")));
+        if count == 0 {
             break;
         }
     }

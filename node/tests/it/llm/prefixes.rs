@@ -8,6 +8,7 @@ use crate::support::{
     llm::{
         Gateway,
         ask::{Ask, chat},
+        exchange::Exchange,
         model,
     },
     provider::{Provider, Vendor},
@@ -81,5 +82,24 @@ async fn a_prefix_that_everybody_shares_uses_all_endpoints() {
         exchange.read_until(|text| text.contains("Hello")).await;
         stalled.push(exchange);
     }
-    assert_eq!(servers.map(|server| server.calls()), [4, 4]);
+    assert_eq!(servers.each_ref().map(Provider::calls), [4, 4]);
+
+    // From the second turn on, each of these conversations has its own endpoint.
+    for server in &servers {
+        server.behave("ok");
+        server.release(4);
+    }
+    futures_util::future::join_all(stalled.into_iter().map(Exchange::finish)).await;
+    let mut homes = BTreeSet::new();
+    for conversation in 0..24 {
+        let mut used = BTreeSet::new();
+        for turns in 1..3 {
+            let mut body = turn(0, turns).body();
+            body["messages"][3]["content"] = format!("Topic {conversation}").into();
+            used.insert(served_by(&gateway, &servers, &chat("own").with(body)).await);
+        }
+        assert_eq!(used.len(), 1, "conversation {conversation}");
+        homes.extend(used);
+    }
+    assert_eq!(homes.len(), 2);
 }
