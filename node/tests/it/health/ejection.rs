@@ -132,18 +132,18 @@ async fn one_bad_endpoint_does_not_cool_its_target() {
     ai["spec"]["port"] = json!(80);
     ai["spec"]["dynamicConfig"]["configs"][0]["upstream"] = list(&[gateway.openai.url(), bad.url()]);
     gateway.apply(&[ai]).await;
-    for number in 0..60 {
-        assert_eq!(gateway.ask(&chat("own").saying(&format!("Conversation {number}"))).await.status, 200);
-    }
-    let failed = bad.seen().len();
-    assert!((5..10).contains(&failed), "{failed}");
-    assert_eq!((gateway.openai.calls(), gateway.anthropic.calls()), (60 - failed, failed));
-    let request = ListTargetsRequest { service: "ai".to_owned() };
-    let target = gateway.api.control().list_targets(request).await.unwrap().into_inner().targets.remove(0);
-    assert_eq!((target.failures, target.cooling_nodes), (failed as u64, 0));
+    // How many calls that takes depends on their pace: an endpoint is spared for a moment after each failure.
+    let mut calls = 0;
     until("its ejection", async || {
-        gateway.ask(&chat("own").saying(&format!("Conversation {}", gateway.openai.calls()))).await;
+        calls += 1;
+        assert_eq!(gateway.ask(&chat("own").saying(&format!("Conversation {calls}"))).await.status, 200);
         (state(&gateway.api, "ai", &bad.url()).await.cause == "status 503, for one caller").then_some(())
     })
     .await;
+    let failed = bad.seen().len();
+    assert!(failed >= 5, "{failed}");
+    assert_eq!((gateway.openai.calls(), gateway.anthropic.calls()), (calls - failed, failed));
+    let request = ListTargetsRequest { service: "ai".to_owned() };
+    let target = gateway.api.control().list_targets(request).await.unwrap().into_inner().targets.remove(0);
+    assert_eq!((target.failures, target.cooling_nodes), (failed as u64, 0));
 }
