@@ -1,0 +1,98 @@
+//! What is kept of Kubernetes' Services, Secrets and ConfigMaps.
+
+use std::fmt;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+
+use crate::object::{items, text};
+
+/// What a Secret of the gateway may hold.
+const PEM_BYTES_MAX: usize = 512 * 1024;
+
+/// A Kubernetes Service.
+#[derive(Debug, Hash)]
+pub(crate) struct Service {
+    pub is_external_name: bool,
+    pub ports: Vec<ServicePort>,
+}
+
+#[derive(Debug, Hash)]
+pub(crate) struct ServicePort {
+    pub name: String,
+    pub port: u16,
+    pub protocol: String,
+    pub app_protocol: String,
+}
+
+impl Service {
+    pub(crate) fn read(spec: &Value) -> Self {
+        let port = |port: &Value| {
+            Some(ServicePort {
+                name: text(&port["name"]).to_owned(),
+                port: port["port"].as_u64()?.try_into().ok()?,
+                protocol: port["protocol"].as_str().unwrap_or("TCP").to_owned(),
+                app_protocol: text(&port["appProtocol"]).to_owned(),
+            })
+        };
+        let mut ports: Vec<_> = items(&spec["ports"]).iter().filter_map(port).collect();
+        ports.shrink_to_fit();
+        Self { is_external_name: spec["type"] == "ExternalName", ports }
+    }
+}
+
+/// The certificate chain and private key of a TLS Secret, in PEM form.
+pub(crate) struct KeyPair {
+    pub chain: String,
+    pub key: String,
+}
+
+impl fmt::Debug for KeyPair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeyPair")
+    }
+}
+
+impl KeyPair {
+    /// Reads the `data` of a Secret.
+    pub(crate) fn read(data: &Value) -> Result<Self, String> {
+        let decoded = |name: &str| {
+            let bytes = STANDARD.decode(text(&data[name])).unwrap_or_default();
+            String::from_utf8(bytes).unwrap_or_default()
+        };
+        let (chain, key) = (certificates(&decoded("tls.crt"), "tls.crt")?, decoded("tls.key"));
+        if !key.contains("PRIVATE KEY-----") || key.len() > PEM_BYTES_MAX {
+            return Err("`tls.key` holds no private key in PEM form".to_owned());
+        }
+        Ok(Self { chain, key })
+    }
+
+    /// The gateway's Secret of this name that holds it.
+    pub(crate) fn manifest(&self, name: &str) -> Value {
+        json!({
+            "kind": "Secret",
+            "metadata": {"name": name},
+            "spec": {"data": {"value": self.chain}},
+            "data": {"value": self.key},
+        })
+    }
+}
+
+/// The certificates in `pem` alone. Some tools put the key beside them, and it must not end up where everybody can read it.
+pub(crate) fn certificates(pem: &str, member: &str) -> Result<String, String> {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    let mut found = String::new();
+    for block in pem.split(BEGIN).skip(1) {
+        let body = block.split_once(END).map(|(body, _)| body.trim());
+        match body.filter(|body| STANDARD.decode(body.split_whitespace().collect::<String>()).is_ok()) {
+            Some(body) => found.extend([BEGIN, "\n", body, "\n", END, "\n"]),
+            None => return Err(format!("`{member}` holds a malformed certificate")),
+        }
+    }
+    match found.len() {
+        0 => Err(format!("`{member}` holds no certificate in PEM form")),
+        1..=PEM_BYTES_MAX => Ok(found),
+        _ => Err(format!("`{member}` has more than {PEM_BYTES_MAX} bytes")),
+    }
+}

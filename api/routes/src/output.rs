@@ -1,0 +1,95 @@
+//! What a translation gives.
+
+use serde_json::{Value, json};
+
+use crate::{Cluster, Key};
+
+/// What is to be done for one object.
+#[derive(Debug)]
+pub struct Translation {
+    /// The object.
+    pub key: Key,
+    /// Empty if it is gone.
+    pub uid: String,
+    /// The version whose status was merged. Empty if it is gone.
+    pub resource_version: String,
+    /// Whether the gateway has already refused these resources, as the status says.
+    pub is_refused: bool,
+    /// What it becomes.
+    pub output: Output,
+}
+
+/// What an object becomes.
+#[derive(Debug, Default, PartialEq)]
+pub struct Output {
+    /// Manifests of all Secrets and Services that it owns.
+    pub resources: Vec<Value>,
+    /// Its whole `status`, with what other controllers wrote. `None` if that stays as it is.
+    pub status: Option<Value>,
+    /// Empty if they are those of its last translation.
+    pub events: Vec<Event>,
+    /// The Kubernetes Service of a Gateway or of the Ingress class.
+    pub front: Option<Front>,
+}
+
+/// A Kubernetes Event about the object.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Event {
+    /// Whether its type is `Warning`.
+    pub is_warning: bool,
+    /// One word in upper camel case.
+    pub reason: &'static str,
+    /// A sentence.
+    pub message: String,
+}
+
+impl Event {
+    pub(crate) fn warning(reason: &'static str, message: String) -> Self {
+        Self { is_warning: true, reason, message }
+    }
+}
+
+/// A Kubernetes Service without a selector, which leads to ports of the nodes.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Front {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// What its EndpointSlices must have. Nothing listens at a port whose listeners all lack their certificates.
+    pub ports: Vec<Port>,
+    /// The whole object, for server-side apply.
+    pub manifest: Value,
+}
+
+/// A port of a [`Front`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Port {
+    /// Its name in the Service and in its EndpointSlices.
+    pub name: String,
+    /// What callers dial.
+    pub port: u16,
+    /// Where the nodes listen.
+    pub local_port: u16,
+}
+
+impl Front {
+    /// `ports`: what callers dial, and where the nodes listen.
+    pub(crate) fn new(
+        cluster: &Cluster,
+        namespace: &str,
+        name: &str,
+        ports: impl IntoIterator<Item = (u16, u16)>,
+    ) -> Self {
+        let port = |(port, local_port)| Port { name: format!("port-{port}"), port, local_port };
+        let ports: Vec<_> = ports.into_iter().map(port).collect();
+        let written = |port: &Port| json!({"name": port.name, "protocol": "TCP", "port": port.port, "targetPort": port.local_port});
+        let manifest = json!({
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": {"namespace": namespace, "name": name},
+            "spec": {"type": cluster.service_type, "ports": ports.iter().map(written).collect::<Value>()},
+        });
+        Self { namespace: namespace.to_owned(), name: name.to_owned(), ports, manifest }
+    }
+}
