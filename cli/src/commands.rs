@@ -166,7 +166,7 @@ enum Command {
     Console,
     /// Print a link with which a person registers a passkey and logs in
     Invite(invite::Arguments),
-    /// Test an IdentityProvider, or the models of a Service
+    /// Test an IdentityProvider, the models of a Service, or Kubernetes Ingresses
     Check(check::Arguments),
     /// Log in to a cluster
     Login(login::Arguments),
@@ -224,6 +224,7 @@ impl Command {
         match self {
             Self::Version(_) | Self::Completion(_) | Self::Config(_) | Self::Explain(_) | Self::Import(_) => false,
             Self::Mcp(arguments) => arguments.serve().is_none(),
+            Self::Check(arguments) => arguments.ingress().is_none(),
             _ => true,
         }
     }
@@ -284,6 +285,7 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
         Command::Explain(arguments) => return explain::run(arguments),
         Command::Import(arguments) => return import::run(arguments),
         Command::Mcp(arguments) if let Some(arguments) = arguments.serve() => return mcp::serve::run(arguments).await,
+        Command::Check(arguments) if let Some(arguments) = arguments.ingress() => return check::ingress::run(arguments),
         Command::Logout => return logout::run(&mut open()?).await,
         _ => {}
     }

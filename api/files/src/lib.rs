@@ -8,7 +8,7 @@ mod report;
 mod sources;
 mod wording;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use octelium_api::{
@@ -17,11 +17,13 @@ use octelium_api::{
 };
 
 pub use report::Report;
-pub use sources::DotFiles;
+pub use sources::{DotFiles, Source};
 pub use wording::{count, plain, plain_json};
 
 /// The most changes in one request to the server.
 pub const DOCUMENTS_MAX: usize = 100_000;
+/// The size of the largest file.
+const FILE_BYTES_MAX: usize = 128 << 20;
 /// The most skipped files that a note lists.
 const SKIPPED_SHOWN: usize = 10;
 
@@ -46,7 +48,7 @@ pub struct Manifests {
 /// If a file can't be read, or there are too many manifests.
 pub fn read(paths: &[PathBuf], dot_files: DotFiles) -> anyhow::Result<Manifests> {
     let limits =
-        Limits { bytes_max: 128 << 20, documents_max: DOCUMENTS_MAX, nodes_max: 20_000_000, ..Limits::default() };
+        Limits { bytes_max: FILE_BYTES_MAX, documents_max: DOCUMENTS_MAX, nodes_max: 20_000_000, ..Limits::default() };
     let mut all = Manifests::default();
     for path in paths {
         let (sources, skipped) = sources::read(path, dot_files, limits.bytes_max)?;
@@ -75,6 +77,14 @@ pub fn read(paths: &[PathBuf], dot_files: DotFiles) -> anyhow::Result<Manifests>
     let notes = all.documents.iter().flat_map(|document| &document.notes).chain(of_tests);
     all.notes.extend(notes.map(|note| format!("{}: {}", note.at, note.text)));
     Ok(all)
+}
+
+/// The text of a file, of the YAML and JSON files in a directory, or of stdin (`-`).
+///
+/// # Errors
+/// If a file can't be read, is too large or isn't text.
+pub fn texts(path: &Path) -> anyhow::Result<Vec<Source>> {
+    Ok(sources::read(path, DotFiles::Skip, FILE_BYTES_MAX)?.0)
 }
 
 fn note_skipped(skipped: &[PathBuf]) -> Option<String> {

@@ -1,5 +1,6 @@
-//! `check`: a node tests a provider's settings, before any person does.
+//! `check`: tests settings before anybody depends on them. A node tests those of providers.
 
+pub mod ingress;
 mod models;
 
 use anyhow::{Context, bail};
@@ -43,6 +44,19 @@ enum Command {
     /// Send each target of a Service a tiny chat, a stream and a tool call. Providers bill these requests
     #[command(visible_alias = "model")]
     Models(models::Arguments),
+    /// Say which Kubernetes Ingresses would be served, and what to change in the others. Needs no cluster
+    #[command(visible_alias = "ingresses")]
+    Ingress(ingress::Arguments),
+}
+
+impl Arguments {
+    /// The arguments of `check ingress`, which needs no cluster.
+    pub fn ingress(&self) -> Option<&ingress::Arguments> {
+        match &self.command {
+            Command::Ingress(arguments) => Some(arguments),
+            _ => None,
+        }
+    }
 }
 
 /// Prints each check, and then the result of a trial log-in.
@@ -53,6 +67,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     let (name, login) = match &arguments.command {
         Command::IdentityProvider { name, login } => (name, login),
         Command::Models(arguments) => return Box::pin(models::run(cluster, arguments)).await,
+        Command::Ingress(arguments) => return ingress::run(arguments),
     };
     let callback = if *login && browser::is_at_hand() { Some(Callback::listen().await?) } else { None };
     let trial = callback.as_ref().map_or_else(Trial::default, |callback| Trial {

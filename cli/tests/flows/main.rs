@@ -13,6 +13,7 @@ mod config_file;
 mod edit;
 mod export;
 mod import;
+mod ingress;
 mod input;
 mod kubectl;
 mod prune;

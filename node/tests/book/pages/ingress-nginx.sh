@@ -1,0 +1,3 @@
+# The command needs no cluster.
+
+# fails: octeliumctl check ingress shop.yaml
