@@ -11,6 +11,7 @@ pub mod configured;
 mod index;
 pub mod lint;
 pub mod list;
+pub mod listeners;
 pub(crate) mod pem;
 pub mod secrets;
 

@@ -141,6 +141,8 @@ pub struct Config {
     pub new_cluster: bool,
     pub cluster: Option<Clustered>,
     pub kubernetes: Option<Kubernetes>,
+    /// Whether Services with `listeners` get their ports. A state may have such Services although the settings have no routes.
+    pub opens_route_ports: bool,
     pub pod: Option<PodSettings>,
     pub container_socket: Option<PathBuf>,
 }
@@ -266,6 +268,7 @@ impl Settings {
         Ok(Config {
             domain,
             ca_constraint: None,
+            opens_route_ports: kubernetes.as_ref().is_some_and(Kubernetes::serves_routes),
             data_dir: self.data_dir.unwrap_or_else(|| "octelium-data".into()),
             listen,
             public_url,

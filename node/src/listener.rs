@@ -2,6 +2,8 @@
 
 pub mod accept;
 pub(crate) mod bind;
+pub mod port_tls;
+pub mod ports;
 pub mod proxy_protocol;
 pub mod throttled_warning;
 pub mod tls;

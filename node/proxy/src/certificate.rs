@@ -45,8 +45,9 @@ pub(crate) fn identify(
         Rejection::new(Code::Misdirected, cause)
     };
     let Some(presented) = request.peer.certificate.get() else {
-        // Without TLS, or through a proxy, another connection wouldn't help.
-        return if request.peer.tls_name.get().is_some() { Err(misdirected()) } else { Ok(None) };
+        // Without TLS, through a proxy or at the port of a Gateway, another connection wouldn't help.
+        let could_ask = request.peer.tls_name.get().is_some() && request.peer.local_port.is_none();
+        return if could_ask { Err(misdirected()) } else { Ok(None) };
     };
     let is_same_service = request.route.as_ref().is_some_and(|route| route.uid == presented.service);
     let has_same_providers = || {

@@ -17,7 +17,9 @@ use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use crate::certificates::{Certificates, acme::challenge, is_api_host};
 
 /// HTTP/2, as ALPN names it.
-const H2: &[u8] = b"h2";
+pub(super) const H2: &[u8] = b"h2";
+/// What ALPN may choose, the best first.
+pub(super) const PROTOCOLS: [&[u8]; 3] = [H2, b"http/1.1", b"http/1.0"];
 
 /// TLS settings of the listeners.
 #[derive(Clone)]
@@ -47,7 +49,7 @@ impl Tls {
     /// Certificates come from `certificates`.
     pub fn new(certificates: Arc<Certificates>, views: Views, domain: &str, handshake_timeout: Duration) -> Self {
         let mut config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificates.clone());
-        config.alpn_protocols = [H2, b"http/1.1", b"http/1.0"].map(<[u8]>::to_vec).into();
+        config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
         config.send_tls13_tickets = 1; // a client resumes at most once from each connection
         Self { config: Arc::new(config), certificates, views, domain: domain.into(), handshake_timeout }
     }
@@ -99,7 +101,10 @@ impl Tls {
             let certificate = request.map(|request| request.answered(stream.get_ref().1.peer_certificates()));
             Ok(Accepted { stream: Box::new(stream), is_api, is_http2, name, certificate })
         };
-        let timeout = || io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long");
-        tokio::time::timeout(self.handshake_timeout, handshake).await.map_err(|_| timeout())?
+        tokio::time::timeout(self.handshake_timeout, handshake).await.map_err(|_| timed_out())?
     }
+}
+
+pub(super) fn timed_out() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long")
 }

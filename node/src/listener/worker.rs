@@ -1,5 +1,6 @@
 //! One worker: a thread, its runtime, its listeners, its connections.
 
+mod ports;
 mod tunneled;
 
 use std::{
@@ -43,13 +44,14 @@ use octelium_telemetry::{Recorder, Telemetry};
 use tokio::{
     net::{TcpListener, TcpStream},
     runtime::{Builder, Handle, LocalOptions},
-    sync::Notify,
+    sync::{Notify, mpsc},
     task::JoinSet,
     time::Instant,
 };
 
 use super::{
     accept::BACKLOG,
+    ports::OpenPort,
     proxy_protocol,
     throttled_warning::ThrottledWarning,
     tls::{Accepted, Tls},
@@ -125,6 +127,10 @@ pub struct Parts {
     pub handshake_timeout: Duration,
     /// Load balancers that may send a PROXY header.
     pub balancers: Arc<Networks>,
+    /// Whether connections to the ports of Gateways begin with one.
+    pub are_ports_proxied: bool,
+    /// How long connections may go on after their port has closed.
+    pub drain_timeout: Duration,
     /// Proxies whose `X-Forwarded-For` is believed.
     pub trusted_proxies: Arc<Networks>,
     /// The node's tunnels.
@@ -150,6 +156,7 @@ pub fn start(
     index: usize,
     parts: Parts,
     sockets: Vec<ListenSocket>,
+    opened: mpsc::Receiver<OpenPort>,
     tunnels: WorkerPart,
     monitor: Monitor,
 ) -> io::Result<JoinHandle<io::Result<()>>> {
@@ -159,7 +166,7 @@ pub fn start(
             // Blocking threads parse large JSON bodies.
             builder.enable_all().max_blocking_threads(16).on_thread_unpark(octelium_http1::clock::start_round);
             let runtime = builder.build_local(LocalOptions::default())?;
-            runtime.block_on(run(index, parts, sockets, tunnels, &monitor))
+            runtime.block_on(run(index, parts, sockets, opened, tunnels, &monitor))
         })
     })
 }
@@ -168,6 +175,7 @@ async fn run(
     index: usize,
     parts: Parts,
     sockets: Vec<ListenSocket>,
+    opened: mpsc::Receiver<OpenPort>,
     tunnels: WorkerPart,
     monitor: &Monitor,
 ) -> io::Result<()> {
@@ -246,6 +254,7 @@ async fn run(
         tcp::keep_alive(&listener)?;
         acceptors.spawn_local(accept(server.clone(), listener, socket.listen));
     }
+    acceptors.spawn_local(ports::serve(server.clone(), opened));
     let failed = tokio::select! {
         () = server.parts.shutdown.reached(Phase::Draining) => None,
         _ = loops.join_next() => names.iter().find(|(_, task)| task.is_finished()).map(|(name, _)| *name),
@@ -425,6 +434,17 @@ struct Listening {
     is_redirected: bool,
     /// See [`Peer::service_host`].
     service_host: Option<Rc<str>>,
+    /// The worker's, or at the port of a Gateway its own.
+    drain: Drain,
+    /// Set at the port of a Gateway.
+    port: Option<ports::AtPort>,
+}
+
+impl Listening {
+    /// Whether the handshake may show that a connection is for the control API, which has spare places.
+    fn may_be_api(&self) -> bool {
+        self.is_tls && self.port.is_none()
+    }
 }
 
 async fn accept(server: Rc<Server>, listener: TcpListener, listen: Listen) {
@@ -433,7 +453,13 @@ async fn accept(server: Rc<Server>, listener: TcpListener, listen: Listen) {
     let hosts = listen.service.as_ref().map(|service| name::hosts(service, &domain).public);
     let service_host = hosts.and_then(|hosts| hosts.into_iter().next()).map(Rc::from);
     let Listen { is_tls, is_proxied, is_redirected, .. } = listen;
-    let listen = Rc::new(Listening { is_tls, is_proxied, is_redirected, service_host });
+    let drain = server.drain.clone();
+    let listen = Rc::new(Listening { is_tls, is_proxied, is_redirected, service_host, drain, port: None });
+    accept_until_drained(&server, &listener, &listen).await;
+    accept_queued(&server, listener, &listen);
+}
+
+async fn accept_until_drained(server: &Rc<Server>, listener: &TcpListener, listen: &Rc<Listening>) {
     let mut drained = pin!(server.parts.shutdown.reached(Phase::Draining));
     while !server.drain.is_announced() {
         let accepted = tokio::select! {
@@ -443,7 +469,7 @@ async fn accept(server: Rc<Server>, listener: TcpListener, listen: Listen) {
         };
         match accepted {
             Ok((stream, address)) => {
-                if let Some(Admitted::Replacing(_)) = serve_or_refuse(&server, stream, address, &listen) {
+                if let Some(Admitted::Replacing(_)) = serve_or_refuse(server, stream, address, listen) {
                     // Lets the evicted connection close its descriptor before the next one is accepted.
                     tokio::task::yield_now().await;
                 }
@@ -455,13 +481,15 @@ async fn accept(server: Rc<Server>, listener: TcpListener, listen: Listen) {
             }
         }
     }
-    // Callers in the accept queue may have sent a request, so they are served. Later ones are refused, as the socket is
-    // closed then.
+}
+
+/// Callers in the accept queue may have sent a request, so they are served. Later ones are refused, as the socket is closed then.
+fn accept_queued(server: &Rc<Server>, listener: TcpListener, listen: &Rc<Listening>) {
     let Ok(listener) = listener.into_std() else { return };
     for _ in 0..BACKLOG {
         let Ok((stream, address)) = listener.accept() else { return };
         if let Ok(stream) = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream)) {
-            serve_or_refuse(&server, stream, address, &listen);
+            serve_or_refuse(server, stream, address, listen);
         }
     }
 }
@@ -474,24 +502,28 @@ fn serve_or_refuse(
     listen: &Rc<Listening>,
 ) -> Option<Admitted> {
     let admitted = match listen.is_proxied {
-        false => server.admit(server.counted(address.ip()), listen.is_tls),
-        true if server.parts.balancers.contains(address.ip()) => server.admit(None, listen.is_tls),
+        false => server.admit(server.counted(address.ip()), listen.may_be_api()),
+        true if server.parts.balancers.contains(address.ip()) => server.admit(None, listen.may_be_api()),
         true => Err(AdmissionError::UntrustedBalancer),
     };
     let (permit, admitted) = admitted.inspect_err(|why| server.refuse(address.ip(), *why)).ok()?;
     let permit = Rc::new(permit);
     let opening = Box::pin(open(server.clone(), stream, address, listen.clone(), permit.clone()));
-    let guard = ConnectionGuard::new(server);
+    let (guard, shared) = (ConnectionGuard::new(server), listen.clone());
     // All but HTTP/1.1 is boxed: a waiting connection shouldn't hold memory for what it has done or will never do.
-    let task = tokio::task::spawn_local(async move {
+    let serving = async move {
         let Some((handler, io, protocol)) = opening.await else { return };
         match protocol {
-            Protocol::Http1 => serve_http1(&guard.0, io, &handler, &guard.0.drain).await,
-            Protocol::Http2 => Box::pin(serve_http2(&guard.0, io, &handler, &guard.0.drain)).await,
+            Protocol::Http1 => serve_http1(&guard.0, io, &handler, &shared.drain).await,
+            Protocol::Http2 => Box::pin(serve_http2(&guard.0, io, &handler, &shared.drain)).await,
             Protocol::Api { local } => Box::pin(serve_api(&guard.0, io, handler, local)).await,
         }
         drop(guard);
-    });
+    };
+    let task = match &listen.port {
+        None => tokio::task::spawn_local(serving),
+        Some(port) => tokio::task::spawn_local(port.until_cut(serving)),
+    };
     permit.set_task(task.abort_handle());
     Some(admitted)
 }
@@ -516,7 +548,7 @@ async fn open(
 ) -> Option<(Connection, Downstream, Protocol)> {
     let server = &*server;
     let handshake_timeout = server.parts.handshake_timeout;
-    if (listen.is_tls || listen.is_proxied) && !has_first_byte(server, &stream).await {
+    if (listen.is_tls || listen.is_proxied) && !has_first_byte(server, &stream, &listen.drain).await {
         return None;
     }
     let (mut io, mut ip) = (Rewind::new(stream), address.ip());
@@ -530,7 +562,7 @@ async fn open(
                 return None;
             }
         }
-        if !server.has_place(ip, permit.enter(server.counted(ip), listen.is_tls)) {
+        if !server.has_place(ip, permit.enter(server.counted(ip), listen.may_be_api())) {
             return None;
         }
     }
@@ -546,13 +578,15 @@ async fn open(
             tunnel: None,
             service_host: listen.service_host.clone(),
             is_redirected: listen.is_redirected,
+            local_port: listen.port.as_ref().map(|port| port.number),
+            port_terms: listen.port.as_ref().map_or(0, |port| port.terms.id),
         }),
         permit,
         trusted_proxy: trusted_proxy(server, ip),
     };
     if !listen.is_tls {
         let mut io = downstream::plain(io);
-        let is_http2 = begins_http2(server, &mut io, &server.drain).await?;
+        let is_http2 = begins_http2(server, &mut io, &listen.drain).await?;
         return Some((handler, io, if is_http2 { Protocol::Http2 } else { Protocol::Http1 }));
     }
     let has_place = |is_api| {
@@ -561,7 +595,10 @@ async fn open(
         }
         is_api || server.has_place(ip, handler.permit.make_regular())
     };
-    let accepted = Box::pin(server.parts.tls.accept(io, listen.service_host.as_deref(), has_place)).await;
+    let accepted = match &listen.port {
+        None => Box::pin(server.parts.tls.accept(io, listen.service_host.as_deref(), has_place)).await,
+        Some(port) => Box::pin(port.terms.tls.as_ref()?.accept(io, handshake_timeout)).await,
+    };
     let Accepted { stream, is_api, is_http2, name, certificate } =
         accepted.inspect_err(|error| tracing::debug!(%error, client = %ip, "a TLS handshake failed")).ok()?;
     if let Some(name) = name {
@@ -575,7 +612,7 @@ async fn open(
         (false, true) => Protocol::Http2,
         (false, false) => return Some((handler, downstream::tls(stream), Protocol::Http1)),
     };
-    let io = Box::pin(read_first_bytes(server, downstream::tls(stream))).await?;
+    let io = Box::pin(read_first_bytes(server, downstream::tls(stream), &listen.drain)).await?;
     Some((handler, io, protocol))
 }
 
@@ -585,24 +622,24 @@ fn trusted_proxy(server: &Server, address: IpAddr) -> Option<TrustedProxy> {
 }
 
 /// Waits for the first byte of a connection. A client that has sent nothing can be closed at once when the node drains.
-async fn has_first_byte(server: &Server, stream: &TcpStream) -> bool {
+async fn has_first_byte(server: &Server, stream: &TcpStream, drain: &Drain) -> bool {
     let mut first = [0];
     // Peeking is needed: a socket may be reported readable without data.
     let peeking = tokio::time::timeout(server.parts.handshake_timeout, stream.peek(&mut first));
     tokio::select! {
         biased;
         peeked = peeking => matches!(peeked, Ok(Ok(1..))),
-        () = server.drain.fired() => false,
+        () = drain.fired() => false,
     }
 }
 
 /// Waits for the first bytes within TLS, for HTTP/2 and the control API, where the client speaks first.
-async fn read_first_bytes(server: &Server, mut io: Downstream) -> Option<Downstream> {
+async fn read_first_bytes(server: &Server, mut io: Downstream, drain: &Drain) -> Option<Downstream> {
     let mut seen = BytesMut::new();
     // The handshake may have taken all the time since the node began to drain: the first request gets its own.
     let arrived = Instant::now() + IN_FLIGHT_GRACE;
     let drained = async {
-        server.drain.fired().await;
+        drain.fired().await;
         tokio::time::sleep_until(arrived).await;
     };
     let read = tokio::select! {

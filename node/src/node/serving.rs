@@ -12,14 +12,19 @@ use octelium_proxy::{
     shutdown::{Phase, Shutdown},
     upstream_tokens::UpstreamTokenCache,
 };
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, watch},
+};
 
 use super::{claim::Claimed, control_plane::ControlPlane, replicate::Replicated};
 use crate::{
+    certificates::listeners::ListenerCertificates,
     config::{Config, Listen},
     listener::{
         accept::probe,
         bind::BoundSocket,
+        ports::{Binder, PORTS_MAX},
         tls::Tls,
         worker::{self, Parts},
     },
@@ -68,7 +73,9 @@ pub async fn start(
     }
     let shutdown = CloseOnDrop(Arc::default());
     let (leaving, left) = watch::channel(false);
-    let (admission, pool) = descriptors::fit(config, *open_max);
+    // Each port of a Gateway takes a descriptor for each worker.
+    let ports_max = if config.opens_route_ports { PORTS_MAX.min(*open_max / 8 / config.workers) } else { 0 };
+    let (admission, pool) = descriptors::fit(config, *open_max - ports_max * config.workers);
     let connections = Connections::new(admission);
     let parts = tunnel::Parts {
         control,
@@ -112,15 +119,31 @@ pub async fn start(
     let parts = worker_parts(config, claimed, plane, &sources, ring, pool, shutdown.0.clone());
     #[cfg(feature = "kubernetes")]
     let parts = Parts { kubernetes: claimed.operator.follow_endpoints(tasks), ..parts };
+    parts.kubernetes.wait_for_all().await;
     // Another node may have taken the same addresses before this one listens, and have opened them since.
     for Listen { address, .. } in addresses {
         probe(*address).with_context(|| format!("listening on {address}"))?;
     }
-    let mut workers = Vec::new();
+    let (mut workers, mut inboxes) = (Vec::new(), Vec::new());
     for (index, tunnels) in of_workers.into_iter().enumerate() {
         let sockets = sockets.remove(0).into_iter().map(BoundSocket::open);
         let sockets = sockets.collect::<std::io::Result<Vec<_>>>().context("listening")?;
-        workers.push(worker::start(index, parts.clone(), sockets, tunnels, tasks.monitor.clone())?);
+        let (inbox, opened) = mpsc::channel(PORTS_MAX);
+        inboxes.push(inbox);
+        workers.push(worker::start(index, parts.clone(), sockets, opened, tunnels, tasks.monitor.clone())?);
+    }
+    // After the node's own sockets listen, so that no Gateway shares one of their ports.
+    if let Some(first) = addresses.first().filter(|_| config.opens_route_ports) {
+        let binder = Binder {
+            routes: views.routes.clone(),
+            certificates: Arc::new(ListenerCertificates::new(plane.resolver.clone())),
+            ip: first.address.ip(),
+            ports_max,
+            workers: inboxes,
+            status: claimed.operator.ports.clone(),
+            shutdown: shutdown.0.clone(),
+        };
+        tasks.restarting("route_ports", binder, Binder::follow);
     }
     Ok(Serving { sources, workers, leaving, shutdown, exporter })
 }
@@ -170,6 +193,8 @@ fn worker_parts(
         connections: sources.connections.clone(),
         handshake_timeout: config.handshake_timeout,
         balancers: Arc::new(config.proxy_protocol_from.clone()),
+        are_ports_proxied: config.listen.first().is_some_and(|listen| listen.is_proxied),
+        drain_timeout: config.drain_timeout,
         trusted_proxies: Arc::new(config.trusted_hops.clone()),
         tunnels: sources.tunnels.clone(),
         shutdown,

@@ -92,6 +92,8 @@ fn serve_or_refuse(server: &Rc<Server>, Private { stream, address, peer }: Priva
             tunnel,
             service_host: None,
             is_redirected: false,
+            local_port: None,
+            port_terms: 0,
         }),
         permit: permit.clone(),
         trusted_proxy: None,

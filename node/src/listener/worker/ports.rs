@@ -1,0 +1,111 @@
+//! A worker's part of the ports of Gateways: it accepts at each for as long as that is open, and ends its connections afterwards.
+
+use std::{panic::resume_unwind, pin::pin, rc::Rc};
+
+use octelium_http1::Drain;
+use octelium_proxy::{forward::tcp, shutdown::Phase};
+use tokio::{
+    net::TcpListener,
+    sync::mpsc,
+    task::{JoinError, JoinSet, spawn_local},
+    time::sleep,
+};
+
+use super::{Listening, Server, accept_queued, accept_until_drained};
+use crate::listener::ports::{OpenPort, Terms};
+
+/// What the connections of a Gateway's port share, beside what those of every listener do.
+pub(super) struct AtPort {
+    pub number: u16,
+    pub terms: Terms,
+    /// Ends them, whatever they are doing.
+    cut: Drain,
+}
+
+impl AtPort {
+    /// Serves a connection until it ends or is cut.
+    pub fn until_cut<F: Future<Output = ()>>(&self, serving: F) -> impl Future<Output = ()> + use<F> {
+        let cut = self.cut.clone();
+        async move {
+            tokio::select! {
+                biased;
+                () = cut.fired() => {}
+                () = serving => {}
+            }
+        }
+    }
+}
+
+/// Returns when the node drains and all sockets are closed.
+pub(super) async fn serve(server: Rc<Server>, mut opened: mpsc::Receiver<OpenPort>) {
+    let mut ports = JoinSet::new();
+    let mut draining = pin!(server.parts.shutdown.reached(Phase::Draining));
+    loop {
+        tokio::select! {
+            biased;
+            Some(port) = opened.recv() => drop(ports.spawn_local(accept(server.clone(), port))),
+            Some(ended) = ports.join_next() => pass_on_panic(ended),
+            () = &mut draining => break,
+        }
+    }
+    while let Some(ended) = ports.join_next().await {
+        pass_on_panic(ended);
+    }
+}
+
+fn pass_on_panic(ended: Result<(), JoinError>) {
+    if let Some(panic) = ended.err().and_then(|error| error.try_into_panic().ok()) {
+        resume_unwind(panic);
+    }
+}
+
+async fn accept(server: Rc<Server>, OpenPort { number, socket, mut terms }: OpenPort) {
+    let listener = TcpListener::from_std(socket).and_then(|listener| tcp::keep_alive(&listener).map(|()| listener));
+    let listener = match listener {
+        Ok(listener) => listener,
+        Err(error) => return tracing::error!(%error, port = number, "a worker can't accept at the port of a Gateway"),
+    };
+    let listen = loop {
+        let current = terms.borrow_and_update().clone();
+        let listen = Rc::new(Listening {
+            is_tls: current.tls.is_some(),
+            is_proxied: server.parts.are_ports_proxied,
+            is_redirected: false,
+            service_host: None,
+            drain: Drain::new(),
+            port: Some(AtPort { number, terms: current, cut: Drain::new() }),
+        });
+        let changed = tokio::select! {
+            biased;
+            changed = terms.changed() => Some(changed),
+            () = accept_until_drained(&server, &listener, &listen) => None,
+        };
+        let Some(changed) = changed else { break listen };
+        retire(&server, &listen);
+        if changed.is_err() {
+            return;
+        }
+    };
+    // The node stops: these connections go as those of its own listeners do.
+    listen.drain.announce();
+    accept_queued(&server, listener, &listen);
+    spawn_local(async move {
+        server.drain.fired().await;
+        listen.drain.fire();
+    });
+}
+
+/// Closes idle connections at once, and the others after their requests or after `drainTimeout`.
+fn retire(server: &Server, listen: &Rc<Listening>) {
+    listen.drain.fire();
+    // Each connection has a share in it.
+    if Rc::strong_count(listen) > 1
+        && let Some(port) = &listen.port
+    {
+        let (cut, limit) = (port.cut.clone(), server.parts.drain_timeout);
+        spawn_local(async move {
+            sleep(limit).await;
+            cut.fire();
+        });
+    }
+}
