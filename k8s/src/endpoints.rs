@@ -1,4 +1,4 @@
-//! Follows the Services of a namespace and their EndpointSlices, for upstreams.
+//! Follows the Services of one namespace or of all, and their EndpointSlices, for upstreams.
 //!
 //! Each node does this for itself and stores nothing, so a change needs no leader and no entry in the log.
 //!
@@ -6,7 +6,9 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
@@ -40,8 +42,16 @@ pub struct Port {
     pub addresses: BTreeSet<SocketAddr>,
 }
 
-/// The ports of each Service, by the Service's name.
-pub type Services = HashMap<String, Vec<Port>>;
+/// A Service that is new, has other endpoints or is gone.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Change {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// `None` if it is gone.
+    pub ports: Option<Vec<Port>>,
+}
 
 #[derive(PartialEq)]
 struct Service {
@@ -61,29 +71,92 @@ struct Slice {
 #[derive(PartialEq)]
 struct Endpoint {
     ip: IpAddr,
-    pod: Option<String>,
+    /// A hash of the pod's uid.
+    pod: Option<u64>,
     is_terminating: bool,
 }
 
-/// Calls `publish` after each change, until it is dropped. The last list stays in force while the API server is away.
-pub async fn follow(release: Release, namespace: String, publish: impl Fn(Result<Services, Error>)) {
-    let (release, selector) = (Release { namespace, ..release }, Selector::default().timeout(WATCH_SECONDS));
-    let mut services = Reflector::new(&release, SERVICES, selector.clone(), |object| service(&object.data));
-    let mut slices = Reflector::new(&release, SLICES, selector.labels(SERVICE_LABEL), slice);
-    let (mut is_listed, mut refused_at) = (false, None::<Instant>);
+/// Which slices each Service has, so that a change costs only as much as the Services that it touches. Both are known by their
+/// reflectors' keys.
+#[derive(Default)]
+struct Index {
+    slices: HashMap<Arc<str>, Vec<Arc<str>>>,
+    services: HashMap<Arc<str>, Arc<str>>,
+}
+
+impl Index {
+    /// Notes what a slice is now, and adds the Services that it belongs or has belonged to to `touched`.
+    fn update(&mut self, key: &str, slice: Option<&Slice>, touched: &mut BTreeSet<String>) {
+        if let Some(service) = self.services.remove(key) {
+            let siblings = self.slices.entry(service.clone()).or_default();
+            siblings.retain(|sibling| **sibling != *key);
+            if siblings.is_empty() {
+                self.slices.remove(&service);
+            }
+            touched.insert(service.to_string());
+        }
+        if let Some(slice) = slice {
+            let prefix = &key[..key.find('/').map_or(0, |slash| slash + 1)];
+            let (key, service) = (Arc::<str>::from(key), Arc::<str>::from([prefix, &slice.service].concat()));
+            touched.insert(service.to_string());
+            self.slices.entry(service.clone()).or_default().push(key.clone());
+            self.services.insert(key, service);
+        }
+    }
+
+    fn ports(&self, key: &str, service: &Service, slices: &BTreeMap<String, Slice>) -> Vec<Port> {
+        let own: Vec<_> = self.slices.get(key).into_iter().flatten().filter_map(|slice| slices.get(&**slice)).collect();
+        let port = |(name, number): &(String, u16)| Port {
+            number: *number,
+            name: name.clone(),
+            addresses: addresses(&own, name, service.prefers_ipv6),
+        };
+        service.ports.iter().map(port).collect()
+    }
+}
+
+/// Follows `namespace`, or without one all namespaces, until it is dropped. `publish` gets every Service at first and after an error,
+/// and otherwise those that have changed. The last list stays in force while the API server is away.
+pub async fn follow(release: Release, namespace: Option<String>, mut publish: impl FnMut(Result<Vec<Change>, Error>)) {
+    let is_everywhere = namespace.is_none();
+    let release = Release { namespace: namespace.unwrap_or_else(|| release.namespace.clone()), ..release };
+    let selector = Selector::default().timeout(WATCH_SECONDS);
+    let labelled = selector.clone().labels(SERVICE_LABEL);
+    let (mut services, mut slices) = match is_everywhere {
+        true => (
+            Reflector::everywhere(&release, SERVICES, selector, service),
+            Reflector::everywhere(&release, SLICES, labelled, slice),
+        ),
+        false => {
+            (Reflector::new(&release, SERVICES, selector, service), Reflector::new(&release, SLICES, labelled, slice))
+        }
+    };
+    let (mut index, mut is_listed, mut refused_at) = (Index::default(), false, None::<Instant>);
     loop {
         let grace = sleep_until(refused_at.unwrap_or_else(Instant::now) + REFUSAL_GRACE);
+        let (mut touched, mut changed_slices) = (BTreeSet::new(), BTreeSet::new());
         tokio::select! {
-            _ = services.changed() => {}
-            _ = slices.changed() => {}
+            keys = services.changed() => touched = keys,
+            keys = slices.changed() => changed_slices = keys,
             () = grace, if is_listed && refused_at.is_some() => is_listed = false,
+        }
+        for key in &changed_slices {
+            index.update(key, slices.objects().get(key), &mut touched);
         }
         let error = services.error().into_iter().chain(slices.error()).min_by_key(|error| error.is_transient());
         let is_refused = error.is_some_and(|error| !error.is_transient());
         refused_at = is_refused.then(|| refused_at.unwrap_or_else(Instant::now));
-        is_listed |= services.is_complete() && slices.is_complete();
+        if !is_listed && services.is_complete() && slices.is_complete() {
+            is_listed = true;
+            touched.extend(services.objects().keys().cloned());
+        }
+        let change = |key: &String| {
+            let (namespace, name) = key.split_once('/').unwrap_or((release.namespace.as_str(), key.as_str()));
+            let ports = services.objects().get(key).map(|service| index.ports(key, service, slices.objects()));
+            Change { namespace: namespace.to_owned(), name: name.to_owned(), ports }
+        };
         match error {
-            _ if is_listed => publish(Ok(join(services.objects(), slices.objects()))),
+            _ if is_listed => publish(Ok(touched.iter().map(change).collect())),
             Some(error) => publish(Err(error.clone())),
             None => {}
         }
@@ -102,7 +175,7 @@ fn tcp_ports(list: &Value) -> Vec<(String, u16)> {
     tcp.filter_map(named).collect()
 }
 
-fn service(data: &Value) -> Service {
+fn service(DynamicObject { data, .. }: DynamicObject) -> Service {
     Service { ports: tcp_ports(&data["spec"]["ports"]), prefers_ipv6: data["spec"]["ipFamilies"][0] == "IPv6" }
 }
 
@@ -112,7 +185,8 @@ fn slice(DynamicObject { metadata, data, .. }: DynamicObject) -> Slice {
         let is_terminating = condition("terminating").unwrap_or(false);
         // Only the first address has a meaning.
         let ip = endpoint["addresses"][0].as_str()?.parse().ok()?;
-        let pod = endpoint["targetRef"]["uid"].as_str().map(str::to_owned);
+        let pod = endpoint["targetRef"]["uid"].as_str();
+        let pod = pod.map(|uid| BuildHasherDefault::<DefaultHasher>::default().hash_one(uid));
         let can_serve = condition(if is_terminating { "serving" } else { "ready" }).unwrap_or(true);
         can_serve.then_some(Endpoint { ip, pod, is_terminating })
     };
@@ -121,21 +195,6 @@ fn slice(DynamicObject { metadata, data, .. }: DynamicObject) -> Slice {
         ports: tcp_ports(&data["ports"]),
         endpoints: items(&data["endpoints"]).filter(|_| data["addressType"] != "FQDN").filter_map(endpoint).collect(),
     }
-}
-
-fn join(services: &BTreeMap<String, Service>, slices: &BTreeMap<String, Slice>) -> Services {
-    let mut by_service = HashMap::<&str, Vec<&Slice>>::new();
-    slices.values().for_each(|slice| by_service.entry(&slice.service).or_default().push(slice));
-    let joined = services.iter().map(|(name, service)| {
-        let slices = by_service.get(name.as_str()).map_or(&[][..], Vec::as_slice);
-        let ports = service.ports.iter().map(|(name, number)| Port {
-            number: *number,
-            name: name.clone(),
-            addresses: addresses(slices, name, service.prefers_ipv6),
-        });
-        (name.clone(), ports.collect())
-    });
-    joined.collect()
 }
 
 /// The ready endpoints of a port, or without any, those that still serve while they terminate.
@@ -152,11 +211,44 @@ fn addresses(slices: &[&Slice], port: &str, prefers_ipv6: bool) -> BTreeSet<Sock
     // A dual-stack pod is in a slice of each family, and counts once.
     let is_preferred = |endpoint: &Endpoint| endpoint.ip.is_ipv6() == prefers_ipv6;
     let preferred = all.iter().filter(|(endpoint, _)| is_preferred(endpoint));
-    let pods: HashSet<&str> = preferred.filter_map(|(endpoint, _)| endpoint.pod.as_deref()).collect();
-    let counts =
-        |endpoint: &Endpoint| is_preferred(endpoint) || endpoint.pod.as_deref().is_none_or(|pod| !pods.contains(pod));
+    let pods: HashSet<u64> = preferred.filter_map(|(endpoint, _)| endpoint.pod).collect();
+    let counts = |endpoint: &Endpoint| is_preferred(endpoint) || endpoint.pod.is_none_or(|pod| !pods.contains(&pod));
     all.iter()
         .filter(|(endpoint, _)| counts(endpoint))
         .map(|(endpoint, port)| SocketAddr::new(endpoint.ip, *port))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slice_touches_only_the_services_that_it_joins_or_leaves() {
+        let (mut index, mut slices) = (Index::default(), BTreeMap::new());
+        let http = |number| vec![("http".to_owned(), number)];
+        let service = Service { ports: http(80), prefers_ipv6: false };
+        for (key, now, expected, pods_of_web) in [
+            ("a/one", Some(("web", 1)), &["a/web"][..], &[1][..]),
+            ("a/two", Some(("web", 2)), &["a/web"], &[1, 2]),
+            ("b/one", Some(("web", 3)), &["b/web"], &[1, 2]),
+            ("a/one", Some(("api", 1)), &["a/api", "a/web"], &[2]),
+            ("a/two", None, &["a/web"], &[]),
+            ("a/one", None, &["a/api"], &[]),
+            ("b/one", None, &["b/web"], &[]),
+        ] {
+            let address = |last: u8| SocketAddr::from(([10, 0, 0, last], 8080));
+            slices.remove(key);
+            if let Some((service, last)) = now {
+                let endpoints = vec![Endpoint { ip: address(last).ip(), pod: None, is_terminating: false }];
+                slices.insert(key.to_owned(), Slice { service: service.to_owned(), ports: http(8080), endpoints });
+            }
+            let mut touched = BTreeSet::new();
+            index.update(key, slices.get(key), &mut touched);
+            assert_eq!(Vec::from_iter(touched), expected, "{key}");
+            let pods: BTreeSet<_> = pods_of_web.iter().copied().map(address).collect();
+            assert_eq!(index.ports("a/web", &service, &slices)[0].addresses, pods, "{key}");
+        }
+        assert!(index.slices.is_empty() && index.services.is_empty());
+    }
 }

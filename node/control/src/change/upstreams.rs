@@ -10,6 +10,8 @@ pub(crate) fn violations(namespaces: Option<&[String]>, draft: &Draft) -> Vec<Vi
     if !draft.violations(true).is_empty() {
         return Vec::new();
     }
+    // Kubernetes has its own rules for which namespaces a route may use, and nodes follow all of them for routes.
+    let is_route = service.spec.as_ref().is_some_and(|spec| spec.route.is_some());
     let refused = service.spec.iter().flat_map(config::all).filter_map(|(path, config)| {
         let (namespace, path) =
             (&config::kubernetes_service(config)?.namespace, format!("{path}.upstream.kubernetesService"));
@@ -17,7 +19,7 @@ pub(crate) fn violations(namespaces: Option<&[String]>, draft: &Draft) -> Vec<Vi
             return Some(Violation::at(draft.path_of(&path), "the gateway doesn't run on Kubernetes; use `url`"));
         };
         // An empty one is inherited.
-        (!namespace.is_empty() && !namespaces.contains(namespace)).then(|| {
+        (!is_route && !namespace.is_empty() && !namespaces.contains(namespace)).then(|| {
             let message = format!(
                 "the gateway doesn't follow `{namespace}`; add it to the chart's `upstreams.namespaces` (the setting \
                  `kubernetesUpstreamNamespaces`)"

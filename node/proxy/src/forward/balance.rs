@@ -104,7 +104,8 @@ impl Forwarder {
         replayable: &ReplayableRequest,
     ) -> Result<Result<Response, SendError>, Rejection> {
         if let (Some(service), Some(upstream)) = (&delivery.kubernetes, delivery.endpoints.first()) {
-            let pods = match in_flight::or_revoked(exchange, pin!(self.kubernetes.pods(service))).await? {
+            let pods = match in_flight::or_revoked(exchange, pin!(self.kubernetes.pods(attempt.route, service))).await?
+            {
                 Ok(pods) => pods,
                 Err(error) => return Ok(Err(SendError::Connect(error))),
             };

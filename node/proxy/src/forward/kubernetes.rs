@@ -2,15 +2,45 @@
 
 use std::{collections::HashMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
-use octelium_actors::{router::Share, view::View};
+use imbl::OrdMap;
+use octelium_actors::{
+    router::{Route, Share},
+    view::View,
+};
 use octelium_api::core::service::spec::config::upstream::KubernetesService;
 use tokio::time::timeout;
 
 /// How long a request waits for the first list of a node that has just started.
 const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a starting node waits for the first list of all namespaces, which takes longer.
+const FIRST_LIST_OF_ALL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The Services of one namespace by name, or why they aren't known.
-pub type Services = Result<HashMap<String, Vec<Port>>, String>;
+/// The ports of Services, by namespace and name. A copy shares its memory, so a change costs only as much as it touches.
+#[derive(Clone, Default)]
+pub struct Services(OrdMap<Arc<str>, ByName>);
+
+type ByName = OrdMap<Arc<str>, Arc<[Port]>>;
+
+impl Services {
+    /// Sets the ports of a Service, or with `None` removes it.
+    pub fn set(&mut self, namespace: &str, name: &str, ports: Option<Arc<[Port]>>) {
+        let by_name = self.0.entry(namespace.into()).or_default();
+        match ports {
+            Some(ports) => by_name.insert(name.into(), ports),
+            None => by_name.remove(name),
+        };
+        if by_name.is_empty() {
+            self.0.remove(namespace);
+        }
+    }
+
+    fn get(&self, namespace: &str, name: &str) -> Option<&Arc<[Port]>> {
+        self.0.get(namespace)?.get(name)
+    }
+}
+
+/// The Services, or why they aren't known. Its index is 0 until something is known.
+type Known = View<Result<Services, String>>;
 
 /// A port of a Service.
 pub struct Port {
@@ -38,36 +68,48 @@ pub(super) struct Pod {
     pub share: Share,
 }
 
-/// The namespaces that this node follows. The index of each view is 0 until something is known.
+/// The namespaces that this node follows.
 #[derive(Default)]
-pub struct KubernetesServices(HashMap<String, View<Services>>);
+pub struct KubernetesServices {
+    listed: HashMap<String, Known>,
+    /// All namespaces, which only Services with `route` may use.
+    all: Option<Known>,
+}
 
 impl KubernetesServices {
-    /// Nothing is known of these namespaces yet.
-    pub fn new(namespaces: &[String]) -> Self {
+    /// Nothing is known of these namespaces yet, nor of all, if the node `serves_routes`.
+    pub fn new(namespaces: &[String], serves_routes: bool) -> Self {
         let unknown = || View::new(Err("the Kubernetes API hasn't answered yet".to_owned()));
-        Self(namespaces.iter().map(|namespace| (namespace.clone(), unknown())).collect())
+        let listed = namespaces.iter().map(|namespace| (namespace.clone(), unknown())).collect();
+        Self { listed, all: serves_routes.then(unknown) }
     }
 
-    /// Replaces what is known of a namespace.
-    pub fn publish(&self, namespace: &str, services: Services) {
-        if let Some(view) = self.0.get(namespace) {
+    /// Replaces what is known of a namespace, or with `None` of all.
+    pub fn publish(&self, namespace: Option<&str>, services: Result<Services, String>) {
+        if let Some(view) = namespace.map_or(self.all.as_ref(), |namespace| self.listed.get(namespace)) {
             view.publish(Arc::new(services), 1);
         }
     }
 
-    /// The pods that a request may go to. There is at least one.
-    pub(super) async fn pods(&self, service: &KubernetesService) -> io::Result<Arc<[Pod]>> {
+    /// Waits a while for the first news of all namespaces, so that a new node doesn't take requests that it can only refuse.
+    pub async fn wait_for_all(&self) {
+        if let Some(all) = &self.all {
+            timeout(FIRST_LIST_OF_ALL_TIMEOUT, all.reached(1)).await.ok();
+        }
+    }
+
+    /// The pods that a request of this route may go to. There is at least one.
+    pub(super) async fn pods(&self, route: &Route, service: &KubernetesService) -> io::Result<Arc<[Pod]>> {
         let KubernetesService { name, namespace, port, .. } = service;
         let not_ready = |why: &str| io::Error::other(NotReady(format!("Kubernetes Service {namespace}/{name}: {why}")));
-        let view = self.0.get(namespace);
+        let view = self.all.as_ref().filter(|_| route.routing.is_some()).or_else(|| self.listed.get(namespace));
         let view = view.ok_or_else(|| not_ready("its namespace isn't in this node's kubernetesUpstreamNamespaces"))?;
         if view.load().is_err() {
             timeout(FIRST_LIST_TIMEOUT, view.reached(1)).await.ok();
         }
         let known = view.load();
         let services = Result::as_ref(&known).map_err(|why| not_ready(why))?;
-        let ports = services.get(name).ok_or_else(|| not_ready("it doesn't exist"))?;
+        let ports = services.get(namespace, name).ok_or_else(|| not_ready("it doesn't exist"))?;
         let number = port.parse::<u16>().ok();
         let found = ports.iter().find(|one| number.map_or_else(|| one.name == *port, |number| one.number == number));
         match found {
