@@ -22,7 +22,7 @@ pub struct Resource {
     pub api_version: &'static str,
     /// Its name in URLs and RBAC rules.
     pub plural: &'static str,
-    /// Whether its objects are in a namespace, which is always the release's.
+    /// Whether its objects are in a namespace. Calls then go to the release's.
     pub is_namespaced: bool,
 }
 
@@ -191,6 +191,13 @@ impl Release {
         // `Client::request` would log an answer that it can't parse, which may be a Secret.
         let text = tokio::time::timeout(CALL_TIMEOUT, Box::pin(self.client.request_text(request))).await;
         serde_json::from_str(&text.map_err(Error::unreachable)??).map_err(Error::unreachable)
+    }
+
+    /// The same release, for calls in another namespace.
+    pub(crate) fn within(&self, namespace: &str) -> Self {
+        // The pods' Secrets are in the gateway's namespace.
+        let private_secrets = if namespace == self.namespace { self.private_secrets.clone() } else { Arc::from([]) };
+        Self { namespace: namespace.to_owned(), private_secrets, ..self.clone() }
     }
 
     pub(crate) fn api(&self, resource: Resource) -> Api<Shallow> {

@@ -1,4 +1,5 @@
 //! Kubernetes Secrets that resources refer to. Each is read and watched by its name: the gateway never lists Secrets.
+//! The ConfigMaps that routes refer to are followed in the same way.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,22 +31,28 @@ const READS_MAX: usize = 8;
 /// The API server ends a watch after 290 seconds. One that lasts longer has lost its connection.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(300);
 
-type Content = Result<BTreeMap<String, Zeroizing<Vec<u8>>>, Error>;
+/// The decoded `data` of a Secret.
+pub type Entries = BTreeMap<String, Zeroizing<Vec<u8>>>;
+type Content<T> = Result<T, Error>;
+type Project<T> = Box<dyn Fn(&str, &Value) -> Content<T> + Send + Sync>;
 
-/// See the module. Dropping it ends its watches.
-pub struct Secrets {
-    reader: Arc<Reader>,
-    known: BTreeMap<String, (AbortHandle, Option<Content>)>,
+/// See the module. It keeps a projection `T` of each. Dropping it ends its watches.
+pub struct Secrets<T = Entries> {
+    reader: Arc<Reader<T>>,
+    known: BTreeMap<String, (AbortHandle, Option<Content<T>>)>,
     tasks: JoinSet<()>,
-    updates: mpsc::Receiver<(String, Content)>,
+    updates: mpsc::Receiver<(String, Content<T>)>,
 }
 
-struct Reader {
+struct Reader<T> {
     release: Release,
+    resource: Resource,
+    /// Whether names are `namespace/name`.
+    is_everywhere: bool,
+    project: Project<T>,
     reads: Semaphore,
     watches: Semaphore,
-    bytes_max: usize,
-    updates: mpsc::Sender<(String, Content)>,
+    updates: mpsc::Sender<(String, Content<T>)>,
 }
 
 impl Secrets {
@@ -56,9 +63,34 @@ impl Secrets {
 
     /// The same with fewer watches. It refuses a Secret whose entries have more than `bytes_max`.
     pub fn limited(release: &Release, watches_max: usize, bytes_max: usize) -> Self {
+        let project = Box::new(move |name: &str, secret: &Value| entries(name, secret, bytes_max));
+        Self::of(release, Resource::SECRETS, false, watches_max, project)
+    }
+
+    /// An entry of a Secret; `None` until the API server has answered. While it is away, the last answer stays.
+    pub fn get(&self, name: &str, key: &str) -> Option<Result<&[u8], Error>> {
+        let missing = || Error::new(404, "SecretNotFound", format!("Kubernetes Secret `{name}` has no key `{key}`"));
+        Some(match self.known.get(name)?.1.as_ref()? {
+            Ok(entries) => entries.get(key).map(|value| value.as_slice()).ok_or_else(missing),
+            Err(error) => Err(error.clone()),
+        })
+    }
+}
+
+impl<T: PartialEq + Send + 'static> Secrets<T> {
+    /// For objects of `resource` in any namespace, whose names are then `namespace/name`.
+    pub(crate) fn everywhere(
+        release: &Release,
+        resource: Resource,
+        project: impl Fn(&Value) -> T + Send + Sync + 'static,
+    ) -> Self {
+        Self::of(release, resource, true, WATCHES_MAX, Box::new(move |_, object| Ok(project(object))))
+    }
+
+    fn of(release: &Release, resource: Resource, is_everywhere: bool, watches_max: usize, project: Project<T>) -> Self {
         let (sender, updates) = mpsc::channel(64);
-        let (reads, watches) = (Semaphore::new(READS_MAX), Semaphore::new(watches_max));
-        let reader = Arc::new(Reader { release: release.clone(), reads, watches, bytes_max, updates: sender });
+        let (release, reads, watches) = (release.clone(), Semaphore::new(READS_MAX), Semaphore::new(watches_max));
+        let reader = Arc::new(Reader { release, resource, is_everywhere, project, reads, watches, updates: sender });
         Self { reader, known: BTreeMap::new(), tasks: JoinSet::new(), updates }
     }
 
@@ -74,13 +106,9 @@ impl Secrets {
         }
     }
 
-    /// An entry of a Secret; `None` until the API server has answered. While it is away, the last answer stays.
-    pub fn get(&self, name: &str, key: &str) -> Option<Result<&[u8], Error>> {
-        let missing = || Error::new(404, "SecretNotFound", format!("Kubernetes Secret `{name}` has no key `{key}`"));
-        Some(match self.known.get(name)?.1.as_ref()? {
-            Ok(entries) => entries.get(key).map(|value| value.as_slice()).ok_or_else(missing),
-            Err(error) => Err(error.clone()),
-        })
+    /// The last answer, to take out of it what its comparison doesn't read.
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Result<T, Error>> {
+        self.known.get_mut(name)?.1.as_mut()
     }
 
     /// Waits until Secrets have changed, and returns their names. Nothing is lost if it is cancelled.
@@ -93,8 +121,9 @@ impl Secrets {
             }
             for (name, content) in updates.drain(..) {
                 if let Some((_, known)) = self.known.get_mut(&name)
-                    && known.replace(content) != *known
+                    && known.as_ref() != Some(&content)
                 {
+                    *known = Some(content);
                     changed.insert(name);
                 }
             }
@@ -110,14 +139,27 @@ fn propagate_panic(ended: Result<(), JoinError>) {
     }
 }
 
-impl Reader {
+fn is_name(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
+    (1..=253).contains(&name.len()) && !name.starts_with('.') && name.chars().all(is_allowed)
+}
+
+impl<T> Reader<T> {
+    /// Where the object is, and its name there.
+    fn locate<'n>(&self, name: &'n str) -> (Release, &'n str) {
+        match name.split_once('/').filter(|_| self.is_everywhere) {
+            Some((namespace, name)) => (self.release.within(namespace), name),
+            None => (self.release.clone(), name),
+        }
+    }
+
     async fn follow(self: Arc<Self>, name: String) {
-        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
-        if !(1..=253).contains(&name.len()) || name.starts_with('.') || !name.chars().all(is_allowed) {
+        let (release, there) = self.locate(&name);
+        if !is_name(&release.namespace) || !is_name(there) {
             let message = "the name of a Kubernetes Secret has lower-case letters, digits, `-` and `.`";
             return self.publish(&name, Err(Error::new(400, "Invalid", message))).await;
         }
-        if self.release.private_secrets.contains(&name) {
+        if self.resource == Resource::SECRETS && release.private_secrets.iter().any(|private| private == there) {
             return self.publish(&name, Err(private(&name))).await;
         }
         let (mut backoff, mut failures) = (Backoff::default(), 0_u32);
@@ -145,8 +187,9 @@ impl Reader {
             return Ok(());
         };
         // The watch starts before the read, so that no change falls between them.
-        let by_name = WatchParams::default().fields(&format!("metadata.name={name}"));
-        let mut events = self.release.api(Resource::SECRETS).watch(&by_name, "").await?.boxed();
+        let (release, there) = self.locate(name);
+        let by_name = WatchParams::default().fields(&format!("metadata.name={there}"));
+        let mut events = release.api(self.resource).watch(&by_name, "").await?.boxed();
         let mut version = self.read(name).await?;
         while let Some(event) = events.try_next().await? {
             match event {
@@ -163,26 +206,31 @@ impl Reader {
     /// Returns the version that it found.
     async fn read(&self, name: &str) -> Result<Option<String>, Error> {
         let _reading = self.reads.acquire().await;
-        let secret = self.release.get(Resource::SECRETS, name).await?;
-        self.publish(name, content(name, secret.as_ref(), self.bytes_max)).await;
+        let (release, there) = self.locate(name);
+        let secret = release.get(self.resource, there).await?;
+        let content = match &secret {
+            Some(secret) if self.resource == Resource::SECRETS && is_private(secret) => Err(private(name)),
+            Some(secret) => (self.project)(name, secret),
+            None => Err(Error::new(404, "SecretNotFound", format!("there is no Kubernetes Secret `{name}`"))),
+        };
+        self.publish(name, content).await;
         Ok(secret.and_then(|secret| Some(secret["metadata"]["resourceVersion"].as_str()?.to_owned())))
     }
 
-    async fn publish(&self, name: &str, content: Content) {
+    async fn publish(&self, name: &str, content: Content<T>) {
         self.updates.send((name.to_owned(), content)).await.ok(); // fails only when this task is being ended
     }
 }
 
-fn content(name: &str, secret: Option<&Value>, bytes_max: usize) -> Content {
-    let missing = || Error::new(404, "SecretNotFound", format!("there is no Kubernetes Secret `{name}`"));
-    let secret = secret.ok_or_else(missing)?;
+fn is_private(secret: &Value) -> bool {
     let labels = &secret["metadata"]["labels"];
     // Helm keeps a release's values in a Secret.
     let is_system =
         matches!(secret["type"].as_str(), Some("kubernetes.io/service-account-token" | "helm.sh/release.v1"));
-    if is_system || labels[NAME_LABEL] == APP || labels[MANAGED_BY_LABEL] == APP {
-        return Err(private(name));
-    }
+    is_system || labels[NAME_LABEL] == APP || labels[MANAGED_BY_LABEL] == APP
+}
+
+fn entries(name: &str, secret: &Value, bytes_max: usize) -> Content<Entries> {
     let decoded = |value: &Value| STANDARD.decode(value.as_str()?).ok().map(Zeroizing::new);
     let entries = secret["data"].as_object().into_iter().flatten();
     let entries: BTreeMap<_, _> = entries.filter_map(|(key, value)| Some((key.clone(), decoded(value)?))).collect();

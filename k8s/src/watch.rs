@@ -39,6 +39,9 @@ pub type Limit<T> = fn(&BTreeMap<String, T>) -> Result<(), Error>;
 pub struct Reflector<T> {
     api: Api<Shallow>,
     selector: Selector,
+    /// Whether keys begin with the namespace.
+    is_everywhere: bool,
+    is_listed: bool,
     project: Box<dyn Fn(DynamicObject) -> T + Send + Sync>,
     limit: Limit<T>,
     events: BoxStream<'static, watcher::Result<Event<Shallow>>>,
@@ -68,6 +71,8 @@ impl<T: PartialEq> Reflector<T> {
         Self {
             api: release.api(resource),
             selector: selector.page_size(PAGE_SIZE),
+            is_everywhere: false,
+            is_listed: false,
             project: Box::new(project),
             limit: |_| Ok(()),
             events: futures_util::stream::pending().boxed(),
@@ -77,6 +82,17 @@ impl<T: PartialEq> Reflector<T> {
             error: None,
             backoff: Backoff::default(),
         }
+    }
+
+    /// The same for all namespaces. The key of an object that has one is `namespace/name`.
+    pub fn everywhere(
+        release: &Release,
+        resource: Resource,
+        selector: Selector,
+        project: impl Fn(DynamicObject) -> T + Send + Sync + 'static,
+    ) -> Self {
+        let resource = Resource { is_namespaced: false, ..resource };
+        Self { is_everywhere: true, ..Self::new(release, resource, selector, project) }
     }
 
     /// Stops reading at the first object that `limit` refuses, and lists again later. Until that succeeds it isn't complete,
@@ -90,9 +106,19 @@ impl<T: PartialEq> Reflector<T> {
         &self.objects
     }
 
+    /// The same, to take out of a projection what its comparison doesn't read.
+    pub fn objects_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.objects.values_mut()
+    }
+
     /// Whether the list is complete and the watch runs. Only then does a missing object mean that there is none.
     pub fn is_complete(&self) -> bool {
         matches!(self.phase, Phase::Watching)
+    }
+
+    /// Whether a list has ever been read to its end. The objects are then all that there were at some moment.
+    pub fn is_listed(&self) -> bool {
+        self.is_listed
     }
 
     /// Why it isn't complete; `None` during the first list. A missing CRD has the code 404.
@@ -134,7 +160,14 @@ impl<T: PartialEq> Reflector<T> {
     }
 
     fn follow(&mut self, event: Event<Shallow>) -> bool {
-        let name = |object: &DynamicObject| object.metadata.name.clone().unwrap_or_default();
+        let is_everywhere = self.is_everywhere;
+        let name = |DynamicObject { metadata, .. }: &DynamicObject| {
+            let name = metadata.name.as_deref().unwrap_or_default();
+            match &metadata.namespace {
+                Some(namespace) if is_everywhere => format!("{namespace}/{name}"),
+                _ => name.to_owned(),
+            }
+        };
         match (event, &mut self.phase) {
             (Event::Init, phase) => *phase = Phase::Listing(Instant::now() + CALL_TIMEOUT, BTreeMap::new()),
             (Event::InitApply(Shallow(object)), Phase::Listing(until, listed)) => {
@@ -145,6 +178,7 @@ impl<T: PartialEq> Reflector<T> {
                 let before = std::mem::replace(&mut self.objects, std::mem::take(listed));
                 let names = before.keys().chain(self.objects.keys());
                 self.changes.extend(names.filter(|name| before.get(*name) != self.objects.get(*name)).cloned());
+                self.is_listed = true;
                 self.phase = match self.error {
                     Some(_) => Phase::Probation(Instant::now() + PROBATION),
                     None => Phase::Watching,

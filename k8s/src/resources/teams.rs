@@ -85,9 +85,7 @@ impl Teams {
             tracing::warn!(team, namespace, "a team has the gateway's own namespace, whose objects keep all rights");
             return;
         }
-        // The pods' Secrets are in the gateway's namespace.
-        let release =
-            Release { namespace: namespace.to_owned(), private_secrets: Arc::from([]), ..self.release.clone() };
+        let release = self.release.within(namespace);
         self.wait_for_access(&release, team).await;
         if self.followed.available_permits() == 0 {
             tracing::warn!(team, namespace, limit = NAMESPACES_MAX, "a team's namespace waits: too many are followed");
