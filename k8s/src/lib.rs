@@ -1,5 +1,5 @@
-//! The gateway on Kubernetes: pods that find their cluster, managed containers, endpoints of upstreams, and resources as
-//! Kubernetes objects.
+//! The gateway on Kubernetes: pods that find their cluster, managed containers, endpoints of upstreams, resources as
+//! Kubernetes objects, and Kubernetes' own routes.
 //!
 //! Objects are JSON, not the types of `k8s-openapi`, which would take minutes to compile.
 
@@ -9,6 +9,7 @@ pub mod endpoints;
 pub mod members;
 mod release;
 pub mod resources;
+pub mod routes;
 pub mod secrets;
 pub mod watch;
 

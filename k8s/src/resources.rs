@@ -6,7 +6,7 @@
 //!
 //! The namespaces of teams have the same controller (`teams`), with the team's rights and within `limits`.
 
-mod event;
+pub(crate) mod event;
 mod item;
 mod limits;
 mod reconciler;
@@ -194,8 +194,11 @@ impl Feed {
 }
 
 fn matters(change: Change<'_>, team: Option<&str>) -> bool {
-    let counts =
-        |object: &Object| Kind::WRITTEN.contains(&object.kind()) && team.is_none_or(|team| concerns(object, team));
+    // Of what routes own, only a team's matters, since it shares the quota.
+    let counts = |object: &Object| {
+        Kind::WRITTEN.contains(&object.kind())
+            && team.map_or(kubernetes::owner_kind(object).is_none(), |team| concerns(object, team))
+    };
     match change {
         Change::Created(stored) | Change::Deleted(stored) => counts(&stored.object),
         Change::Updated { old, new } => match (&old.object, &new.object) {
@@ -223,14 +226,14 @@ fn concerns(resource: &Object, team: &str) -> bool {
 
 /// The time of the next attempt at something that failed.
 #[derive(Default)]
-struct Retry {
+pub(crate) struct Retry {
     at: Option<Instant>,
     backoff: Backoff,
 }
 
 impl Retry {
     /// Schedules an attempt after a failure, unless one is scheduled; forgets all failures after a success.
-    fn record(&mut self, has_failed: bool) {
+    pub(crate) fn record(&mut self, has_failed: bool) {
         if has_failed {
             self.at.get_or_insert_with(|| Instant::now() + self.backoff.pause());
         } else {
@@ -238,12 +241,12 @@ impl Retry {
         }
     }
 
-    fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.at.is_some()
     }
 
     /// Returns once for each scheduled attempt.
-    async fn due(&mut self) {
+    pub(crate) async fn due(&mut self) {
         let Some(at) = self.at else { return std::future::pending().await };
         sleep_until(at).await;
         self.at = None;

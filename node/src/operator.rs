@@ -3,6 +3,8 @@
 mod docker;
 #[cfg(feature = "kubernetes")]
 mod endpoints;
+#[cfg(feature = "kubernetes")]
+mod routes;
 
 use std::{
     path::PathBuf,
@@ -30,6 +32,10 @@ pub struct Operator {
     pub kubernetes: Option<(octelium_k8s::Release, crate::config::Kubernetes)>,
     /// The Kubernetes objects that aren't ready, if the release follows any.
     pub objects_not_ready: Option<Arc<AtomicUsize>>,
+    /// Whether each port of a Gateway is open on this node, or why not, by its `localPort`. One without an entry wasn't tried yet.
+    pub ports: tokio::sync::watch::Sender<std::collections::BTreeMap<u16, Result<(), String>>>,
+    #[cfg(feature = "kubernetes")]
+    routes: Option<octelium_k8s::routes::Settings>,
     container_socket: Option<PathBuf>,
     has_runtime: bool,
     acme: acme::Controller,
@@ -60,6 +66,9 @@ impl Operator {
                 None => None,
             },
             objects_not_ready: config.kubernetes.as_ref().filter(|it| it.applies_resources).map(|_| Arc::default()),
+            ports: tokio::sync::watch::Sender::default(),
+            #[cfg(feature = "kubernetes")]
+            routes: routes::settings(config),
             container_socket: config.container_socket.clone(),
             has_runtime: container_runtime(config).is_some(),
             acme: acme::Controller::new(config, certificates)?,
@@ -113,6 +122,14 @@ impl Operator {
                 controllers.restarting("containers", args, |(release, control, egress)| {
                     octelium_k8s::containers::run(release, control, egress)
                 });
+            }
+            if let Some(routes) = &self.routes {
+                let args = (release.clone(), control.clone(), routes.clone(), self.ports.subscribe());
+                controllers.restarting("kubernetes_routes", args, |(release, control, routes, ports)| {
+                    octelium_k8s::routes::run(release, control, routes, ports)
+                });
+            } else {
+                controllers.finishing("kubernetes_routes", control.clone(), octelium_k8s::routes::withdraw);
             }
             if let Some(not_ready) = &self.objects_not_ready {
                 let args = (release.clone(), control.clone(), settings.class.clone(), not_ready.clone());

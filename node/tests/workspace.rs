@@ -15,7 +15,7 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 29] = [
+const ROOMS: [(&str, &[&str]); 30] = [
     (".ci/wrap-up", &[]),
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "openapi", "plugins", "policy"]),
     ("api", &["catalog"]),
@@ -26,6 +26,8 @@ const ROOMS: [(&str, &[&str]); 29] = [
     ("api/llm", &["catalog"]),
     ("api/mcp", &["llm"]),
     ("api/openapi", &[]),
+    // Only its tests know `api`, which validates what it makes.
+    ("api/routes", &["api"]),
     ("api/translate", &["llm"]),
     ("api/tunnel", &[]),
     ("chaos-tests", &["actors", "api", "consensus"]),
@@ -55,9 +57,9 @@ const ROOMS: [(&str, &[&str]); 29] = [
             "tunnel",
         ],
     ),
-    ("cli", &["api", "files", "llm", "mcp", "openapi", "tunnel"]),
+    ("cli", &["api", "files", "llm", "mcp", "openapi", "routes", "tunnel"]),
     ("consensus", &["api"]),
-    ("k8s", &["api", "consensus", "control"]),
+    ("k8s", &["api", "consensus", "control", "routes"]),
     (
         "node",
         &[
@@ -334,7 +336,7 @@ fn settings<A: Args>() -> Vec<[String; 3]> {
         let mut words = flag.split('-');
         let first = words.next().unwrap_or_default().to_owned();
         let name = words.fold(first, |name, word| name + &word[..1].to_uppercase() + &word[1..]);
-        [name, env.to_owned(), format!("--{flag}")]
+        [name.replace("GatewayApi", "GatewayAPI"), env.to_owned(), format!("--{flag}")]
     };
     command.get_arguments().map(setting).collect()
 }

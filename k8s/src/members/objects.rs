@@ -61,7 +61,7 @@ pub fn ordinal(pod: &str) -> Option<u64> {
 }
 
 /// Whether the StatefulSet `release` would give a pod this name.
-pub(super) fn is_pod_of(release: &str, pod: &str) -> bool {
+pub(crate) fn is_pod_of(release: &str, pod: &str) -> bool {
     ordinal(pod).is_some_and(|ordinal| pod == format!("{release}-{ordinal}"))
 }
 
@@ -160,7 +160,7 @@ pub(super) async fn list<T>(
     Ok(items.iter().map(|object| (text(&object["metadata"]["name"]), read(object))).collect())
 }
 
-pub(super) fn labels(release: &Release) -> String {
+pub(crate) fn labels(release: &Release) -> String {
     format!("{NAME_LABEL}={APP},{INSTANCE_LABEL}={}", release.name)
 }
 
@@ -168,7 +168,7 @@ pub(super) fn is_terminating(object: &Value) -> bool {
     !object["metadata"]["deletionTimestamp"].is_null()
 }
 
-pub(super) fn text(value: &Value) -> String {
+pub(crate) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 

@@ -4,7 +4,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::status::{CONTAINERS_NOT_READY, TERMINATING};
-use crate::{APP, Release, Resource};
+use crate::{APP, Error, Release, Resource};
 
 const EVENTS: Resource = Resource::namespaced("v1", "events");
 
@@ -14,25 +14,38 @@ pub async fn report(release: &Release, object: &Value) {
     if ready["status"] != "False" || ready["reason"] == CONTAINERS_NOT_READY || ready["reason"] == TERMINATING {
         return;
     }
+    let about = json!({
+        "apiVersion": object["apiVersion"],
+        "kind": object["kind"],
+        "namespace": release.namespace,
+        "name": metadata["name"],
+        "uid": metadata["uid"],
+    });
+    let text = |member: &str| ready[member].as_str().unwrap_or_default();
+    if let Err(error) = create(release, &about, "Warning", text("reason"), text("message")).await {
+        tracing::warn!(name = metadata["name"].as_str(), %error, "an Event about an object can't be written");
+    }
+}
+
+/// Creates an Event in the namespace of `release`. `severity` is `Warning` or `Normal`.
+pub async fn create(
+    release: &Release,
+    about: &Value,
+    severity: &str,
+    reason: &str,
+    message: &str,
+) -> Result<(), Error> {
     let now = format!("{:.0}", Timestamp::now());
     let event = json!({
         "metadata": { "generateName": format!("{APP}-") },
-        "involvedObject": {
-            "apiVersion": object["apiVersion"],
-            "kind": object["kind"],
-            "namespace": release.namespace,
-            "name": metadata["name"],
-            "uid": metadata["uid"],
-        },
-        "type": "Warning",
-        "reason": ready["reason"],
-        "message": ready["message"],
+        "involvedObject": about,
+        "type": severity,
+        "reason": reason,
+        "message": message,
         "source": { "component": APP },
         "firstTimestamp": now,
         "lastTimestamp": now,
         "count": 1,
     });
-    if let Err(error) = release.create(EVENTS, &event).await {
-        tracing::warn!(name = metadata["name"].as_str(), %error, "an Event about an object can't be written");
-    }
+    release.create(EVENTS, &event).await.map(drop)
 }

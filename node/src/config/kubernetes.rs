@@ -15,9 +15,19 @@ pub struct Kubernetes {
     pub runs_containers: bool,
     pub applies_resources: bool,
     pub class: Option<String>,
+    pub serves_gateway_api: bool,
+    pub serves_ingress: bool,
+    pub route_service_type: String,
     pub private_secrets: Vec<String>,
     pub container_egress: Vec<String>,
     pub upstream_namespaces: Vec<String>,
+}
+
+impl Kubernetes {
+    /// Whether Gateways or Ingresses are served.
+    pub fn serves_routes(&self) -> bool {
+        self.serves_gateway_api || self.serves_ingress
+    }
 }
 
 /// `None` without `kubernetesRelease`.
@@ -28,6 +38,9 @@ pub(super) fn check(settings: &Settings) -> Result<Option<Kubernetes>> {
             ("kubernetesContainers", settings.kubernetes_containers.is_some()),
             ("kubernetesResources", settings.kubernetes_resources.is_some()),
             ("kubernetesClass", settings.kubernetes_class.is_some()),
+            ("kubernetesGatewayAPI", settings.kubernetes_gateway_api.is_some()),
+            ("kubernetesIngress", settings.kubernetes_ingress.is_some()),
+            ("kubernetesRouteServiceType", settings.kubernetes_route_service_type.is_some()),
             ("kubernetesPrivateSecrets", settings.kubernetes_private_secrets.is_some()),
             ("kubernetesContainerEgress", settings.kubernetes_container_egress.is_some()),
             ("kubernetesUpstreamNamespaces", settings.kubernetes_upstream_namespaces.is_some()),
@@ -40,12 +53,20 @@ pub(super) fn check(settings: &Settings) -> Result<Option<Kubernetes>> {
         bail!("kubernetesRelease: this program was built without the feature `kubernetes`");
     }
     let class = settings.kubernetes_class.as_deref().filter(|class| !class.is_empty());
+    let route_service_type = settings.kubernetes_route_service_type.as_deref().unwrap_or("LoadBalancer");
+    ensure!(
+        matches!(route_service_type, "LoadBalancer" | "NodePort" | "ClusterIP"),
+        "kubernetesRouteServiceType: `{route_service_type}` is not LoadBalancer, NodePort or ClusterIP"
+    );
     Ok(Some(Kubernetes {
         release: label("kubernetesRelease", release)?,
         kubeconfig: settings.kubeconfig.clone(),
         runs_containers: settings.kubernetes_containers.unwrap_or(true),
         applies_resources: settings.kubernetes_resources.unwrap_or(true),
         class: class.map(|class| label("kubernetesClass", class)).transpose()?,
+        serves_gateway_api: settings.kubernetes_gateway_api.unwrap_or(false),
+        serves_ingress: settings.kubernetes_ingress.unwrap_or(false),
+        route_service_type: route_service_type.to_owned(),
         private_secrets: items(&settings.kubernetes_private_secrets).map(str::to_owned).collect(),
         container_egress: items(&settings.kubernetes_container_egress).map(prefix).collect::<Result<_>>()?,
         upstream_namespaces: items(&settings.kubernetes_upstream_namespaces)

@@ -335,6 +335,16 @@ pub struct Settings {
     /// Only objects whose label `octelium.com/class` has this value are applied [default: objects without the label]
     #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_CLASS", value_name = "NAME")]
     pub kubernetes_class: Option<String>,
+    /// Whether Gateways and their routes in all namespaces are served [default: false]
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_GATEWAY_API", value_name = "BOOL")]
+    #[serde(rename = "kubernetesGatewayAPI")]
+    pub kubernetes_gateway_api: Option<bool>,
+    /// Whether Ingresses in all namespaces are served [default: false]
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_INGRESS", value_name = "BOOL")]
+    pub kubernetes_ingress: Option<bool>,
+    /// Type of the Kubernetes Services of Gateways and Ingresses: `LoadBalancer`, `NodePort` or `ClusterIP` [default: LoadBalancer]
+    #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_ROUTE_SERVICE_TYPE", value_name = "TYPE")]
+    pub kubernetes_route_service_type: Option<String>,
     /// Kubernetes Secrets that no resource may refer to, comma-separated
     #[arg(long, env = "OCTELIUM_NODE_KUBERNETES_PRIVATE_SECRETS", value_delimiter = ',', value_name = "NAME")]
     pub kubernetes_private_secrets: Option<Vec<String>>,

@@ -4,5 +4,6 @@ mod containers;
 mod endpoints;
 mod gitops;
 mod members;
+mod routes;
 mod server;
 mod service_accounts;

@@ -1,0 +1,170 @@
+//! The Kubernetes Services and EndpointSlices of fronts: how they are written and recognized.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use kube::api::DynamicObject;
+use octelium_routes::{Front, Key, Kind};
+use serde_json::{Value, json};
+
+use crate::{
+    Release, Resource,
+    members::objects::{is_pod_of, text},
+};
+
+pub const SERVICES: Resource = Resource::namespaced("v1", "services");
+pub const SLICES: Resource = Resource::namespaced("discovery.k8s.io/v1", "endpointslices");
+/// The labels with the name and the namespace of the release that keeps an object.
+const RELEASE: &str = "octelium.com/release";
+const RELEASE_NAMESPACE: &str = "octelium.com/release-namespace";
+/// The annotation with a digest of what was written, which tells when something has to be taken away.
+const DIGEST: &str = "octelium.com/digest";
+
+/// A front as it should be.
+#[derive(PartialEq)]
+pub struct Wanted {
+    pub(super) namespace: String,
+    pub(super) name: String,
+    pub(super) service: Value,
+    /// Those of its EndpointSlices.
+    pub(super) ports: Value,
+}
+
+impl Wanted {
+    pub(super) fn new(release: &Release, owner: &Key, uid: &str, front: Front) -> Self {
+        let Front { namespace, name, ports, manifest: mut service } = front;
+        let reference = reference(&owner.kind.api_version(), owner.kind.name(), &owner.name, uid);
+        service["metadata"]["ownerReferences"] = reference;
+        let ports = ports.iter().map(|port| json!({ "name": port.name, "protocol": "TCP", "port": port.local_port }));
+        Self { namespace, name, service: mark(release, service), ports: ports.collect() }
+    }
+}
+
+/// A pod of the release.
+#[derive(PartialEq)]
+pub struct Pod {
+    uid: Option<String>,
+    node: String,
+    ips: Vec<IpAddr>,
+    is_ready: bool,
+    is_terminating: bool,
+}
+
+pub fn pod(DynamicObject { metadata, data, .. }: DynamicObject) -> Pod {
+    let status = &data["status"];
+    Pod {
+        uid: metadata.uid,
+        node: text(&data["spec"]["nodeName"]),
+        ips: items(&status["podIPs"]).filter_map(|it| it["ip"].as_str()?.parse().ok()).collect(),
+        is_ready: items(&status["conditions"]).any(|it| it["type"] == "Ready" && it["status"] == "True"),
+        is_terminating: metadata.deletion_timestamp.is_some(),
+    }
+}
+
+pub fn project(mut object: DynamicObject) -> Value {
+    object.metadata.managed_fields = None;
+    json!(object)
+}
+
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Selects the objects that `release` keeps.
+pub fn selector(release: &Release) -> String {
+    format!("{RELEASE}={},{RELEASE_NAMESPACE}={}", release.name, release.namespace)
+}
+
+fn reference(api_version: &str, kind: &str, name: &str, uid: &str) -> Value {
+    json!([{ "apiVersion": api_version, "kind": kind, "name": name, "uid": uid, "controller": true }])
+}
+
+fn mark(release: &Release, mut object: Value) -> Value {
+    object["metadata"]["labels"][RELEASE] = json!(release.name);
+    object["metadata"]["labels"][RELEASE_NAMESPACE] = json!(release.namespace);
+    let hash = digest(&SHA256, object.to_string().as_bytes());
+    object["metadata"]["annotations"][DIGEST] = json!(URL_SAFE_NO_PAD.encode(&hash.as_ref()[..15]));
+    object
+}
+
+/// Whose front this Service is, if `release` keeps it.
+pub fn owner(release: &Release, service: &Value) -> Option<Key> {
+    let (metadata, namespace) = (&service["metadata"], service["metadata"]["namespace"].as_str()?);
+    let labels = &metadata["labels"];
+    if labels[RELEASE] != release.name.as_str() || labels[RELEASE_NAMESPACE] != release.namespace.as_str() {
+        return None;
+    }
+    let owner = items(&metadata["ownerReferences"]).find(|owner| owner["controller"] == true)?;
+    match Kind::from_name(owner["kind"].as_str()?)? {
+        Kind::Gateway => Some(Key::new(Kind::Gateway, namespace, owner["name"].as_str()?)),
+        // Otherwise anybody could choose the address that all Ingresses publish.
+        Kind::IngressClass if namespace == release.namespace => {
+            Some(Key::new(Kind::IngressClass, "", owner["name"].as_str()?))
+        }
+        _ => None,
+    }
+}
+
+/// Where callers reach a Service.
+pub fn addresses(service: &Value) -> Vec<String> {
+    let found: Vec<&Value> = match service["spec"]["type"] == "LoadBalancer" {
+        true => {
+            items(&service["status"]["loadBalancer"]["ingress"]).flat_map(|it| [&it["ip"], &it["hostname"]]).collect()
+        }
+        false => items(&service["spec"]["clusterIPs"]).collect(),
+    };
+    found.into_iter().map(text).filter(|address| !address.is_empty() && address != "None").collect()
+}
+
+/// The EndpointSlice of `service` for one family of addresses. Its conditions are those that Kubernetes itself would write.
+pub fn slice(
+    release: &Release,
+    service: &Value,
+    name: &str,
+    family: &str,
+    ports: &Value,
+    pods: &BTreeMap<String, Pod>,
+) -> Value {
+    let endpoint = |(name, pod): (&String, &Pod)| {
+        let ip = pod.ips.iter().find(|ip| ip.is_ipv6() == (family == "IPv6"))?;
+        let is_ready = pod.is_ready && !pod.is_terminating;
+        let mut endpoint = json!({
+            "addresses": [ip.to_string()],
+            "conditions": { "ready": is_ready, "serving": pod.is_ready, "terminating": pod.is_terminating },
+            "targetRef": { "kind": "Pod", "namespace": release.namespace, "name": name, "uid": pod.uid },
+        });
+        if !pod.node.is_empty() {
+            endpoint["nodeName"] = json!(pod.node);
+        }
+        Some(endpoint)
+    };
+    let metadata = &service["metadata"];
+    let owner = text(&metadata["name"]);
+    let slice = json!({
+        "apiVersion": SLICES.api_version,
+        "kind": "EndpointSlice",
+        "metadata": {
+            "name": name,
+            "labels": { "kubernetes.io/service-name": owner, "endpointslice.kubernetes.io/managed-by": "octelium.com" },
+            "ownerReferences": reference("v1", "Service", &owner, &text(&metadata["uid"])),
+        },
+        "addressType": family,
+        "ports": ports,
+        "endpoints": pods.iter().filter(|(name, _)| is_pod_of(&release.name, name)).filter_map(endpoint).collect::<Value>(),
+    });
+    mark(release, slice)
+}
+
+/// Whether `found` has all that `wanted` says. The API server and others may have added to it.
+pub fn covers(found: &Value, wanted: &Value) -> bool {
+    match wanted {
+        Value::Null => true,
+        // The items of a list don't repeat these two.
+        Value::Object(members) => members.iter().all(|(name, wanted)| {
+            matches!(name.as_str(), "apiVersion" | "kind") && found[name].is_null() || covers(&found[name], wanted)
+        }),
+        Value::Array(all) => all.iter().all(|wanted| items(found).any(|found| covers(found, wanted))),
+        _ => found == wanted,
+    }
+}
