@@ -6,7 +6,11 @@ use crate::core::service::{
     Spec,
     spec::{
         Config,
-        config::{Type, http::Body, upstream},
+        config::{
+            Type,
+            http::{Body, Path, Response, response},
+            upstream,
+        },
     },
 };
 
@@ -37,12 +41,35 @@ pub fn merge(parent: &Config, child: &Config) -> Config {
             inherited.r#type = None;
         }
     }
+    // Joined, the list would accept the parent's servers in place of the child's.
+    if let (Some(inherited), Some(own)) = (&mut merged.tls, &child.tls)
+        && !own.subject_alt_names.is_empty()
+    {
+        inherited.subject_alt_names.clear();
+    }
+    forget_replaced(&mut merged, child);
     merged
         .merge(child.encode_to_vec().as_slice())
         .expect("a message no deeper than one that was decoded is decoded again");
     merged.name.clone_from(&child.name);
     merged.parent.clone_from(&child.parent);
     merged
+}
+
+/// Takes from a parent what can't be mixed with its child's: a path with `replace`, and a redirect.
+fn forget_replaced(parent: &mut Config, child: &Config) {
+    let (inherited, own) = match (&mut parent.r#type, &child.r#type) {
+        (Some(Type::Http(inherited)), Some(Type::Http(own))) => {
+            let is_redirect = |response: &mut Response| matches!(response.r#type, Some(response::Type::Redirect(_)));
+            inherited.response.take_if(|response| own.response.is_some() && is_redirect(response));
+            (&mut inherited.path, &own.path)
+        }
+        (Some(Type::Llm(inherited)), Some(Type::Llm(own))) => (&mut inherited.path, &own.path),
+        (Some(Type::Mcp(inherited)), Some(Type::Mcp(own))) => (&mut inherited.path, &own.path),
+        _ => return,
+    };
+    let replaces = |path: &Path| !path.replace.is_empty();
+    inherited.take_if(|inherited| own.as_ref().is_some_and(|own| replaces(own) || replaces(inherited)));
 }
 
 /// The effective configuration of this name: merged into its parent, if that exists.

@@ -38,6 +38,27 @@ impl Origin {
     }
 }
 
+/// Origins whose hosts end alike: `https://*.example.com`, or `https://*` for any host.
+#[derive(Debug)]
+pub struct OriginPattern(Origin);
+
+impl OriginPattern {
+    /// Reads an origin whose host is `*` or begins with `*.`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (scheme, rest) = text.split_once("://*")?;
+        let mut origin = Origin::parse(&format!("{scheme}://x{rest}"))?;
+        origin.host.remove(0);
+        (origin.host.is_empty() || origin.host.len() > 1 && origin.host.starts_with('.')).then_some(Self(origin))
+    }
+
+    /// Whether `origin` is one of them. The `*` stands for one label or more.
+    pub fn matches(&self, origin: &Origin) -> bool {
+        let Origin { scheme, host, port } = &self.0;
+        let has_host = origin.host.len() > host.len() && origin.host.ends_with(host.as_str());
+        has_host && origin.scheme == *scheme && origin.port == *port
+    }
+}
+
 fn default_port(scheme: &str) -> Option<u16> {
     match scheme {
         "http" => Some(80),

@@ -4,16 +4,17 @@
 
 use std::time::Duration;
 
-use http::{HeaderName, HeaderValue, Method, header};
+use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use octelium_api::{
     core::service::spec::config::{Http, http::plugin},
-    duration,
+    duration, subrequests,
     validate::Violation,
 };
 use octelium_http::{Code, Headers, Rejection, Request, Response, normalized_name};
 
 use crate::{
-    Answer, Call, CheckedHeaders, Host, Phase, Plugin, Responding, ResponseStep, Source, Verdict, is_protected,
+    Answer, Call, CheckedHeaders, Host, Phase, Plugin, RequestHead, Responding, ResponseStep, Source, Verdict,
+    is_protected,
     step::{InDoubt, PluginType, Step},
 };
 
@@ -35,6 +36,8 @@ pub struct ExternalAuthorization {
     request_headers: Box<[HeaderName]>,
     upstream_headers: Box<[HeaderName]>,
     timeout: Duration,
+    /// Empty: a 401 goes to the caller.
+    sign_in_url: Box<str>,
 }
 
 impl PluginType for ExternalAuthorization {
@@ -60,6 +63,7 @@ impl PluginType for ExternalAuthorization {
             request_headers: names("requestHeaders", &block.request_headers)?,
             upstream_headers: names("upstreamHeaders", &block.upstream_headers)?,
             timeout: block.timeout.as_ref().and_then(duration::to_std).unwrap_or(TIMEOUT_DEFAULT),
+            sign_in_url: block.sign_in_url.as_str().into(),
         })
     }
 
@@ -69,6 +73,7 @@ impl PluginType for ExternalAuthorization {
         let response = asking.await.map_err(|cause| self.failure(&cause))?;
         match response.status.as_u16() {
             200..=299 => self.allow(&response.headers, call),
+            401 if !self.sign_in_url.is_empty() => self.sign_in(&response.headers, &call.host.received()),
             301..=303 | 307 | 308 | 401 | 403 => {
                 let mut denial = Response { body: response.body, ..Response::new(response.status) };
                 OF_DENIAL.iter().for_each(|name| denial.headers.copy(name, &response.headers));
@@ -116,6 +121,18 @@ impl ExternalAuthorization {
             call.on_response(Cookies(cookies));
         }
         Ok(Verdict::Pass)
+    }
+
+    fn sign_in(&self, denied: &Headers, request: &RequestHead<'_>) -> Result<Verdict, Rejection> {
+        let scheme = if request.is_https { "https" } else { "http" };
+        let url = subrequests::sign_in_url(&self.sign_in_url, scheme, (request.host, request.port), request.target);
+        let mut response = Response::new(StatusCode::FOUND);
+        if !url.is_some_and(|url| response.headers.try_append(&header::LOCATION, url.as_bytes())) {
+            return Err(self.failure("`signInURL` makes no URL"));
+        }
+        response.headers.copy(&header::SET_COOKIE, denied);
+        response.headers.append_own(&header::CACHE_CONTROL, "no-store");
+        Ok(Verdict::Respond(response))
     }
 
     fn failure(&self, cause: &str) -> Rejection {

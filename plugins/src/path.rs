@@ -1,26 +1,47 @@
 //! Rewrites a path: a prefix is removed where it ends with a segment, then another is put in front. Both the plugin `path` and `http.path` do so.
 
+mod replace;
+
 use std::sync::Arc;
 
-use octelium_api::{core::service::spec::config::http::plugin, validate::Violation};
+use octelium_api::{
+    core::service::spec::config::http::{self as model, plugin},
+    validate::Violation,
+};
 use octelium_http::Rejection;
+use percent_encoding::percent_decode_str;
 
+use self::replace::Replacement;
 use crate::{Call, Host, RequestEdits, Source, Verdict, step::PluginType};
 
-/// How the path changes: removed first, then added.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// How the path changes: removed first, then added; or else replaced.
+#[derive(Debug, Default)]
 pub struct PathRewrite {
     /// Removed where it ends at a segment's end.
     pub remove_prefix: Option<Arc<str>>,
     /// Put in front.
     pub add_prefix: Option<Arc<str>>,
+    replacement: Option<Box<Replacement>>,
 }
 
 impl PathRewrite {
     /// An empty prefix is none.
     pub fn new(remove_prefix: &str, add_prefix: &str) -> Self {
         let some = |text: &str| (!text.is_empty()).then(|| text.into());
-        Self { remove_prefix: some(remove_prefix), add_prefix: some(add_prefix) }
+        Self { remove_prefix: some(remove_prefix), add_prefix: some(add_prefix), replacement: None }
+    }
+
+    /// Compiles `http.path`; `None` if that changes nothing.
+    ///
+    /// # Errors
+    /// A sentence, if its `regex` is refused.
+    pub fn compile(block: &model::Path) -> Result<Option<Self>, String> {
+        if !block.replace.is_empty() {
+            let replacement = Some(Box::new(Replacement::new(&block.replace, &block.regex)?));
+            return Ok(Some(Self { replacement, ..Self::default() }));
+        }
+        let rewrite = Self::new(&block.remove_prefix, &block.add_prefix);
+        Ok((rewrite.remove_prefix.is_some() || rewrite.add_prefix.is_some()).then_some(rewrite))
     }
 }
 
@@ -67,6 +88,9 @@ pub fn rewrite(escaped: &str, rules: &PathRewrite) -> Option<String> {
     if escaped == "*" {
         return None;
     }
+    if let Some(replacement) = &rules.replacement {
+        return replacement.apply(escaped);
+    }
     let removed = rules.remove_prefix.as_deref().and_then(|prefix| without_prefix(escaped, prefix));
     match (removed, rules.add_prefix.as_deref()) {
         (None, None) => None,
@@ -97,12 +121,11 @@ pub fn restore(path: &str, removed: &str, rules: &PathRewrite) -> String {
 
 /// What follows `prefix` in a path, however the caller escaped it: rules see paths decoded.
 fn without_prefix<'a>(escaped: &'a str, prefix: &str) -> Option<&'a str> {
-    let prefix = prefix.trim_end_matches('/').as_bytes();
     let bytes = escaped.as_bytes();
     let mut at = 0;
-    for expected in prefix {
+    for expected in percent_decode_str(prefix.trim_end_matches('/')) {
         let (byte, length) = decoded(bytes.get(at..)?)?;
-        if byte != *expected {
+        if byte != expected {
             return None;
         }
         at += length;
@@ -134,6 +157,7 @@ mod tests {
             ("/v1/", "/v1", "", Some("/")),
             ("/v10/users", "/v1", "", None),
             ("/%761/users", "/v1", "", Some("/users")),
+            ("/a%20b/c", "/a%20b", "", Some("/c")),
             ("/v1/a%2Fb", "/v1/", "", Some("/a%2Fb")),
             ("/users", "/v1", "/v2", Some("/v2/users")),
             ("/v1/path", "/v1", "/v2", Some("/v2/path")),
@@ -161,8 +185,7 @@ mod tests {
             ("/login", "", "", "/login"),
             ("", "/v1", "", "/v1/"),
         ] {
-            let add_prefix = (!add.is_empty()).then(|| add.into());
-            let rules = PathRewrite { remove_prefix: None, add_prefix };
+            let rules = PathRewrite::new("", add);
             assert_eq!(restore(path, removed, &rules), after, "{path} +{removed} -{add}");
         }
     }

@@ -3,7 +3,11 @@
 use std::collections::HashSet;
 
 use http::HeaderValue;
-use octelium_api::{core::service::spec::config::http as model, origin::Origin, validate::Violation};
+use octelium_api::{
+    core::service::spec::config::http as model,
+    origin::{Origin, OriginPattern},
+    validate::Violation,
+};
 
 /// The `cors` block of the default configuration.
 #[derive(Debug, Default)]
@@ -12,6 +16,8 @@ pub struct Cors {
     pub any_origin: bool,
     /// Origins that are allowed.
     pub origins: HashSet<Origin>,
+    /// More of them.
+    pub patterns: Box<[OriginPattern]>,
     /// The origin `null` is allowed.
     pub null_origin: bool,
     /// https origins under the cluster's domain are allowed, with credentials.
@@ -29,6 +35,11 @@ pub struct Cors {
 }
 
 impl Cors {
+    /// Whether it names this origin, or has a pattern for it.
+    pub fn lists(&self, origin: &Origin) -> bool {
+        self.origins.contains(origin) || self.patterns.iter().any(|pattern| pattern.matches(origin))
+    }
+
     /// Compiles a block that stands at `path`; adds to `violations` what is wrong with it.
     pub fn compile(block: &model::Cors, path: &str, violations: &mut Vec<Violation>) -> Self {
         let mut problem = |member: &str, message: &str| {
@@ -54,6 +65,7 @@ impl Cors {
         Self {
             any_origin,
             origins,
+            patterns: block.allow_origin_patterns.iter().filter_map(|text| OriginPattern::parse(text)).collect(),
             null_origin,
             cluster_services: block.allow_cluster_services,
             credentials: block.allow_credentials,

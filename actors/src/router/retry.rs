@@ -33,7 +33,11 @@ impl Retry {
     /// A sentence, if a value is out of range.
     pub fn compile(block: &model::Retry) -> Result<Self, String> {
         let time = |set: &Option<meta::Duration>, default| match set {
-            Some(set) => duration::checked(set).map_err(|error| format!("a duration {error}")),
+            // Validation knows which Services may have pauses below a second.
+            Some(set) => match duration::checked(set) {
+                Err(duration::Error::Short) => Ok(duration::to_std(set).unwrap_or(default)),
+                checked => checked.map_err(|error| format!("a duration {error}")),
+            },
             None => Ok(default),
         };
         let statuses = block.status_codes.iter().map(|code| {

@@ -153,9 +153,10 @@ impl UpstreamAuth {
             || octelium_api::config::kubernetes_service(config).is_some()
             || tls.insecure_skip_verify
             || !tls.trusted_c_as.is_empty()
+            || compile::names_server(&tls)
         {
             return Err("workloadIdentity needs an upstream that the node itself dials and verifies; \
-                leave out `user`, `kubernetesService`, `trustedCAs` and `insecureSkipVerify`"
+                leave out `user`, `kubernetesService`, `serverName`, `subjectAltNames`, `trustedCAs` and `insecureSkipVerify`"
                 .into());
         }
         Ok(match block.r#type.as_ref().ok_or("workloadIdentity needs a cloud")? {

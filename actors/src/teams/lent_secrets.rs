@@ -67,8 +67,9 @@ fn fault(lent: &LentSecret, member: &str, config: &Config) -> Option<String> {
     }
     // Many sites share the servers of a cloud, where `Host` chooses who gets a request.
     let has_host = http.is_some_and(|http| http.header.as_ref().is_some_and(|header| header.host.is_some()));
-    (has_host || tls.insecure_skip_verify || !tls.trusted_c_as.is_empty())
-        .then(|| "can't be sent with `header.host`, `trustedCAs` or `insecureSkipVerify`".to_owned())
+    (has_host || tls.insecure_skip_verify || !tls.trusted_c_as.is_empty() || compile::names_server(&tls)).then(|| {
+        "can't be sent with `header.host`, `serverName`, `subjectAltNames`, `trustedCAs` or `insecureSkipVerify`".into()
+    })
 }
 
 fn is_same_origin(one: &str, other: &str) -> bool {

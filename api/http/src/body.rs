@@ -40,6 +40,9 @@ pub enum BodyError {
     /// The gateway can't go on with it, through no fault of the caller.
     #[error("interrupted by the gateway")]
     Interrupted(Code),
+    /// A request's body has grown beyond its configuration's limit.
+    #[error("the body is larger than `maxBodySize`")]
+    TooLarge,
     /// Reading failed.
     #[error("reading the body: {0}")]
     Io(io::ErrorKind),
@@ -51,7 +54,11 @@ pub enum BodyError {
 impl BodyError {
     /// The code of an exchange whose request's body ends so.
     pub fn code_in_request(self) -> Code {
-        if let Self::Plugin(code, _) = self { code } else { Code::BodyBroken }
+        match self {
+            Self::Plugin(code, _) => code,
+            Self::TooLarge => Code::BodyTooLarge,
+            _ => Code::BodyBroken,
+        }
     }
 
     /// The code of an exchange whose response's body ends so.
@@ -61,6 +68,7 @@ impl BodyError {
             Self::Timeout | Self::Silent(_) => Code::UpstreamTimeout,
             Self::Closed | Self::Reset(_) | Self::Io(_) => Code::UpstreamClosed,
             Self::Request => Code::BodyBroken,
+            Self::TooLarge => Code::BodyTooLarge,
             Self::Withdrawn => Code::AccessWithdrawn,
             Self::Interrupted(code) | Self::Plugin(code, _) => code,
         }

@@ -3,7 +3,10 @@
 use std::collections::HashSet;
 
 use super::{Report, headers::is_token};
-use crate::{core::service::spec::config::http::Cors, origin::Origin};
+use crate::{
+    core::service::spec::config::http::Cors,
+    origin::{Origin, OriginPattern},
+};
 
 const ORIGINS_MAX: usize = 64;
 const ORIGIN_BYTES_MAX: usize = 256;
@@ -26,6 +29,14 @@ pub(super) fn check(path: &str, cors: &Cors, report: &mut Report) {
                 report.add(&path, "not an origin, like `https://app.example.com`, nor `*`");
             } else if !seen.insert(origin.ok_or(text)) {
                 report.add(&path, "is given twice");
+            }
+        }
+    }
+    let list = format!("{path}.allowOriginPatterns");
+    if report.count(&list, cors.allow_origin_patterns.len(), ORIGINS_MAX) {
+        for (index, text) in cors.allow_origin_patterns.iter().enumerate() {
+            if OriginPattern::parse(text).is_none() {
+                report.add(&format!("{list}[{index}]"), "not a pattern, like `https://*.example.com`");
             }
         }
     }

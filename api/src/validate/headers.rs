@@ -56,7 +56,15 @@ enum Operation {
     RemoveFromResponse,
 }
 
-pub(super) fn check(path: &str, header: &Header, report: &mut Report) {
+/// `is_route`: whether its Service stands for one of Kubernetes' routes. These have no other way to set the forwarded headers, and
+/// the gateway doesn't name itself at their ports.
+pub(super) fn check(path: &str, header: &Header, is_route: bool, report: &mut Report) {
+    let check_name = |path: &str, name: &str, operation: Operation, report: &mut Report| {
+        let name_is = |free: &&str| name.eq_ignore_ascii_case(free);
+        if !(is_route && FORWARDED.iter().chain(&["server"]).any(name_is)) {
+            check_name(path, name, operation, report);
+        }
+    };
     for (member, rules, operation) in [
         ("addRequestHeaders", &header.add_request_headers, Operation::AddToRequest),
         ("addResponseHeaders", &header.add_response_headers, Operation::AddToResponse),
@@ -64,6 +72,7 @@ pub(super) fn check(path: &str, header: &Header, report: &mut Report) {
         let path = format!("{path}.{member}");
         if report.count(&path, rules.len(), RULES_MAX) {
             for (index, rule) in rules.iter().enumerate() {
+                check_name(&format!("{path}[{index}].key"), &rule.key, operation, report);
                 addition(&format!("{path}[{index}]"), rule, operation, report);
             }
         }
@@ -110,7 +119,6 @@ pub(super) fn check(path: &str, header: &Header, report: &mut Report) {
 }
 
 fn addition(path: &str, rule: &header::KeyValue, operation: Operation, report: &mut Report) {
-    check_name(&format!("{path}.key"), &rule.key, operation, report);
     match &rule.r#type {
         None => report.add(path, "needs `value`, `eval` or `opa`"),
         Some(header::key_value::Type::Value(value)) => {

@@ -120,6 +120,9 @@ pub(super) fn authorization(path: &str, block: &ExternalAuthorization, report: &
             }
         }
     }
+    if !block.sign_in_url.is_empty() {
+        super::rewrite::sign_in(&format!("{path}.signInURL"), &block.sign_in_url, report);
+    }
     let timeout = block.timeout.as_ref().map(duration::to_std);
     if timeout.is_some_and(|time| time.is_none_or(|time| time.is_zero() || time > TIMEOUT_MAX)) {
         report.add(&format!("{path}.timeout"), "must be from 1 millisecond to 1 minute");

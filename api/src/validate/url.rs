@@ -140,6 +140,11 @@ pub fn rewrite_path(path: &str) -> Result<(), String> {
     if path.len() > PATH_BYTES_MAX {
         return Err(format!("has {} bytes; at most {PATH_BYTES_MAX}", path.len()));
     }
+    canonical_path(path)
+}
+
+/// The same, of any length.
+pub(super) fn canonical_path(path: &str) -> Result<(), String> {
     let Some(rest) = path.strip_prefix('/') else { return Err("must start with `/`".to_owned()) };
     // RFC 3986 §3.3: pchar and `/`.
     if let Some(char) =

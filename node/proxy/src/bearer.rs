@@ -214,7 +214,8 @@ pub(crate) async fn verify(
 /// the headers that repeat it go too.
 #[inline]
 pub(crate) fn hide(headers: &mut Headers, route: &Route, text: Option<&str>) {
-    if header_rules::may_have(route, |rules| rules.authorization == Authorization::Pass) {
+    // Every route has PASS, and its author hasn't been trusted with what the gateway accepts.
+    if !route.is_transparent && header_rules::may_have(route, |rules| rules.authorization == Authorization::Pass) {
         return;
     }
     if headers.get("authorization").is_some_and(|value| value.starts_with(b"AWS4-")) {

@@ -1,5 +1,6 @@
 //! Buffers the body of a request if a rule or the Service needs it whole. All other bodies are streamed.
 
+mod limit;
 mod wait;
 
 use std::{
@@ -22,6 +23,7 @@ use octelium_plugins::{
 };
 use octelium_policy::{Reads, Value};
 
+pub(crate) use self::limit::limit;
 use super::admission::AddressUsage;
 use super::{
     exchange::{self, Exchange},

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use octelium_actors::{
     access::{AccessDecision, Reason},
-    router::{Route, Routes},
+    router::{Access, Route, Routes},
 };
 use octelium_api::origin::Origin;
 use octelium_http::{Headers, Response};
@@ -59,6 +59,11 @@ impl CorsRequest {
 /// Evaluates the `Origin` of a request; `None`: there is none that can be read.
 pub fn request_of(exchange: &Exchange, route: &Arc<Route>, routes: &Routes) -> Option<Box<CorsRequest>> {
     let sent = HeaderValue::from_bytes(exchange.request.headers.get_one("origin")?).ok()?;
+    // An open route has no cookie to guard, so only its `cors` or its backend has a say.
+    let is_open = route.is_transparent && route.access != Access::Session;
+    if is_open && route.cors.is_none() {
+        return None;
+    }
     // Files and sandboxed frames have no origin of their own: browsers send `null`.
     let is_null = sent == "null";
     let origin = Origin::parse(sent.to_str().ok()?);
@@ -67,12 +72,12 @@ pub fn request_of(exchange: &Exchange, route: &Arc<Route>, routes: &Routes) -> O
     }
     let origin = origin.as_ref();
     let host_port = exchange.request.port;
-    let is_own = origin.is_some_and(|origin| is_own(origin, host_port, exchange, route, routes));
+    let is_own = !is_open && origin.is_some_and(|origin| is_own(origin, host_port, exchange, route, routes));
     let cors = route.cors.as_ref();
     let is_sibling = cors.is_some_and(|cors| cors.cluster_services)
         && origin.is_some_and(|origin| is_sibling(origin, host_port, route, routes));
-    let is_listed = cors
-        .is_some_and(|cors| cors.any_origin || origin.map_or(cors.null_origin, |origin| cors.origins.contains(origin)));
+    let is_listed =
+        cors.is_some_and(|cors| cors.any_origin || origin.map_or(cors.null_origin, |origin| cors.lists(origin)));
     let asks =
         exchange.request.headers.get_one("access-control-request-method").is_some_and(|method| !method.is_empty());
     let with_credentials = is_sibling || cors.is_some_and(|cors| cors.credentials);
@@ -177,9 +182,14 @@ fn is_own(origin: &Origin, host_port: Option<u16>, exchange: &Exchange, route: &
 /// Whether the page is one of the cluster's, read securely: over https, and on a port where this cluster answers.
 /// A team's pages count only for that team's Services.
 fn is_sibling(origin: &Origin, host_port: Option<u16>, route: &Route, routes: &Routes) -> bool {
+    // With Gateways, a name below the domain that no Service has may be any route's.
+    let is_of_domain = match routes.ports.is_empty() {
+        true => octelium_api::name::is_within(&origin.host, &routes.domain),
+        false => *origin.host == *routes.domain,
+    };
     origin.scheme == "https"
         && (origin.port.is_none() || origin.port == host_port)
-        && (octelium_api::name::is_within(&origin.host, &routes.domain) || routes.route(&origin.host).is_some())
+        && (is_of_domain || routes.route(&origin.host).is_some())
         && routes.team_at(&origin.host).is_none_or(|team| route.team() == Some(team))
 }
 

@@ -118,6 +118,9 @@ fn host(proxy: &Proxy, cause: &exchange::Request, route: &Route) -> String {
     if let Some(fixed) = cause.peer.fixed_host() {
         return fixed.to_owned();
     }
+    if route.is_transparent {
+        return crate::redirect::dialled_authority(cause);
+    }
     let host: &str = if route.hostnames.iter().any(|name| **name == *cause.host) { &cause.host } else { &route.fqdn };
     let is_public_port = cause.port.is_some_and(|port| proxy.public_url.ends_with(&format!(":{port}")));
     if is_public_port { cause.authority_of(host) } else { host.to_owned() }

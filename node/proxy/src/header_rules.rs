@@ -193,12 +193,7 @@ pub(crate) fn may_have(route: &Route, is_it: impl Fn(&HeaderRules) -> bool) -> b
     if route.rules.iter().any(|rule| matches!(rule.choice, Choice::Generated(_))) {
         return true;
     }
-    let of_rules = route.rules.iter().filter_map(|rule| match &rule.choice {
-        Choice::Named(config) => config.as_ref(),
-        Choice::Generated(_) => None,
-    });
-    let mut rules = route.config.iter().chain(of_rules).filter_map(|config| config.headers.as_ref());
-    rules.any(is_it)
+    route.configs().filter_map(|config| config.headers.as_ref()).any(is_it)
 }
 
 /// Edits a request that was scrubbed.
@@ -216,7 +211,9 @@ pub fn request(rules: Option<&HeaderRules>, exchange: &Exchange, route: &Route, 
             );
         }
         Forwarded::Set => {
-            let prefix = &exchange.path_rules().map(|(_, removed)| removed).collect::<String>();
+            // Applications put it before their links, which a route hasn't asked for.
+            let removed = || exchange.path_rules().map(|(_, removed)| removed).collect();
+            let prefix: &String = &if route.is_transparent { String::new() } else { removed() };
             let caller = Caller {
                 ip: &exchange.request.peer.ip,
                 is_https: exchange.request.peer.is_https,
@@ -250,13 +247,13 @@ pub fn set_host(
     }
 }
 
-/// The Service's name for the upstream: the public one, unless the caller used one of its `hostnames` or a tunnel.
+/// The Service's name for the upstream: the public one, unless the caller used one of its `hostnames`, a route or a tunnel.
 ///
 /// A tunnel admits all names that no public DNS has, and policies don't see them. So only an IP address, `localhost` and
 /// the Service's own names are passed on: with any other, a caller could select another virtual host of the upstream.
 fn preserved_host<'a>(exchange: &'a Exchange, route: &'a Route) -> &'a str {
     let host = exchange.request.host.as_str();
-    if route.hostnames.iter().any(|hostname| **hostname == *host) {
+    if route.is_transparent && !host.is_empty() || route.hostnames.iter().any(|hostname| **hostname == *host) {
         return host;
     }
     let Some(tunnel) = &exchange.request.peer.tunnel else { return &route.fqdn };

@@ -29,7 +29,7 @@ pub fn with_settings(client: SharedClient, control: &Control, settings: Option<&
         trusted_cas: settings.trusted_c_as.clone(),
         append_to_system: settings.append_to_system_pool,
         insecure_skip_verify: settings.insecure_skip_verify,
-        is_http2: false,
+        ..router::Tls::default()
     };
     Ok(client.with_tls(tls::client(&trust, shown).map_err(|error| error.to_string())?))
 }

@@ -442,3 +442,24 @@ async fn json_parse_and_the_access_log_read_a_lone_surrogate_too() {
     let record = cluster.record(id, |record| record["requestId"] == id).await.to_string();
     assert_eq!(record.matches("\"bodyMap\":{\"text\":\"\u{fffd}\"}").count(), 2, "{record}");
 }
+
+#[tokio::test]
+async fn a_streamed_body_is_limited_whether_or_not_it_declares_its_length() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::echo().await);
+    cluster.api.apply(&[service("svc", &upstream.url(), json!({ "config": { "http": { "maxBodySize": 8 } } }))]).await;
+    let token = cluster.api.caller("alice").await;
+    for (framing, body, expected) in [
+        ("Content-Length: 8", "12345678", (200, "")),
+        (CHUNKED, "4\r\n1234\r\n4\r\n5678\r\n0\r\n\r\n", (200, "")),
+        // Neither waits for the rest.
+        ("Content-Length: 9", "", (413, "BODY_TOO_LARGE")),
+        (CHUNKED, "4\r\n1234\r\n5\r\n56789\r\n", (413, "BODY_TOO_LARGE")),
+    ] {
+        let mut connection = cluster.connect().await;
+        connection.send(head("svc", "/", &token, framing) + body).await;
+        assert_eq!(connection.answer().await.short(), expected, "{framing}");
+        if expected.0 == 200 {
+            assert_eq!(upstream.only().body, b"12345678");
+        }
+    }
+}

@@ -177,6 +177,7 @@ async fn x3_the_pods_identity_goes_only_to_listed_hosts() {
         json!({ "http": { "header": { "host": { "value": "elsewhere.test" } } } }),
         json!({ "upstream": { "user": "alice" } }),
         json!({ "tls": { "insecureSkipVerify": true } }),
+        json!({ "tls": { "serverName": "elsewhere.test" } }),
     ] {
         let mut service = of_pod("detour", &upstream, azure());
         merge(&mut service["spec"]["config"], detour);

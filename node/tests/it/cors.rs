@@ -361,3 +361,25 @@ async fn only_the_default_configuration_has_cors() {
     let answer = cluster.call(&get("svc", "/").token(&token)).await;
     assert_eq!(answer.short(), (502, "CONFIG_INVALID"));
 }
+
+#[tokio::test]
+async fn a_pattern_allows_the_origins_below_a_domain() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let cors = json!({ "allowOriginPatterns": ["https://*.example.com", "http://*:3000"] });
+    cluster.api.apply(&[with_cors("svc", &upstream.url(), cors)]).await;
+    for (origin, is_allowed) in [
+        (APP, true),
+        ("https://a.b.Example.com:443", true),
+        ("http://localhost:3000", true),
+        ("https://example.com", false),
+        ("https://badexample.com", false),
+        ("https://app.example.com.evil.test", false),
+        ("https://app.example.com:8443", false),
+        ("http://app.example.com", false),
+        ("null", false),
+    ] {
+        let answer = cluster.call(&preflight("svc", origin)).await;
+        let expected = if is_allowed { (204, Some(origin)) } else { (403, None) };
+        assert_eq!((answer.status, allowed(&answer).0), expected, "{origin}");
+    }
+}

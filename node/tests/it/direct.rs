@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::support::{
     cluster::Cluster,
-    http::{Call, get, post},
+    http::{Call, full, get, post},
     manifest::{only, rule, service},
     upstream::Upstream,
 };
@@ -101,4 +101,45 @@ async fn a_rule_can_choose_a_fixed_answer() {
         assert_eq!((answer.status, answer.text().as_str()), (status, body), "{path}");
     }
     assert_eq!(upstream.seen().len(), 1);
+}
+
+#[tokio::test]
+async fn a_redirect_changes_the_parts_of_the_url_that_it_names() {
+    let cluster = Cluster::start().await;
+    let token = cluster.api.caller("alice").await;
+    let moved = json!({ "removePrefix": "/old", "addPrefix": "/new" });
+    let cases = [
+        (json!({}), moved, "/old/a%2Fb?q=%0D", 302, "http://HOST:8080/new/a%2Fb?q=%0D"),
+        (json!({}), json!({ "removePrefix": "/old" }), "/old//evil.test", 302, "http://HOST:8080//evil.test"),
+        (json!({ "scheme": "https", "statusCode": 301 }), Value::Null, "/a", 301, "https://HOST/a"),
+        (json!({ "scheme": "https", "port": 8443 }), Value::Null, "/a", 302, "https://HOST:8443/a"),
+        (json!({ "hostname": "b.test", "port": 80 }), json!({ "replace": "/b" }), "/a?q", 302, "http://b.test/b?q"),
+        (json!({ "url": "/app?x=1", "statusCode": 307 }), Value::Null, "/a?q", 307, "/app?x=1"),
+    ];
+    let services = cases.iter().enumerate().map(|(index, (redirect, path, ..))| {
+        let http = json!({ "response": { "redirect": redirect }, "path": path });
+        service(&format!("svc{index}"), "", json!({ "config": { "upstream": null, "http": http } }))
+    });
+    cluster.api.apply(&services.collect::<Vec<_>>()).await;
+    for (index, (_, _, target, status, location)) in cases.into_iter().enumerate() {
+        let host = full(&format!("svc{index}"));
+        let answer = cluster.call(&get(&format!("{host}:8080"), target).token(&token)).await;
+        assert_eq!((answer.status, answer.header("location")), (status, Some(&*location.replace("HOST", &host))));
+    }
+    assert_eq!(cluster.call(&get("svc0", "/")).await.short(), (401, "UNAUTHENTICATED"));
+}
+
+#[tokio::test]
+async fn callers_are_sent_to_https_before_they_are_asked_who_they_are() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let spec = json!({ "config": { "http": { "redirectToHTTPS": true, "path": { "addPrefix": "/v1" } } } });
+    cluster.api.apply(&[service("svc", &upstream.url(), spec)]).await;
+    let answer = cluster.call(&post("svc", "/a?b=1", "body")).await;
+    let location = answer.header("location").unwrap();
+    assert_eq!(answer.status, 308);
+    assert!(location.starts_with(&format!("https://{}", full("svc"))), "{location}");
+    assert!(location.ends_with("/a?b=1") && !location.contains("v1"), "{location}");
+    let call = get("svc", "/a").token(&cluster.api.caller("alice").await);
+    assert_eq!(cluster.connect_tls("svc").await.call(&call).await.status, 200);
+    assert_eq!(upstream.only().target, "/v1/a");
 }

@@ -204,3 +204,32 @@ async fn a_team_asks_only_a_server_that_it_may_reach() {
     assert_eq!(teams.cluster.call(&get("orders.payments", "/a").token(&teams.tokens[0])).await.status, 200);
     assert_eq!(teams.payments.seen().iter().map(|seen| &*seen.target).collect::<Vec<_>>(), ["/check?v=1", "/a"]);
 }
+
+#[tokio::test]
+async fn a_401_leads_to_the_sign_in_page_with_the_url_as_text() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let server = Upstream::start(|seen| match seen.header("cookie") {
+        None => answer("401 Unauthorized", &[("Set-Cookie", "state=1")], "who?"),
+        Some(_) => answer("403 Forbidden", &[], "no"),
+    })
+    .await;
+    let urls = [("plain", "https://id.test/start?a=1"), ("named", "$scheme://$host/start?rd=$escaped_request_uri")];
+    let guarded = |(name, url)| {
+        let plugin = plugin(json!({ "externalAuthorization": { "signInURL": url } }));
+        service(name, &upstream.url(), spec(&server, json!({ "plugins": [plugin] })))
+    };
+    cluster.api.apply(&urls.map(guarded)).await;
+    let token = cluster.api.caller("alice").await;
+    let escaped = "%2Fa%2520b%3Fx%3D%24host%26rd%3D%2F%2Fevil.test";
+    for (name, location) in [
+        ("plain", format!("https://id.test/start?a=1&rd=http%3A%2F%2F{}{escaped}", full("plain"))),
+        ("named", format!("http://{}/start?rd={escaped}", full("named"))),
+    ] {
+        let call = get(name, "/a%20b?x=$host&rd=//evil.test").token(&token);
+        let sent = cluster.call(&call).await;
+        assert_eq!((sent.status, sent.header("location")), (302, Some(&*location)));
+        assert_eq!(sent.header("set-cookie"), Some("state=1"));
+        assert_eq!(cluster.call(&call.header("Cookie", "a=1")).await.status, 403);
+    }
+    assert!(upstream.seen().is_empty());
+}

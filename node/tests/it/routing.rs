@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::{
-    api::deletion,
+    api::{deletion, violations},
     cluster::Cluster,
     http::{Call, get, post},
     manifest::{only, resource, rule, service},
@@ -360,4 +360,32 @@ async fn head_options_and_other_methods_pass() {
     }
     assert_eq!(connection.call(&post("svc", "/", "").token(&token)).await.text(), "POST");
     assert_eq!(upstream.connections(), 2, "the first one rests after HEAD, the other one was kept");
+}
+
+#[tokio::test]
+async fn a_path_is_replaced_whole_or_by_its_groups() {
+    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let with = |regex: &str| {
+        let child = json!({ "name": "one", "parent": "default", "http": { "path": { "replace": "/only" } } });
+        let rule = json!({ "condition": { "match": "ctx.request.http.path == '/api/one'" }, "configName": "one" });
+        let spec = json!({
+            "config": { "http": { "path": { "regex": regex, "replace": "/v2/$2" } } },
+            "dynamicConfig": { "configs": [child], "rules": [rule] },
+        });
+        service("svc", &upstream.url(), spec)
+    };
+    cluster.api.apply(&[with("(?i)^/api(/?)(.*)")]).await;
+    let token = cluster.api.caller("alice").await;
+    for (target, sent) in [
+        ("/API/a%2Fb?q=1", "/v2/a%2Fb?q=1"),
+        ("/%61pi/a", "/v2/a"),
+        ("/api../admin", "/v2/admin"),
+        ("/other", "/other"),
+        ("/api/one?q", "/only?q"),
+    ] {
+        assert_eq!(cluster.call(&get("svc", target).token(&token)).await.status, 200, "{target}");
+        assert_eq!(upstream.only().target, sent);
+    }
+    let refused = cluster.api.try_apply(&with("(?=a)").to_string()).await.unwrap_err();
+    assert_eq!(violations(&refused)[0].0, "changes[0].spec.config.http.path.regex");
 }

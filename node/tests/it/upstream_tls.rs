@@ -2,13 +2,20 @@
 
 use std::sync::Arc;
 
-use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair};
-use rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
+use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, SanType};
+use rustls::{
+    ServerConfig,
+    crypto::aws_lc_rs::sign::any_supported_type,
+    pki_types::{CertificateDer, PrivatePkcs8KeyDer, pem::PemObject},
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
+};
 use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
 use tokio_rustls::TlsAcceptor;
 
 use crate::support::{
+    api::violations,
     cluster::Cluster,
     http::get,
     manifest::service,
@@ -98,4 +105,54 @@ async fn what_is_wrong_with_an_upstreams_certificate_is_said_in_words() {
         let cause = cluster.record_of(&answer).await["error"]["cause"].as_str().unwrap().to_owned();
         assert!(cause.contains(fault), "{fault}: {cause}");
     }
+}
+
+/// Shows its certificate only to those who ask for a name below `internal`.
+#[derive(Debug)]
+struct ByName(Arc<CertifiedKey>);
+
+impl ResolvesServerCert for ByName {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        hello.server_name()?.ends_with(".internal").then(|| self.0.clone())
+    }
+}
+
+#[tokio::test]
+async fn an_upstream_is_asked_and_accepted_under_other_names() {
+    const ID: &str = "spiffe://example.com/api";
+    let (cluster, authority, key) = (Cluster::start().await, Authority::new(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::new(["api.internal".to_owned(), "*.pods.internal".to_owned()]).unwrap();
+    params.subject_alt_names.push(SanType::URI(ID.try_into().unwrap()));
+    let pem = authority.issue(params.serialize_request(&key).unwrap().der());
+    let key = any_supported_type(&PrivatePkcs8KeyDer::from(key.serialize_der()).into()).unwrap();
+    let shown = CertifiedKey::new(vec![CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()], key);
+    let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(ByName(Arc::new(shown))));
+    let upstream = Upstream::behind(TlsAcceptor::from(Arc::new(config)), |_| answer("200 OK", &[], "")).await;
+    let (token, stranger) = (cluster.api.caller("alice").await, Authority::new());
+    let none = "none of the names in tls.subjectAltNames";
+    // Each failure follows a success, whose connection it must not get.
+    for (trusted, name, alt_names, fault) in [
+        (&authority.pem, "api.internal", &[][..], ""),
+        (&authority.pem, "other.internal", &[], "isn't for `other.internal`"),
+        (&authority.pem, "other.internal", &["no.internal", ID], ""),
+        (&authority.pem, "other.internal", &["a.pods.internal"], ""),
+        (&authority.pem, "other.internal", &["*.pods.internal"], ""),
+        (&authority.pem, "api.internal", &["no.internal", "*.internal", "spiffe://example.com/ap"], none),
+        (&stranger.pem, "other.internal", &[ID], "by an authority that isn't trusted"),
+        (&pem, "other.internal", &[ID], ""),
+        (&pem, "api.internal", &["no.internal"], none),
+    ] {
+        let tls = json!({ "trustedCAs": [trusted], "serverName": name, "subjectAltNames": alt_names });
+        let url = format!("https://{}", upstream.address);
+        cluster.api.apply(&[service("svc", &url, json!({ "config": { "tls": tls } }))]).await;
+        let answer = cluster.call(&get("svc", "/").token(&token)).await;
+        assert_eq!(answer.status, if fault.is_empty() { 200 } else { 502 }, "{name} {alt_names:?}");
+        if !fault.is_empty() {
+            let cause = cluster.record_of(&answer).await["error"]["cause"].as_str().unwrap().to_owned();
+            assert!(cause.contains(fault), "{fault}: {cause}");
+        }
+    }
+    let plain = service("svc", &upstream.url(), json!({ "config": { "tls": { "serverName": "api.internal" } } }));
+    let refused = cluster.api.try_apply(&plain.to_string()).await.unwrap_err();
+    assert!(violations(&refused)[0].1.contains("need TLS"), "{refused}");
 }

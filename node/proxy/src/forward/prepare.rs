@@ -103,7 +103,7 @@ impl Forwarder {
             credential.set(&mut headers);
         }
         header_rules::set_host(rules, exchange, route, upstream, &mut headers);
-        if !headers.contains_key("user-agent") {
+        if !route.is_transparent && !headers.contains_key("user-agent") {
             headers.append(&header::USER_AGENT, &HeaderValue::from_static("octelium"));
         }
 

@@ -60,11 +60,8 @@ impl Forwarder {
                 continue;
             }
             let is_at_most_once = exchange.outcome.is_at_most_once || replayable.head.is_at_most_once;
-            let Some(retry) =
-                delivery.retry.as_ref().filter(|retry| should_retry(retry, &replayable, &sent, is_at_most_once))
-            else {
-                return Ok(sent);
-            };
+            let is_due = |retry: &&Retry| should_retry(retry, attempt, &replayable, &sent, is_at_most_once);
+            let Some(retry) = delivery.retry.as_ref().filter(is_due) else { return Ok(sent) };
             attempts += 1;
             pause =
                 if attempts == 1 { retry.pause_first } else { pause.mul_f32(retry.multiplier) }.min(retry.pause_max);
@@ -112,6 +109,7 @@ impl Forwarder {
 /// configuration names, but only if its whole body can be sent again.
 fn should_retry(
     retry: &Retry,
+    attempt: &Attempt<'_>,
     replayable: &ReplayableRequest,
     sent: &Result<Response, SendError>,
     is_at_most_once: bool,
@@ -123,7 +121,9 @@ fn should_retry(
         Err(error) => code(error).status(),
     };
     let is_asked = retry.statuses.contains(&status) || (retry.server_errors && status.is_server_error());
-    let is_harmless = matches!(status.as_u16(), 502..=504) && replayable.head.method.is_idempotent();
+    // A route lists all of its backend's statuses that count.
+    let is_failure = matches!(status.as_u16(), 502..=504) && (sent.is_err() || !attempt.route.is_transparent);
+    let is_harmless = is_failure && replayable.head.method.is_idempotent();
     (is_asked || is_harmless) && replayable.is_whole() && (!is_at_most_once || status.is_client_error())
 }
 

@@ -28,7 +28,8 @@ pub fn client(settings: &Tls, client_certificate: Option<CertifiedKey>) -> Resul
         let provider = builder.crypto_provider().clone();
         builder.dangerous().with_custom_certificate_verifier(Arc::new(Unverified(provider)))
     } else {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(trust(settings)?))
+        let trust = trust(settings, builder.crypto_provider())?;
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(trust))
     };
     let mut config = match client_certificate {
         None => builder.with_no_client_auth(),
@@ -38,7 +39,7 @@ pub fn client(settings: &Tls, client_certificate: Option<CertifiedKey>) -> Resul
     Ok(Arc::new(config))
 }
 
-fn trust(settings: &Tls) -> Result<Trust, String> {
+fn trust(settings: &Tls, provider: &CryptoProvider) -> Result<Trust, String> {
     let (mut roots, mut listed) = (RootCertStore::empty(), Vec::new());
     if settings.trusted_cas.is_empty() || settings.append_to_system {
         roots.extend(system()?.roots.iter().cloned());
@@ -53,7 +54,7 @@ fn trust(settings: &Tls) -> Result<Trust, String> {
     if roots.is_empty() {
         Err("no CA is trusted: the system has none and tls.trustedCAs is empty".into())
     } else {
-        Trust::new(roots, listed)
+        Trust::new(roots, listed, settings.alt_names.clone(), provider.signature_verification_algorithms)
     }
 }
 

@@ -234,7 +234,9 @@ async fn a_lent_secret_goes_only_to_its_origin_and_until_it_is_withdrawn() {
     let Teams { cluster, ann, tokens: [token, ..], .. } = &teams;
     cluster.api.apply(&[secret("vendor", "lent")]).await;
     let upstreams = json!([teams.payments.address, vendor.address]);
-    let lent = json!({ "upstreams": upstreams, "lentSecrets": [{ "name": "vendor", "origins": [vendor.url()] }] });
+    let secure = format!("https://{}", vendor.address);
+    let origins = [vendor.url(), secure.clone()];
+    let lent = json!({ "upstreams": upstreams, "lentSecrets": [{ "name": "vendor", "origins": origins }] });
     teams.permit(lent.clone()).await;
     let orders = |more| {
         with(
@@ -251,6 +253,8 @@ async fn a_lent_secret_goes_only_to_its_origin_and_until_it_is_withdrawn() {
         (json!({ "config": { "upstream": { "url": teams.payments.url() } } }), field),
         (json!({ "config": { "upstream": { "user": "agent.payments" } } }), field),
         (http(json!({ "header": { "host": { "value": "other.example" } } })), field),
+        (json!({ "config": { "upstream": { "url": secure }, "tls": { "serverName": "other.example" } } }), field),
+        (json!({ "config": { "upstream": { "url": secure }, "tls": { "subjectAltNames": ["other.example"] } } }), field),
         (json!({ "dynamicConfig": { "configs": [child] } }), "dynamicConfig.configs[0].http.auth.bearer.fromSecret"),
         (http(json!({ "auth": custom })), "config.http.auth.custom.value.fromSecret"),
     ] {

@@ -39,6 +39,9 @@ fn certificate(fault: &CertificateError, host: &str) -> String {
             presented.join(", ")
         ),
         CertificateError::NotValidForName => format!("the upstream's certificate isn't for `{host}`"),
+        CertificateError::ApplicationVerificationFailure => {
+            "the upstream's certificate has none of the names in tls.subjectAltNames".into()
+        }
         CertificateError::ExpiredContext { not_after, .. } => {
             format!("the upstream's certificate ended on {}: {ended}", date(*not_after))
         }
