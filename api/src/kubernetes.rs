@@ -19,6 +19,9 @@ pub const SECRET_REF: &str = "kubernetesSecretRef";
 
 /// The system label with the `namespace/name` of the object that owns a resource.
 pub const OWNER: &str = "kubernetes-object";
+/// The system label with the kind of that object, e.g. `HTTPRoute`. Only the controller of routes sets it: a custom resource has the
+/// kind of its resource.
+pub const KIND: &str = "kubernetes-kind";
 /// The system label that identifies the list in which that object was found. Only this list can say that it is gone.
 pub const SOURCE: &str = "kubernetes-source";
 /// The system label with the owner's value of [`ADOPT`]. It outlasts a takeover, so that the same value doesn't undo it.
@@ -42,7 +45,17 @@ pub fn owner(object: &Object) -> Option<&str> {
     system_label(object, OWNER)
 }
 
+/// The kind of the owner, if the controller of routes has written the resource.
+pub fn owner_kind(object: &Object) -> Option<&str> {
+    system_label(object, KIND)
+}
+
+/// The owner as people read it, e.g. `HTTPRoute shop/web`, if the controller of routes has written the resource.
+pub fn route_owner(object: &Object) -> Option<String> {
+    Some(format!("{} {}", owner_kind(object)?, owner(object)?.trim_start_matches('/')))
+}
+
 /// Ends Kubernetes' ownership of the resource.
 pub fn disown(object: &mut Object) {
-    object.metadata_mut().system_labels.retain(|key, _| key != OWNER && key != SOURCE);
+    object.metadata_mut().system_labels.retain(|key, _| key != OWNER && key != SOURCE && key != KIND);
 }

@@ -31,6 +31,7 @@ pub mod portable;
 pub mod redacted;
 pub mod reference;
 pub mod revision;
+pub mod route;
 pub mod status;
 pub mod strict;
 pub mod subrequests;

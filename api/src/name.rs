@@ -19,6 +19,8 @@ pub const CLUSTER_CONFIG: &str = "default";
 pub const API_NAMESPACE: &str = "octelium-api";
 /// The Service that stands for the control API: its policies decide who may call it.
 pub const API_SERVICE: &str = "default.octelium-api";
+/// The Namespace of what stands for Kubernetes' Gateways and routes, unless it is a team's.
+pub const ROUTES_NAMESPACE: &str = "octelium-routes";
 /// Namespaces that start with these belong to the cluster.
 pub const RESERVED_NAMESPACE_PREFIXES: [&str; 3] = ["octelium", "local", "cordium"];
 /// Begins the names of the Secrets whose certificates callers are shown.

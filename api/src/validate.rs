@@ -30,6 +30,8 @@ pub mod policy_test;
 mod provider;
 mod references;
 mod retry;
+mod rewrite;
+mod route;
 mod secret;
 mod service;
 mod subrequests;
@@ -125,6 +127,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 mcp::check_blocks(spec, &mut report);
                 container::count(spec, &mut report);
                 hostnames::check(spec, &mut report);
+                route::check(spec, &mut report);
                 login::service(&expanded, &mut report);
             }
         }

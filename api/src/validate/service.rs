@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use rustls_pki_types::{CertificateDer, pem::PemObject};
+use rustls_pki_types::{CertificateDer, DnsName, pem::PemObject};
 
 use super::{
     Report, access, container, cors, direct, endpoints, headers, kubernetes_service, llm, mcp, plugins, retry,
@@ -24,6 +24,8 @@ use crate::{
 const RESERVED_PORTS: [u32; 2] = [49_094, 49_095];
 const CONFIGS_MAX: usize = 1000;
 const TRUSTED_CAS_MAX: usize = 32;
+const ALT_NAMES_MAX: usize = 16;
+const ALT_NAME_BYTES_MAX: usize = 256;
 /// What a buffered body may have at most.
 const BODY_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
@@ -39,7 +41,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     }
     exposure(spec, mode, report);
     values::attrs("spec.attrs", spec.attrs.as_ref(), report);
-    if spec.config.is_none() && spec.dynamic_config.is_none() {
+    if spec.config.is_none() && spec.dynamic_config.is_none() && !crate::route::is_routed(spec) {
         report.add("spec", "needs `config` or `dynamicConfig`");
     }
     if let Some(config) = &spec.config {
@@ -140,6 +142,7 @@ fn of_default(path: &str, http: &Http, report: &mut Report) {
         ("body", http.body.as_ref().is_some_and(config::says_how_to_read), "bodies are read"),
         ("cors", http.cors.is_some(), "browsers' questions are answered"),
         ("openapi", http.openapi.is_some(), "the operation is found"),
+        ("redirectToHTTPS", http.redirect_to_https, "callers are redirected"),
     ] {
         if is_set {
             let message = format!("only `spec.config` can set this: {when} before a configuration is chosen");
@@ -256,7 +259,8 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
         }
     }
     if let Some(tls) = &config.tls {
-        check_tls(&format!("{path}.tls"), tls, report);
+        certificates(&format!("{path}.tls"), tls, report);
+        server_names(&format!("{path}.tls"), tls, report);
     }
     if let Some(shown) = &config.client_certificate {
         trusted_cas(&format!("{path}.clientCertificate.trustedCAs"), &shown.trusted_c_as, report);
@@ -272,7 +276,39 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
     }
 }
 
+/// A `tls` block for another server than a configuration's upstream.
 pub(super) fn check_tls(path: &str, tls: &Tls, report: &mut Report) {
+    certificates(path, tls, report);
+    for (member, is_unset) in
+        [("serverName", tls.server_name.is_empty()), ("subjectAltNames", tls.subject_alt_names.is_empty())]
+    {
+        if !is_unset {
+            report.add(&format!("{path}.{member}"), "only the `tls` of a Service's configuration can set this");
+        }
+    }
+}
+
+fn server_names(path: &str, tls: &Tls, report: &mut Report) {
+    if !tls.server_name.is_empty() && DnsName::try_from(tls.server_name.as_str()).is_err() {
+        report.add(&format!("{path}.serverName"), "not a DNS name, like `api.example.com`");
+    }
+    let (path, names) = (format!("{path}.subjectAltNames"), &tls.subject_alt_names);
+    if tls.insecure_skip_verify && !names.is_empty() {
+        report.add(&path, "nothing is verified with `insecureSkipVerify`; leave out one or the other");
+    }
+    if report.count(&path, names.len(), ALT_NAMES_MAX) {
+        for (index, name) in names.iter().enumerate() {
+            let path = format!("{path}[{index}]");
+            report.length(&path, name, ALT_NAME_BYTES_MAX);
+            let is_uri = name.contains("://") && name.bytes().all(|byte| byte.is_ascii_graphic());
+            if !is_uri && DnsName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_err() {
+                report.add(&path, "neither a DNS name nor a URI, like `spiffe://example.com/api`");
+            }
+        }
+    }
+}
+
+fn certificates(path: &str, tls: &Tls, report: &mut Report) {
     trusted_cas(&format!("{path}.trustedCAs"), &tls.trusted_c_as, report);
     if let Some(shown) = &tls.client_certificate {
         let secret = shown.r#type.as_ref().map(|tls::client_certificate::Type::FromSecret(name)| name.as_str());
@@ -312,7 +348,7 @@ fn check_http(path: &str, http: &Http, spec: &Spec, report: &mut Report) {
         upstream_auth::check(&format!("{path}.auth"), auth, report);
     }
     if let Some(rewrite) = &http.path {
-        plugins::prefixes(&format!("{path}.path"), &rewrite.add_prefix, &rewrite.remove_prefix, report);
+        super::rewrite::path(&format!("{path}.path"), rewrite, report);
     }
     if let Some(block) = &http.visibility {
         super::telemetry::visibility(&format!("{path}.visibility"), block, report);
@@ -338,7 +374,7 @@ fn check_http(path: &str, http: &Http, spec: &Spec, report: &mut Report) {
         }
     }
     if let Some(header) = &http.header {
-        headers::check(&format!("{path}.header"), header, report);
+        headers::check(&format!("{path}.header"), header, spec.route.is_some(), report);
     }
     if let Some(cors) = &http.cors {
         cors::check(&format!("{path}.cors"), cors, report);
@@ -348,7 +384,7 @@ fn check_http(path: &str, http: &Http, spec: &Spec, report: &mut Report) {
     }
     plugins::check(&format!("{path}.plugins"), &http.plugins, report);
     if let Some(retry) = &http.retry {
-        retry::check(&format!("{path}.retry"), retry, report);
+        retry::check(&format!("{path}.retry"), retry, spec.route.is_some(), report);
     }
     if let Some(block) = &http.timeouts {
         timeouts::check(&format!("{path}.timeouts"), block, report);
@@ -358,7 +394,10 @@ fn check_http(path: &str, http: &Http, spec: &Spec, report: &mut Report) {
             Some(http::response::Type::Direct(direct)) => {
                 direct::check(&format!("{path}.response.direct"), direct, report);
             }
-            None => report.add(&format!("{path}.response"), "needs `direct`"),
+            Some(http::response::Type::Redirect(redirect)) => {
+                super::rewrite::redirect(&format!("{path}.response.redirect"), redirect, http.path.is_some(), report);
+            }
+            None => report.add(&format!("{path}.response"), "needs `direct` or `redirect`"),
         }
     }
 }
