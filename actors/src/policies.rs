@@ -10,7 +10,8 @@ use octelium_api::{
     Kind, Object,
     core::{self, InlinePolicy},
     meta::ObjectReference,
-    name,
+    name, route,
+    validate::Violation,
 };
 use octelium_consensus::{State, Stored};
 use octelium_policy::{Origin, Policy};
@@ -60,6 +61,19 @@ impl Collected {
         self.policies.extend(other.policies);
         self.names_policies |= other.names_policies;
     }
+}
+
+/// The first Policy of one of Kubernetes' routes that is missing, or another team's. No other Service can be stored with one.
+pub(crate) fn unresolved(state: &State, object: &Object) -> Option<Violation> {
+    route::of(object)?;
+    let own = state.team_of(object).map(|team| team.name);
+    let is_usable = |name: &str| {
+        let policy = state.by_name(Kind::Policy, name);
+        policy.is_some_and(|policy| state.team_of(&policy.object).is_none_or(|team| Some(team.name) == own))
+    };
+    let (index, name) = object.attached_policies().iter().enumerate().find(|(_, name)| !is_usable(name))?;
+    let message = format!("there is no Policy `{name}`");
+    Some(Violation { path: format!("spec.authorization.policies[{index}]"), message })
 }
 
 /// A shadow rule that this node can't compile, as for want of a cargo feature, must deny nobody.

@@ -120,6 +120,11 @@ impl State {
         self.table(kind).count_owned_by(uid)
     }
 
+    /// The resources of a kind that have this term, in the order of their creation.
+    pub fn with_term<'a>(&'a self, kind: Kind, term: Term<'_>) -> impl Iterator<Item = &'a Arc<Stored>> + use<'a> {
+        self.table(kind).indexed_by(&term.text(), 0)
+    }
+
     /// The Users that have this term, in the order of their creation, without the first `skipped`.
     pub fn users_with<'a>(&'a self, term: Term<'_>, skipped: usize) -> impl Iterator<Item = &'a Arc<Stored>> + use<'a> {
         self.table(Kind::User).indexed_by(&term.text(), skipped)

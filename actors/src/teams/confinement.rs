@@ -14,7 +14,7 @@ use octelium_api::{
         },
         user,
     },
-    long_form, name,
+    long_form, name, route,
     team::{Team, fields},
     validate::{self, Violation},
 };
@@ -55,7 +55,8 @@ impl Confinement {
 
     /// All that the team may not have in this resource.
     pub fn violations(&self, object: &Object) -> Vec<Violation> {
-        let mut check = Check { confinement: self, team: self.team(), found: Vec::new() };
+        let serves_nothing = route::is_closed(object) || !route::listeners(object).is_empty();
+        let mut check = Check { confinement: self, team: self.team(), serves_nothing, found: Vec::new() };
         let mut found = fields::walk(object, |path, field, value| match value {
             Value::List(items) => {
                 items
@@ -92,6 +93,8 @@ impl Confinement {
 struct Check<'a> {
     confinement: &'a Confinement,
     team: Team<'a>,
+    /// A Gateway or a closed route only refuses requests, so it needn't know who calls.
+    serves_nothing: bool,
     found: Vec<Violation>,
 }
 
@@ -121,8 +124,10 @@ impl Check<'_> {
         let is_image =
             |pattern: &String| pattern.strip_suffix('*').map_or(pattern == text, |start| text.starts_with(start));
         match field {
-            "isAnonymous" if !spec.allow_anonymous => self.not_permitted(path, "anonymous Services", "allowAnonymous"),
-            "hostnames" if !self.team.has_hostname(text) => {
+            "isAnonymous" if !spec.allow_anonymous && !self.serves_nothing => {
+                self.not_permitted(path, "anonymous Services", "allowAnonymous")
+            }
+            "hostnames" | "hostname" if !self.team.has_hostname(text) => {
                 self.not_permitted(path, &format!("the host name `{text}`"), "hostnames")
             }
             "image" if !spec.images.iter().any(is_image) => {
@@ -153,18 +158,29 @@ impl Check<'_> {
     fn references(&mut self, object: &Object) {
         for reference in validate::references(object).iter().filter(|reference| reference.path != "metadata.name") {
             let is_lent = reference.kind == Kind::Secret && lent_secrets::find(self.team, &reference.name).is_some();
+            // The controller names the cluster's Policies only for a class, and a certificate only for its Gateway.
+            let is_of_controller = match reference.kind {
+                Kind::Policy => route::of(object).is_some(),
+                Kind::Secret => route::is_secret(&reference.name) && route::may_show(object, &reference.path),
+                _ => false,
+            };
             if reference.path.ends_with(".approval.group") {
                 // Or a team could put its requests before anybody.
                 if !self.team.members().any(|(_, members)| members.groups.contains(&reference.name)) {
                     self.not_permitted(&reference.path, &format!("to ask the Group `{}`", reference.name), "viewers");
                 }
-            } else if !is_lent && reference.kind != Kind::Namespace {
+            } else if !is_lent && !is_of_controller && reference.kind != Kind::Namespace {
                 self.require_own(&reference.path, reference.kind.name(), &reference.name);
             }
         }
     }
 
     fn service(&mut self, written: &Spec) {
+        // Without names of its own, a route gets those of its listeners' that are the team's.
+        let takes_any_host = written.route.as_ref().is_some_and(|route| route.hostnames.is_empty());
+        if takes_any_host && self.team.spec.hostnames.is_empty() && !self.serves_nothing {
+            self.not_permitted("spec.route.hostnames", "any host name", "hostnames");
+        }
         let (spec, earlier) = (long_form::expanded(written), self.found.len());
         for (path, own) in config::all(&spec) {
             let parent = config::find(&spec, &own.parent).filter(|_| !own.parent.is_empty());

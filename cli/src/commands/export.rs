@@ -66,6 +66,8 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
             output::note(&format!("the server has no resources of kind {kind} yet"));
             continue;
         };
+        // `apply` refuses what stands for Gateways and routes.
+        objects.retain(|object| kubernetes::owner_kind(object).is_none());
         let all = objects.len();
         objects.retain(|object| arguments.include_kubernetes || kubernetes::owner(object).is_none());
         if objects.len() < all {

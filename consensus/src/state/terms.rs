@@ -3,7 +3,7 @@
 use octelium_api::{
     Object,
     core::{User, user::spec::Type},
-    login,
+    kubernetes, login, route,
     team::{self, Team},
 };
 
@@ -34,6 +34,10 @@ pub enum Term<'a> {
     TeamKubernetes(&'a str),
     /// The team that a Budget of the cluster is for, or whose User or key it is for.
     BudgetFor(&'a str),
+    /// The kind and the `namespace/name` of the object for which the controller of routes has written a Service or Secret.
+    RouteOwner(&'a str, &'a str),
+    /// A Service's `spec.listeners`, whatever they are.
+    Listeners,
 }
 
 impl Term<'_> {
@@ -52,6 +56,8 @@ impl Term<'_> {
             Self::TeamUser(name) => format!("team-user {name}"),
             Self::TeamKubernetes(name) => format!("team-kubernetes {name}"),
             Self::BudgetFor(name) => format!("budget-for {name}"),
+            Self::RouteOwner(kind, object) => format!("route-owner {kind} {object}"),
+            Self::Listeners => "listeners".to_owned(),
         }
     }
 }
@@ -69,6 +75,10 @@ pub(super) fn of(object: &Object) -> Vec<String> {
         }
         terms.extend(team.spec.kubernetes_namespaces.iter().map(|name| Term::TeamKubernetes(name)));
     }
+    if let Some((kind, owner)) = kubernetes::owner_kind(object).zip(kubernetes::owner(object)) {
+        terms.push(Term::RouteOwner(kind, owner));
+    }
+    terms.extend((!route::listeners(object).is_empty()).then_some(Term::Listeners));
     terms.into_iter().map(Term::text).chain(of_user(object)).collect()
 }
 

@@ -69,6 +69,10 @@ impl Secrets {
         {
             return Ok(value.clone());
         }
+        // No manifest can name it, but an expression could.
+        if octelium_api::route::is_secret(secret) {
+            return Err(format!("Secret `{secret}` belongs to Kubernetes' routes"));
+        }
         let plain = self.open(secret, stored)?;
         let plain = text::secret(&plain);
         let bytes = match &key.format {

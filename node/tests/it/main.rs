@@ -82,6 +82,7 @@ mod retries;
 mod revocation;
 mod rolling;
 mod rotation;
+mod routes;
 mod routing;
 mod secretless;
 mod services;

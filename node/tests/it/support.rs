@@ -15,6 +15,7 @@ pub mod process;
 pub mod provider;
 pub mod refusals;
 pub mod responses;
+pub mod routes;
 pub mod shell;
 #[path = "../../../.ci/skip.rs"]
 pub mod skip;

@@ -33,6 +33,8 @@ pub struct Applied<'a> {
 /// A sentence for each, with the path of its field.
 pub fn warnings(object: &Object) -> Vec<String> {
     match object {
+        // Nobody has written it as it stands.
+        _ if octelium_api::route::is_service(object) => Vec::new(),
         Object::Service(service) => {
             let of_money = service.spec.as_ref().map(money::warnings).unwrap_or_default();
             let of_headers = service.spec.as_ref().map(headers::warnings).unwrap_or_default();

@@ -16,6 +16,7 @@ mod people;
 mod prices;
 mod proposal;
 mod quota;
+mod routes;
 mod session;
 mod teams;
 
@@ -186,6 +187,11 @@ impl Plan {
         &self.state
     }
 
+    /// The same, to be read while the plan grows.
+    pub fn shared_state(&self) -> Arc<State> {
+        self.state.clone()
+    }
+
     /// The resource as it will be.
     pub fn get(&self, kind: Kind, uid: &str) -> Option<&Object> {
         match self.steps.get(&(kind, uid.to_owned())) {
@@ -240,6 +246,10 @@ impl Plan {
         let object =
             before.as_ref().map_or_else(|| draft.object.clone(), |stored| overlaid(&stored.object, &draft.object));
         if let Err(refusal) = self.authorize_put(draft, mode, before.as_deref(), &object) {
+            self.violations.push(refusal);
+            return None;
+        }
+        if let Some(refusal) = self.reserved_for_routes(draft, before.as_ref().map(|stored| &stored.object)) {
             self.violations.push(refusal);
             return None;
         }

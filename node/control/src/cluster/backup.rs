@@ -217,7 +217,7 @@ fn write_configuration(
 }
 
 /// Whether a resource belongs into a backup. System resources don't, since every cluster makes its own; nor does what
-/// has expired.
+/// has expired, or what the controller of routes makes anew.
 fn is_kept(object: &Object, now: Now) -> bool {
     let is_system = object.metadata().is_some_and(|metadata| metadata.is_system);
     match object {
@@ -225,7 +225,7 @@ fn is_kept(object: &Object, now: Now) -> bool {
         Object::Credential(resource) => {
             !is_system && !resource.spec.as_ref().is_some_and(|spec| credential::is_expired(spec, now))
         }
-        _ => !is_system,
+        _ => !is_system && octelium_api::kubernetes::owner_kind(object).is_none(),
     }
 }
 

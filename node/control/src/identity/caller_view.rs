@@ -46,7 +46,10 @@ impl CallerView {
     fn may_use(&self, stored: &Stored) -> bool {
         let metadata = stored.object.metadata();
         let is_hidden = metadata.is_some_and(|metadata| metadata.is_user_hidden || metadata.is_system_hidden);
-        let Some(route) = route(&self.routes, stored.object.name()).filter(|_| !is_hidden) else { return false };
+        if is_hidden || octelium_api::route::is_service(&stored.object) {
+            return false;
+        }
+        let Some(route) = route(&self.routes, stored.object.name()) else { return false };
         if route.is_disabled || route.broken.is_some() {
             return false;
         }

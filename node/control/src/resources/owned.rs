@@ -1,6 +1,10 @@
 //! Changes on behalf of Kubernetes objects. Unlike those of `apply` they aren't all or nothing: what is refused is left
 //! out, and the rest is made in few commands.
+//!
+//! This file is for custom resources, each of which owns one resource. [`routes`] is for the other controller. Neither touches what
+//! the other owns.
 
+pub mod routes;
 mod team;
 
 use std::{
@@ -147,9 +151,13 @@ fn path(kind: Kind, name: &str) -> String {
     format!("{kind} {name}{SEPARATOR}")
 }
 
-/// The resources of a kind that Kubernetes owns: those of `team`, or without one all.
+fn has_custom_resource(object: &Object) -> bool {
+    kubernetes::owner(object).is_some() && kubernetes::owner_kind(object).is_none()
+}
+
+/// The resources of a kind that custom resources own: those of `team`, or without one all.
 pub fn owned_resources<'s>(team: Option<&TeamNamespace>, state: &'s State, kind: Kind) -> Vec<&'s Object> {
-    let is_owned = |object: &&Object| kubernetes::owner(object).is_some();
+    let is_owned = |object: &&Object| has_custom_resource(object);
     match team {
         Some(it) => state.in_namespace(kind, &it.team).map(|stored| &stored.object).filter(is_owned).collect(),
         None => state.list(kind).map(|stored| &stored.object).filter(is_owned).collect(),
@@ -319,7 +327,7 @@ fn enter(plan: &mut Plan, team: Option<&TeamNamespace>, change: &Change) -> Resu
             }
         }
         Change::Delete((kind, name)) => {
-            let owned = plan.state().by_name(*kind, name).filter(|stored| kubernetes::owner(&stored.object).is_some());
+            let owned = plan.state().by_name(*kind, name).filter(|stored| has_custom_resource(&stored.object));
             let Some(stored) = owned.cloned() else { return Ok(()) };
             if *kind != Kind::ClusterConfig {
                 plan.delete(stored, &change.path(), None);
@@ -337,10 +345,11 @@ fn enter(plan: &mut Plan, team: Option<&TeamNamespace>, change: &Change) -> Resu
 fn may_own(state: &State, Document { draft, owner, .. }: &Document) -> Result<(), Refusal> {
     let (kind, name) = (draft.object.kind(), draft.object.name());
     let Some(stored) = state.by_name(kind, name).map(|stored| &stored.object) else { return Ok(()) };
-    if kubernetes::owner(stored).is_some() || is_untouched_config(stored) {
+    if has_custom_resource(stored) || is_untouched_config(stored) {
         return Ok(());
     }
     let why = match owner.adopt.as_deref() {
+        _ if let Some(other) = kubernetes::route_owner(stored) => format!("is owned by {other}"),
         _ if is_system(stored) && kind != Kind::ClusterConfig => "is part of the system".to_owned(),
         None => {
             format!("exists, and Kubernetes doesn't own it; to replace it, annotate this object with `{ADOPT}=true`")

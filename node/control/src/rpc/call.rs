@@ -42,6 +42,7 @@ pub fn actor<T>(request: &Request<T>, service: &str, method: &str) -> Result<Act
         rights: request.extensions().get::<Arc<Rights>>().cloned(),
         allows_lockout: flag(request.metadata(), lockout::ALLOWED)?,
         overrides_owner: false,
+        writes_routes: false,
         author: Author::new(Source::Api, &caller.user_name),
     })
 }

@@ -7,7 +7,7 @@ use octelium_api::{
     control::{ApplyRequest, SetLockRequest, restore_backup_request::Begin},
     kubernetes, manifest,
 };
-use octelium_control::owned::{Change, Outcome, Owner, Refusal};
+use octelium_control::owned::{Change, Outcome, Owner, Refusal, routes};
 use tonic::Code;
 
 use crate::{
@@ -96,6 +96,21 @@ async fn a_restore_leaves_owned_resources_alone_and_brings_owners_back() {
     let new = Cluster::start().await;
     restore(&new, &file, begin()).await.unwrap();
     assert!(is_owned(&new, Kind::User, "alice") && is_owned(&new, Kind::ClusterConfig, "default"));
+}
+
+#[tokio::test]
+async fn routes_are_neither_restored_nor_pruned() {
+    const GATEWAY: &str = "{kind: Service, metadata: {name: web.octelium-routes}, spec: {mode: HTTP, isPublic: true, \
+                           listeners: [{name: http, port: 80, localPort: 20000}]}}";
+    let (old, new) = (Cluster::start().await, Cluster::start().await);
+    let object = manifest::parse("test.yaml", GATEWAY, &manifest::Limits::default()).unwrap().remove(0).object;
+    let owner = routes::Owner { kind: "Gateway".into(), object: "shop/web".into() };
+    assert_eq!(old.control.change_routes(vec![routes::Set { owner, team: None, resources: vec![object] }]).await, [Ok(())]);
+    let file = backup(&old).await;
+    for (cluster, count) in [(&old, 1), (&new, 0)] {
+        restore(cluster, &file, Begin { prune: true, ..begin() }).await.unwrap();
+        assert_eq!(routes::owners(&cluster.replica.state()).len(), count);
+    }
 }
 
 #[tokio::test]

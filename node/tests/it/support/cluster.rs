@@ -2,7 +2,10 @@
 
 use std::{fs, net::SocketAddr, path::PathBuf};
 
-use octelium_node::{config::Settings, node::Node};
+use octelium_node::{
+    config::{Config, Settings},
+    node::Node,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -33,6 +36,11 @@ impl Cluster {
 
     /// `settings` win over those of tests.
     pub async fn with(settings: Settings) -> Self {
+        Self::adjusted(settings, |_| {}).await
+    }
+
+    /// `adjust` changes what no setting can.
+    pub async fn adjusted(settings: Settings, adjust: impl FnOnce(&mut Config)) -> Self {
         rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
         let directory = tempfile::tempdir().unwrap();
         let for_tests = Settings {
@@ -45,7 +53,9 @@ impl Cluster {
             half_closed_timeout: Some("300ms".to_owned()),
             ..Settings::default()
         };
-        let node = Node::start(&settings.over(for_tests).check().unwrap()).await.unwrap();
+        let mut config = settings.over(for_tests).check().unwrap();
+        adjust(&mut config);
+        let node = Node::start(&config).await.unwrap();
         let [http, https] =
             [false, true].map(|tls| node.addresses.iter().find(|listen| listen.is_tls == tls).unwrap().address);
         let anonymous = Api::anonymous(https, &node.ca_file, &format!("octelium-api.{DOMAIN}"));

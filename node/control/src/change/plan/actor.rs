@@ -34,6 +34,8 @@ pub struct Actor {
     pub allows_lockout: bool,
     /// Whether it may change and delete what Kubernetes owns. What it puts loses its owner.
     pub overrides_owner: bool,
+    /// Whether it is the controller of Kubernetes' routes.
+    pub writes_routes: bool,
     pub author: Author,
 }
 

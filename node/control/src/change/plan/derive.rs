@@ -64,6 +64,9 @@ impl Plan {
         let status = service.status.get_or_insert_default();
         status.namespace_ref = self.by_name(Kind::Namespace, namespace).map(lasting_reference);
         status.region_ref = self.by_name(Kind::Region, name::DEFAULT_REGION).map(lasting_reference);
+        if octelium_api::route::is_routed(&spec) {
+            return Ok(());
+        }
         status.primary_hostname = hosts.primary;
         status.additional_hostnames = hosts.additional;
         status.port = port(&spec, status.managed_service.is_some())?;

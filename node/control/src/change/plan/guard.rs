@@ -10,7 +10,7 @@ use octelium_api::{
     core::{User, credential, session, user},
     kubernetes,
     name::{self, API_NAMESPACE},
-    team, validate,
+    route, team, validate,
 };
 use octelium_consensus::{Requirement, state::Term};
 use tonic::Code;
@@ -55,6 +55,7 @@ impl Plan {
         self.check_emails(&mut found);
         self.check_identities(&mut found);
         self.check_hostnames(&mut found);
+        self.check_local_ports(&mut found);
         self.check_portal(&mut found);
         self.check_bearer_providers(&mut found);
         self.check_referrers(&mut found);
@@ -79,8 +80,13 @@ impl Plan {
 
     fn references(&self, path: &str, object: &Object, required: &mut HashSet<Id>, found: &mut Vec<Violation>) {
         for reference in self.references_of(object) {
-            if let Some(message) = self.crosses_into_team(object, &reference) {
+            let crossing = self.crosses_into_team(object, &reference);
+            if let Some(message) = crossing.or_else(|| self.crosses_into_routes(object, &reference)) {
                 found.push(Violation::at(format!("{path}{}", reference.path), message));
+                continue;
+            }
+            // A route is closed for as long as something that it names is missing.
+            if route::is_service(object) && reference.kind != Kind::Namespace {
                 continue;
             }
             match self.by_name(reference.kind, &reference.name) {
@@ -278,7 +284,7 @@ impl Plan {
             |kind: &&Kind| teams.is_none() && searched.is_among_referrers(**kind) || **kind == Kind::IdentityProvider;
         let of_teams = teams.iter().flatten().flat_map(|team| self.kept_in(team));
         for object in Kind::ALL.iter().filter(is_searched).flat_map(|kind| self.list(*kind)).chain(of_teams) {
-            if !searched.may_refer(object) || expired(object, now) {
+            if route::is_service(object) || !searched.may_refer(object) || expired(object, now) {
                 continue;
             }
             for reference in self.references_of(object) {

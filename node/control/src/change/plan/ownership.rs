@@ -14,10 +14,20 @@ pub fn is_untouched_config(object: &Object) -> bool {
     object.kind() == Kind::ClusterConfig && object.metadata().is_some_and(|metadata| metadata.updated_at.is_none())
 }
 
+/// The refusal to change `stored`, if a Gateway or a route owns it.
+pub(super) fn of_route(stored: &Object, path: &str) -> Option<Violation> {
+    let (kind, name, owner) = (stored.kind(), stored.name(), kubernetes::route_owner(stored)?);
+    let message = format!("{kind} `{name}` is owned by Kubernetes ({owner}): change or delete that object");
+    Some(Violation { reason: REASON, ..Violation::coded(Code::FailedPrecondition, path, message) })
+}
+
 impl Plan {
     /// Refuses to change or delete `stored` if Kubernetes owns it, unless the actor overrides that.
     pub(super) fn check_owner(&mut self, stored: &Object, path: &str) {
         let Some(owner) = kubernetes::owner(stored).filter(|_| !self.actor.overrides_owner) else { return };
+        if let Some(violation) = of_route(stored, path) {
+            return self.violations.push(violation);
+        }
         let (kind, name) = (stored.kind(), stored.name());
         let message = format!(
             "{kind} `{name}` is owned by Kubernetes ({}.{} {owner}): change or delete that object, or take the {kind} \

@@ -1,9 +1,12 @@
 //! Bounds what a team can store and run. A team above its quota can still shrink.
+//!
+//! Closed routes are counted apart, against the same numbers: a route above the quota must be stored closed, or its requests would
+//! fall to another.
 
 use std::collections::BTreeMap;
 
 use octelium_api::{
-    Kind, Object, container,
+    Kind, Object, container, route,
     team::{self, Team},
 };
 use tonic::Code;
@@ -29,7 +32,8 @@ struct Growth<'p> {
 
 impl Plan {
     pub(super) fn check_quotas(&self, found: &mut Vec<Violation>) {
-        let mut teams: BTreeMap<&str, (Team<'_>, Growth<'_>)> = BTreeMap::new();
+        // By the team's name, and whether it is about closed routes.
+        let mut teams: BTreeMap<(&str, bool), (Team<'_>, Growth<'_>)> = BTreeMap::new();
         for step in self.order.iter().filter(|_| !self.is_restore).filter_map(|id| self.steps.get(id)) {
             let (object, before, put) = match step {
                 Step::Put(put) => (&put.object, put.before.as_ref(), Some(&**put)),
@@ -37,11 +41,17 @@ impl Plan {
             };
             let Some(team) = self.team_of(object) else { continue };
             let kept_data = before.map_or(0, |stored| stored.bytes() - stored.object.encoded_len());
-            let old = before.map(|stored| size(&stored.object, kept_data)).unwrap_or_default();
+            let mut old = before.map(|stored| size(&stored.object, kept_data)).unwrap_or_default();
             let new = put
                 .map(|put| size(object, put.secret.as_ref().map_or(kept_data, |data| data.len())))
                 .unwrap_or_default();
-            let (_, growth) = teams.entry(team.name).or_insert((team, Growth::default()));
+            let (was_closed, is_closed) =
+                (before.is_some_and(|stored| route::is_closed(&stored.object)), route::is_closed(object));
+            if was_closed != is_closed {
+                let (_, left) = teams.entry((team.name, was_closed)).or_insert((team, Growth::default()));
+                left.size.iter_mut().zip(std::mem::take(&mut old)).for_each(|(size, old)| *size -= old);
+            }
+            let (_, growth) = teams.entry((team.name, is_closed)).or_insert((team, Growth::default()));
             for measure in 0..old.len() {
                 growth.size[measure] += new[measure] - old[measure];
                 // What the cluster notes in a status is never refused.
@@ -50,7 +60,7 @@ impl Plan {
                 }
             }
         }
-        for (team, growth) in teams.into_values() {
+        for ((_, is_closed), (team, growth)) in teams {
             let quota = team.spec.quota.unwrap_or_default();
             let measures = [
                 ("resources", quota.resources.unwrap_or(RESOURCES_DEFAULT), 1),
@@ -59,7 +69,12 @@ impl Plan {
             ];
             for (measure, (field, limit, unit)) in measures.into_iter().enumerate() {
                 let Some(put) = growth.by[measure].filter(|_| growth.size[measure] > 0) else { continue };
-                if self.stored_size(team, measure) + growth.size[measure] > i64::from(limit) * unit {
+                let (all, room) = (self.stored_size(team, measure), i64::from(limit) * unit - growth.size[measure]);
+                let counted = || {
+                    let closed = self.closed_size(team, measure);
+                    if is_closed { closed } else { all - closed }
+                };
+                if all > room && counted() > room {
                     let message = format!(
                         "team `{}` would have more than {limit} {field}; delete something, or have an administrator raise its `spec.team.quota.{field}`",
                         team.name
@@ -70,6 +85,11 @@ impl Plan {
                 }
             }
         }
+    }
+
+    fn closed_size(&self, team: Team<'_>, measure: usize) -> i64 {
+        let services = self.state.in_namespace(Kind::Service, team.name).map(|stored| &stored.object);
+        services.filter(|service| route::is_closed(service)).map(|service| size(service, 0)[measure]).sum()
     }
 
     fn stored_size(&self, team: Team<'_>, measure: usize) -> i64 {

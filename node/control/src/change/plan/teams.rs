@@ -94,6 +94,7 @@ impl Plan {
     fn check_outside_teams(&self, object: &Object, add: &mut impl FnMut(&str, String)) {
         if let Some(namespace) = team::namespace_by_name(object.kind(), object.name())
             && !matches!(object.kind(), Kind::Service | Kind::Policy)
+            && namespace != name::ROUTES_NAMESPACE
             && self.by_name(Kind::Namespace, namespace).is_some()
         {
             add(

@@ -21,6 +21,8 @@ pub const GAP: &str = "history/unsent/-";
 const TEAMS_PREFIX: &str = "history/teams/";
 /// Stands for the team of an owner's change to several.
 pub const SEVERAL_TEAMS: &str = "-";
+/// The author of what Kubernetes' routes change.
+pub const ROUTES_AUTHOR: &str = "routes";
 
 /// Changes at several nodes at once exceed its limits by one revision each, until the next change.
 struct Ring {
@@ -31,12 +33,14 @@ struct Ring {
 
 const ADMINISTRATORS: Ring = Ring::of_cluster("history/api/", 16 << 20);
 const KUBERNETES: Ring = Ring::of_cluster("history/kubernetes/", 8 << 20);
+/// Routes come and go by the thousand, with every deployment.
+const ROUTES: Ring = Ring::of_cluster("history/routes/", 1 << 20);
 const DIRECTORIES: Ring = Ring::of_cluster("history/scim/", 2 << 20);
 const PEOPLE: Ring = Ring::of_cluster("history/people/", 2 << 20);
 const DECISIONS: Ring = Ring::of_cluster("history/approvals/", 2 << 20);
 /// A program can ask and cancel all day, without any person.
 const CANCELLATIONS: Ring = Ring::of_cluster("history/cancelled/", 128 << 10);
-static RINGS: [Ring; 6] = [ADMINISTRATORS, KUBERNETES, DIRECTORIES, PEOPLE, DECISIONS, CANCELLATIONS];
+static RINGS: [Ring; 7] = [ADMINISTRATORS, KUBERNETES, ROUTES, DIRECTORIES, PEOPLE, DECISIONS, CANCELLATIONS];
 
 /// A revision that isn't opened yet.
 #[derive(Clone, Copy)]
@@ -72,6 +76,7 @@ impl Ring {
         }
         match revision.source() {
             Source::Api | Source::Rescue | Source::Unset => ADMINISTRATORS,
+            Source::Kubernetes if revision.author == ROUTES_AUTHOR => ROUTES,
             Source::Kubernetes => KUBERNETES,
             Source::Scim => DIRECTORIES,
             Source::SelfService => PEOPLE,

@@ -1,0 +1,62 @@
+//! Checks the resources of one team's sets, or of the cluster's, each on its own.
+
+use std::time::SystemTime;
+
+use octelium_actors::teams::Confinement;
+use octelium_api::{
+    Kind, Object,
+    name::{self, CERTIFICATE_PREFIX, ROUTES_NAMESPACE},
+    route,
+};
+use octelium_consensus::State;
+
+use crate::{
+    change::{draft::Draft, rejection::Violation, rights::FORBIDDEN, store::Store},
+    resources::owned::{Refusal, path},
+};
+
+pub(super) struct Checker {
+    now: SystemTime,
+    confinement: Option<Confinement>,
+}
+
+impl Checker {
+    /// Fails if the team is gone: the objects are then about to be translated for another Namespace.
+    pub(super) fn new(store: &Store, state: &State, team: Option<&str>) -> Result<Self, Refusal> {
+        let confine = |name: &str| {
+            let team = state.team(name).ok_or_else(|| Refusal::Unavailable(format!("there is no team `{name}`")))?;
+            Confinement::new(team, &store.domain, &[]).map_err(|violation| Refusal::Unavailable(violation.to_string()))
+        };
+        Ok(Self { now: store.now().system_time(), confinement: team.map(confine).transpose()? })
+    }
+
+    pub(super) fn draft(&self, object: Object) -> Draft {
+        Draft::new(path(object.kind(), object.name()), object, self.now)
+    }
+
+    /// A plan checks permissions too, but only for a document that changes, and a withdrawn one closes a route that doesn't.
+    pub(super) fn faults(&self, draft: &Draft) -> Vec<Violation> {
+        if let Some(message) = self.misplaced(&draft.object) {
+            return vec![Violation::at(draft.path_of("metadata.name"), message)];
+        }
+        let invalid = draft.violations(false);
+        match self.confinement.as_ref().filter(|_| invalid.is_empty() && draft.object.kind() == Kind::Service) {
+            Some(confinement) => (confinement.violations(&draft.object).into_iter())
+                .map(|it| Violation { reason: FORBIDDEN, ..Violation::at(draft.path_of(&it.path), it.message) })
+                .collect(),
+            None => invalid,
+        }
+    }
+
+    /// Why no set can have this resource.
+    fn misplaced(&self, object: &Object) -> Option<String> {
+        let namespace = match object.kind() {
+            // Also a team's: it may use a granted key, but not read it.
+            Kind::Secret if !object.name().starts_with(CERTIFICATE_PREFIX) => ROUTES_NAMESPACE,
+            Kind::Secret => return Some(format!("`{CERTIFICATE_PREFIX}` begins the node's own certificates")),
+            _ if route::is_service(object) => self.confinement.as_ref().map_or(ROUTES_NAMESPACE, |it| it.team().name),
+            _ => return Some("is neither a Secret nor a Service with `route` or `listeners`".to_owned()),
+        };
+        (name::suffix(object.name()) != Some(namespace)).then(|| format!("must end with `.{namespace}`"))
+    }
+}
