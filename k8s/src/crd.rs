@@ -58,6 +58,35 @@ pub fn definition(kind: Kind, describe: Describe) -> Value {
     })
 }
 
+/// The definition of RouteFilter. It describes no resource of the gateway, and has no status: the routes that name it do.
+pub fn route_filter(describe: Describe) -> Value {
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": { "name": format!("routefilters.{GROUP}") },
+        "spec": {
+            "group": GROUP,
+            "scope": "Namespaced",
+            "names": {
+                "kind": "RouteFilter",
+                "plural": "routefilters",
+                "singular": "routefilter",
+                "categories": ["octelium"],
+            },
+            "versions": [{
+                "name": VERSION,
+                "served": true,
+                "storage": true,
+                "additionalPrinterColumns": [
+                    { "name": "Policies", "type": "string", "jsonPath": ".spec.policies" },
+                    { "name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp" },
+                ],
+                "schema": { "openAPIV3Schema": schema::route_filter(describe) },
+            }],
+        },
+    })
+}
+
 fn columns(kind: Kind) -> Vec<Value> {
     let own: &[_] = match kind {
         Kind::Service => &[("Mode", ".spec.mode"), ("Containers", ".status.containers")],

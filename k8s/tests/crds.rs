@@ -17,17 +17,29 @@ fn describe(path: &str) -> String {
 #[test]
 fn the_chart_has_the_definitions_of_the_model() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("chart/files/crds");
-    for kind in Kind::WRITTEN {
-        let (definition, file) = (crd::definition(kind, describe), directory.join(format!("{}.yaml", plural(kind))));
+    let of_kinds = Kind::WRITTEN.map(|kind| (plural(kind), crd::definition(kind, describe)));
+    for (kind, (_, definition)) in Kind::WRITTEN.into_iter().zip(&of_kinds) {
+        assert_eq!(crd::dropped_fields(kind, definition), Vec::<String>::new());
+    }
+    for (name, definition) in of_kinds.into_iter().chain([("routefilters".to_owned(), crd::route_filter(describe))]) {
+        let file = directory.join(format!("{name}.yaml"));
         if std::env::var_os("UPDATE").is_some() {
             fs::write(&file, format!("{HEADER}{}", serde_saphyr::to_string(&definition).unwrap())).unwrap();
         }
         let written: Value = serde_saphyr::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
         assert!(written == definition, "{} is out of date; UPDATE=1 writes it", file.display());
-        assert!(definition.to_string().len() < JSON_BYTES_MAX, "{kind} is too large for kubectl apply");
-        assert_eq!(crd::dropped_fields(kind, &definition), Vec::<String>::new());
+        assert!(definition.to_string().len() < JSON_BYTES_MAX, "{name} is too large for kubectl apply");
     }
-    assert_eq!(fs::read_dir(directory).unwrap().count(), Kind::WRITTEN.len());
+    assert_eq!(fs::read_dir(directory).unwrap().count(), Kind::WRITTEN.len() + 1);
+}
+
+#[test]
+fn a_filter_has_members_of_a_service_and_a_service_has_no_route() {
+    const SPEC: &str = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
+    let (service, filter) = (crd::definition(Kind::Service, describe), crd::route_filter(describe));
+    let (service, filter) = (service.pointer(SPEC).unwrap(), filter.pointer(SPEC).unwrap());
+    assert!(service["hostnames"].is_object() && service["route"].is_null() && service["listeners"].is_null());
+    assert_eq!(["policies", "plugins", "authentication"].map(|name| &filter[name]["type"]), ["array", "array", "object"]);
 }
 
 #[test]

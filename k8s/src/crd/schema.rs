@@ -41,6 +41,19 @@ pub fn root(kind: Kind, describe: Describe) -> Value {
     described(object(members), &describe(kind.name()))
 }
 
+/// The schema of a RouteFilter, whose members are those of a Service.
+pub fn route_filter(describe: Describe) -> Value {
+    let service = root(Kind::Service, describe);
+    let spec = &service["properties"]["spec"]["properties"];
+    let members = json!({
+        "policies": spec["authorization"]["properties"]["policies"],
+        "plugins": spec["config"]["properties"]["http"]["properties"]["plugins"],
+        "authentication": spec["authentication"],
+    });
+    let spec = described(object(members), "Written as in a Service. Without `policies`, the route stays open.");
+    described(object(json!({ "spec": spec })), "Policies, plugins and log-in for the routes and classes that name it.")
+}
+
 struct Walk {
     describe: Describe,
     /// The messages on the way from the root.
@@ -105,7 +118,9 @@ impl Walk {
             return object(json!({}));
         }
         self.ancestors.push(message.clone());
-        let served = message.fields().filter(|field| validate::not_served(field).is_none());
+        // Only the controller of routes writes these.
+        let is_reserved = |field: &FieldDescriptor| path == "Service.spec" && matches!(field.name(), "listeners" | "route");
+        let served = message.fields().filter(|field| validate::not_served(field).is_none() && !is_reserved(field));
         let mut members: Value = served.map(|field| (field.name().to_owned(), self.field(&field, path))).collect();
         self.ancestors.pop();
         if name.ends_with(".Service.Spec.Config") {

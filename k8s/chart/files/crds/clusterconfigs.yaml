@@ -371,6 +371,18 @@ spec:
                                 description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                                 nullable: true
                                 type: boolean
+                              serverName:
+                                description: "The name that is sent in the handshake, and expected in the certificate. Default: the upstream's host. Since level 12."
+                                nullable: true
+                                type: string
+                              subjectAltNames:
+                                description: >-
+                                  DNS names or URIs, one of which the certificate must have instead of
+                                  `serverName`. At most 16. Since level 12.
+                                items:
+                                  type: string
+                                nullable: true
+                                type: array
                               trustedCAs:
                                 description: >-
                                   PEM certificates of the authorities to trust instead of the system's. At most
@@ -445,6 +457,18 @@ spec:
                         description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                         nullable: true
                         type: boolean
+                      serverName:
+                        description: "The name that is sent in the handshake, and expected in the certificate. Default: the upstream's host. Since level 12."
+                        nullable: true
+                        type: string
+                      subjectAltNames:
+                        description: >-
+                          DNS names or URIs, one of which the certificate must have instead of
+                          `serverName`. At most 16. Since level 12.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
                       trustedCAs:
                         description: >-
                           PEM certificates of the authorities to trust instead of the system's. At most
@@ -1259,6 +1283,18 @@ spec:
                               description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                               nullable: true
                               type: boolean
+                            serverName:
+                              description: "The name that is sent in the handshake, and expected in the certificate. Default: the upstream's host. Since level 12."
+                              nullable: true
+                              type: string
+                            subjectAltNames:
+                              description: >-
+                                DNS names or URIs, one of which the certificate must have instead of
+                                `serverName`. At most 16. Since level 12.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
                             trustedCAs:
                               description: >-
                                 PEM certificates of the authorities to trust instead of the system's. At most

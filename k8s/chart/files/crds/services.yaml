@@ -753,6 +753,14 @@ spec:
                             description: "Value of `Access-Control-Allow-Methods`, names separated by commas, at most 2048 bytes. Default, and with `*`: the method that was asked for."
                             nullable: true
                             type: string
+                          allowOriginPatterns:
+                            description: >-
+                              More origins, whose host is `*` or begins with `*.` for any labels, e.g.
+                              `https://*.example.com`. At most 64. Since level 12.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
                           allowOriginStringMatch:
                             description: >-
                               Origins that are allowed, as browsers send them, e.g.
@@ -938,6 +946,10 @@ spec:
                         nullable: true
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
+                      maxBodySize:
+                        description: "Most bytes of a request's body, which isn't buffered for this. Larger ones get 413. Default: no limit. Since level 12."
+                        nullable: true
+                        x-kubernetes-int-or-string: true
                       mcp:
                         description: The same as `config.mcp`.
                         nullable: true
@@ -973,10 +985,22 @@ spec:
                             description: Put before the path. Starts with `/`; at most 512 bytes.
                             nullable: true
                             type: string
+                          regex:
+                            description: >-
+                              A regular expression of at most 1024 bytes. `replace` then applies only to
+                              paths in which it is found, and `$1` to `$9` stand for its groups. Since level 12.
+                            nullable: true
+                            type: string
                           removePrefix:
                             description: >-
                               Taken off the path's beginning, if it is there. Starts with `/`; at most 512
                               bytes.
+                            nullable: true
+                            type: string
+                          replace:
+                            description: >-
+                              Takes the place of the whole path, instead of the two. Starts with `/`; at most
+                              1024 bytes. Since level 12.
                             nullable: true
                             type: string
                         type: object
@@ -1278,6 +1302,18 @@ spec:
                                       description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                                       nullable: true
                                       type: boolean
+                                    serverName:
+                                      description: "The name that is sent in the handshake, and expected in the certificate. Default: the upstream's host. Since level 12."
+                                      nullable: true
+                                      type: string
+                                    subjectAltNames:
+                                      description: >-
+                                        DNS names or URIs, one of which the certificate must have instead of
+                                        `serverName`. At most 16. Since level 12.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
                                     trustedCAs:
                                       description: >-
                                         PEM certificates of the authorities to trust instead of the system's. At most
@@ -1310,6 +1346,10 @@ spec:
                                     type: string
                                   nullable: true
                                   type: array
+                                signInURL:
+                                  description: "Where a 401 sends the caller instead: a URL or a path, perhaps with `$scheme`, `$host`, `$http_host` and `$request_uri`. The request's URL is added as the parameter `rd`, unless there is one. At most 2048 bytes. Since level 12."
+                                  nullable: true
+                                  type: string
                                 timeout:
                                   description: "How long the server may take. At most 1 minute. Default: 5 seconds."
                                   nullable: true
@@ -1532,6 +1572,10 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                         nullable: true
                         type: array
+                      redirectToHTTPS:
+                        description: "Answers requests without HTTPS with a 308 to it, before authentication. `spec.config` only. Default: false. Since level 12."
+                        nullable: true
+                        type: boolean
                       response:
                         description: An answer of the gateway itself, without an upstream.
                         nullable: true
@@ -1556,6 +1600,34 @@ spec:
                                 description: "HTTP status, 200 to 599. Default: 200."
                                 nullable: true
                                 type: integer
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          redirect:
+                            description: A redirect. Since level 12.
+                            nullable: true
+                            properties:
+                              hostname:
+                                description: "Default: the request's."
+                                nullable: true
+                                type: string
+                              port:
+                                description: "Default: that of `scheme` if it is set, or else the request's."
+                                nullable: true
+                                type: integer
+                              scheme:
+                                description: "`http` or `https`. Default: the request's."
+                                nullable: true
+                                type: string
+                              statusCode:
+                                description: "301, 302, 303, 307 or 308. Default: 302."
+                                nullable: true
+                                type: integer
+                              url:
+                                description: >-
+                                  A whole URL, or a path with its query, instead of `scheme`, `hostname`, `port`
+                                  and `http.path`. At most 2048 bytes.
+                                nullable: true
+                                type: string
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                         type: object
@@ -1754,6 +1826,14 @@ spec:
                             description: "Value of `Access-Control-Allow-Methods`, names separated by commas, at most 2048 bytes. Default, and with `*`: the method that was asked for."
                             nullable: true
                             type: string
+                          allowOriginPatterns:
+                            description: >-
+                              More origins, whose host is `*` or begins with `*.` for any labels, e.g.
+                              `https://*.example.com`. At most 64. Since level 12.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
                           allowOriginStringMatch:
                             description: >-
                               Origins that are allowed, as browsers send them, e.g.
@@ -2255,10 +2335,22 @@ spec:
                             description: Put before the path. Starts with `/`; at most 512 bytes.
                             nullable: true
                             type: string
+                          regex:
+                            description: >-
+                              A regular expression of at most 1024 bytes. `replace` then applies only to
+                              paths in which it is found, and `$1` to `$9` stand for its groups. Since level 12.
+                            nullable: true
+                            type: string
                           removePrefix:
                             description: >-
                               Taken off the path's beginning, if it is there. Starts with `/`; at most 512
                               bytes.
+                            nullable: true
+                            type: string
+                          replace:
+                            description: >-
+                              Takes the place of the whole path, instead of the two. Starts with `/`; at most
+                              1024 bytes. Since level 12.
                             nullable: true
                             type: string
                         type: object
@@ -2510,6 +2602,18 @@ spec:
                                       description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                                       nullable: true
                                       type: boolean
+                                    serverName:
+                                      description: "The name that is sent in the handshake, and expected in the certificate. Default: the upstream's host. Since level 12."
+                                      nullable: true
+                                      type: string
+                                    subjectAltNames:
+                                      description: >-
+                                        DNS names or URIs, one of which the certificate must have instead of
+                                        `serverName`. At most 16. Since level 12.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
                                     trustedCAs:
                                       description: >-
                                         PEM certificates of the authorities to trust instead of the system's. At most
@@ -2542,6 +2646,10 @@ spec:
                                     type: string
                                   nullable: true
                                   type: array
+                                signInURL:
+                                  description: "Where a 401 sends the caller instead: a URL or a path, perhaps with `$scheme`, `$host`, `$http_host` and `$request_uri`. The request's URL is added as the parameter `rd`, unless there is one. At most 2048 bytes. Since level 12."
+                                  nullable: true
+                                  type: string
                                 timeout:
                                   description: "How long the server may take. At most 1 minute. Default: 5 seconds."
                                   nullable: true
@@ -3958,6 +4066,14 @@ spec:
                             description: "Value of `Access-Control-Allow-Methods`, names separated by commas, at most 2048 bytes. Default, and with `*`: the method that was asked for."
                             nullable: true
                             type: string
+                          allowOriginPatterns:
+                            description: >-
+                              More origins, whose host is `*` or begins with `*.` for any labels, e.g.
+                              `https://*.example.com`. At most 64. Since level 12.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
                           allowOriginStringMatch:
                             description: >-
                               Origins that are allowed, as browsers send them, e.g.
@@ -4178,10 +4294,22 @@ spec:
                             description: Put before the path. Starts with `/`; at most 512 bytes.
                             nullable: true
                             type: string
+                          regex:
+                            description: >-
+                              A regular expression of at most 1024 bytes. `replace` then applies only to
+                              paths in which it is found, and `$1` to `$9` stand for its groups. Since level 12.
+                            nullable: true
+                            type: string
                           removePrefix:
                             description: >-
                               Taken off the path's beginning, if it is there. Starts with `/`; at most 512
                               bytes.
+                            nullable: true
+                            type: string
+                          replace:
+                            description: >-
+                              Takes the place of the whole path, instead of the two. Starts with `/`; at most
+                              1024 bytes. Since level 12.
                             nullable: true
                             type: string
                         type: object
@@ -4445,6 +4573,18 @@ spec:
                                       description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                                       nullable: true
                                       type: boolean
+                                    serverName:
+                                      description: "The name that is sent in the handshake, and expected in the certificate. Default: the upstream's host. Since level 12."
+                                      nullable: true
+                                      type: string
+                                    subjectAltNames:
+                                      description: >-
+                                        DNS names or URIs, one of which the certificate must have instead of
+                                        `serverName`. At most 16. Since level 12.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
                                     trustedCAs:
                                       description: >-
                                         PEM certificates of the authorities to trust instead of the system's. At most
@@ -4477,6 +4617,10 @@ spec:
                                     type: string
                                   nullable: true
                                   type: array
+                                signInURL:
+                                  description: "Where a 401 sends the caller instead: a URL or a path, perhaps with `$scheme`, `$host`, `$http_host` and `$request_uri`. The request's URL is added as the parameter `rd`, unless there is one. At most 2048 bytes. Since level 12."
+                                  nullable: true
+                                  type: string
                                 timeout:
                                   description: "How long the server may take. At most 1 minute. Default: 5 seconds."
                                   nullable: true
@@ -4994,6 +5138,18 @@ spec:
                         description: "Accepts any certificate, so that anybody in between can pose as the upstream. Default: false."
                         nullable: true
                         type: boolean
+                      serverName:
+                        description: "The name that is sent in the handshake, and expected in the certificate. Default: the upstream's host. Since level 12."
+                        nullable: true
+                        type: string
+                      subjectAltNames:
+                        description: >-
+                          DNS names or URIs, one of which the certificate must have instead of
+                          `serverName`. At most 16. Since level 12.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
                       trustedCAs:
                         description: >-
                           PEM certificates of the authorities to trust instead of the system's. At most
@@ -5862,6 +6018,11 @@ spec:
                                 allowMethods:
                                   nullable: true
                                   type: string
+                                allowOriginPatterns:
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
                                 allowOriginStringMatch:
                                   items:
                                     type: string
@@ -5997,6 +6158,9 @@ spec:
                               nullable: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            maxBodySize:
+                              nullable: true
+                              x-kubernetes-int-or-string: true
                             mcp:
                               description: The same as `config.mcp`.
                               nullable: true
@@ -6025,7 +6189,13 @@ spec:
                                 addPrefix:
                                   nullable: true
                                   type: string
+                                regex:
+                                  nullable: true
+                                  type: string
                                 removePrefix:
+                                  nullable: true
+                                  type: string
+                                replace:
                                   nullable: true
                                   type: string
                               type: object
@@ -6259,6 +6429,14 @@ spec:
                                           insecureSkipVerify:
                                             nullable: true
                                             type: boolean
+                                          serverName:
+                                            nullable: true
+                                            type: string
+                                          subjectAltNames:
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
                                           trustedCAs:
                                             items:
                                               type: string
@@ -6282,6 +6460,9 @@ spec:
                                           type: string
                                         nullable: true
                                         type: array
+                                      signInURL:
+                                        nullable: true
+                                        type: string
                                       timeout:
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
@@ -6456,6 +6637,9 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                               nullable: true
                               type: array
+                            redirectToHTTPS:
+                              nullable: true
+                              type: boolean
                             response:
                               nullable: true
                               properties:
@@ -6474,6 +6658,26 @@ spec:
                                     statusCode:
                                       nullable: true
                                       type: integer
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                redirect:
+                                  nullable: true
+                                  properties:
+                                    hostname:
+                                      nullable: true
+                                      type: string
+                                    port:
+                                      nullable: true
+                                      type: integer
+                                    scheme:
+                                      nullable: true
+                                      type: string
+                                    statusCode:
+                                      nullable: true
+                                      type: integer
+                                    url:
+                                      nullable: true
+                                      type: string
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
@@ -6626,6 +6830,11 @@ spec:
                                 allowMethods:
                                   nullable: true
                                   type: string
+                                allowOriginPatterns:
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
                                 allowOriginStringMatch:
                                   items:
                                     type: string
@@ -6990,7 +7199,13 @@ spec:
                                 addPrefix:
                                   nullable: true
                                   type: string
+                                regex:
+                                  nullable: true
+                                  type: string
                                 removePrefix:
+                                  nullable: true
+                                  type: string
+                                replace:
                                   nullable: true
                                   type: string
                               type: object
@@ -7189,6 +7404,14 @@ spec:
                                           insecureSkipVerify:
                                             nullable: true
                                             type: boolean
+                                          serverName:
+                                            nullable: true
+                                            type: string
+                                          subjectAltNames:
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
                                           trustedCAs:
                                             items:
                                               type: string
@@ -7212,6 +7435,9 @@ spec:
                                           type: string
                                         nullable: true
                                         type: array
+                                      signInURL:
+                                        nullable: true
+                                        type: string
                                       timeout:
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
@@ -8312,6 +8538,11 @@ spec:
                                 allowMethods:
                                   nullable: true
                                   type: string
+                                allowOriginPatterns:
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
                                 allowOriginStringMatch:
                                   items:
                                     type: string
@@ -8472,7 +8703,13 @@ spec:
                                 addPrefix:
                                   nullable: true
                                   type: string
+                                regex:
+                                  nullable: true
+                                  type: string
                                 removePrefix:
+                                  nullable: true
+                                  type: string
+                                replace:
                                   nullable: true
                                   type: string
                               type: object
@@ -8679,6 +8916,14 @@ spec:
                                           insecureSkipVerify:
                                             nullable: true
                                             type: boolean
+                                          serverName:
+                                            nullable: true
+                                            type: string
+                                          subjectAltNames:
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
                                           trustedCAs:
                                             items:
                                               type: string
@@ -8702,6 +8947,9 @@ spec:
                                           type: string
                                         nullable: true
                                         type: array
+                                      signInURL:
+                                        nullable: true
+                                        type: string
                                       timeout:
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
@@ -9117,6 +9365,14 @@ spec:
                             insecureSkipVerify:
                               nullable: true
                               type: boolean
+                            serverName:
+                              nullable: true
+                              type: string
+                            subjectAltNames:
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
                             trustedCAs:
                               items:
                                 type: string
