@@ -22,7 +22,7 @@ pub fn text(explanation: &Explanation) -> String {
 }
 
 /// What is known of the request, as labels and texts. A text may be empty.
-pub fn facts(of: &Explanation) -> [(&'static str, String); 12] {
+pub fn facts(of: &Explanation) -> [(&'static str, String); 13] {
     let status = if of.status > 0 { of.status.to_string() } else { String::new() };
     let time = of.time.filter(|_| !of.decision_id.is_empty()).map(|time| prost_types::Timestamp { nanos: 0, ..time });
     let sent = [time.map(|time| time.to_string()).unwrap_or_default(), after("from", &of.address)];
@@ -38,6 +38,7 @@ pub fn facts(of: &Explanation) -> [(&'static str, String); 12] {
         ("Request", joined(", ", &[target, joined(" ", &asked)])),
         ("Sent", joined(" ", &sent)),
         ("Caller", joined(", ", &caller)),
+        ("Route", of.kubernetes_object.clone()),
         ("Service", of.service.clone()),
         ("Operation", of.operation.clone()),
         ("Approval", of.approval_id.clone()),

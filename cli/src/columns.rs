@@ -111,6 +111,9 @@ impl Site {
 
     /// The Service's URL, followed by those of its `hostnames`.
     fn urls(&self, service: &str, spec: &octelium_api::core::service::Spec) -> String {
+        if octelium_api::route::is_routed(spec) {
+            return octelium_api::route::hosts(spec);
+        }
         let more = spec.hostnames.iter().map(|host| self.url_of(host));
         [self.url(service, spec.is_public)].into_iter().chain(more).collect::<Vec<_>>().join(",")
     }
@@ -135,7 +138,9 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
                 access(&spec).to_owned(),
                 site.urls(&name, &spec),
                 age,
-                container::summary(service).map_or_else(|| served_by(&spec), |summary| summary.text),
+                octelium_api::kubernetes::route_owner(object)
+                    .or_else(|| container::summary(service).map(|summary| summary.text))
+                    .unwrap_or_else(|| served_by(&spec)),
             ]
         }
         Object::User(user) => {
@@ -270,6 +275,7 @@ fn wide_service_cells(name: &str, service: &core::Service) -> [String; 4] {
 fn access(spec: &core::service::Spec) -> &'static str {
     match spec {
         core::service::Spec { is_disabled: true, .. } => "disabled",
+        core::service::Spec { route: Some(route), .. } if !route.error.is_empty() => "closed",
         core::service::Spec { is_anonymous: true, .. } => "anonymous",
         core::service::Spec { is_public: true, .. } => "public",
         _ => "private",

@@ -10,6 +10,7 @@ mod changes;
 mod explanation;
 mod recorded;
 mod rights;
+mod routed;
 mod rules;
 mod sample;
 mod tool;

@@ -11,7 +11,7 @@ use octelium_api::{
         service::{Spec, spec::Mode},
     },
     meta::GetOptions,
-    name, portable,
+    kubernetes, name, portable, route,
 };
 
 use self::rules::Rules;
@@ -54,6 +54,8 @@ struct Row {
 struct About {
     name: String,
     description: String,
+    /// The Kubernetes object that it stands for; empty unless that is a Gateway or a route.
+    owner: String,
     mode: &'static str,
     /// Who can reach it.
     reach: &'static str,
@@ -66,6 +68,8 @@ struct Detail {
     about: About,
     health: Option<State>,
     problems: Vec<Prose>,
+    /// Why its route is closed.
+    closed: Option<Prose>,
     /// The name of a configuration, and where it sends requests.
     upstreams: Vec<(String, String)>,
     links: Vec<(&'static str, String)>,
@@ -126,6 +130,7 @@ async fn detail(console: &Console, name: String) -> Outcome {
         about: About::of(console, &service, 2000),
         health: health.map(|health| health_of(&service, Some(health))),
         problems: health.iter().flat_map(|health| &health.problems).take(8).map(|it| text::sentence(it)).collect(),
+        closed: spec.route.as_ref().filter(|route| !route.error.is_empty()).map(|route| text::sentence(&route.error)),
         upstreams: upstreams(&service, &spec),
         links: links.into_iter().map(|(label, path, parameters)| (label, url(path, &parameters))).collect(),
         charts,
@@ -183,6 +188,11 @@ impl About {
         let public = octelium_tokens::browser::origin_of(&host, &around.origin);
         let (reach, url) = match (spec.is_public, spec.is_anonymous) {
             _ if is_built_in(name) => ("Built in", public),
+            _ if spec.route.as_ref().is_some_and(|route| !route.error.is_empty()) => ("Closed", route::hosts(spec)),
+            _ if !spec.listeners.is_empty() => ("Listeners", route::hosts(spec)),
+            (_, is_anonymous) if spec.route.is_some() => {
+                (if is_anonymous { "Anonymous" } else { "Public" }, route::hosts(spec))
+            }
             (true, true) => ("Anonymous", public),
             (true, false) => ("Public", public),
             (false, _) => ("Private", hosts.private_fqdn),
@@ -191,6 +201,7 @@ impl About {
         Self {
             name: words::service(name).to_owned(),
             description: text::cut(description, description_bytes_max),
+            owner: kubernetes::route_owner(&service.clone().into()).unwrap_or_default(),
             mode: if spec.mode() == Mode::Unset { "HTTP" } else { spec.mode().as_str_name() },
             reach,
             url,

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use http::Version;
 use octelium_actors::{access::Reason, router::Access, sessions::Gate, versions};
-use octelium_api::Reference;
+use octelium_api::{Reference, kubernetes};
 use octelium_http::Headers;
 use octelium_http1::MalformedRequest;
 use octelium_policy::{EvalError, Origin, RuleId};
@@ -91,6 +91,9 @@ impl Record<'_> {
             out.plain("parentSpanId", &hex::digits(parent_id));
         }
         out.text("host", &request.host);
+        if request.peer.local_port.is_some() {
+            self.kubernetes(out);
+        }
         if let Some(config) = &outcome.config {
             out.text("config", &config.name);
         }
@@ -107,6 +110,21 @@ impl Record<'_> {
                 out.reference("userRef", Some(&session.user.reference));
             });
         }
+    }
+
+    /// The object of the route that has matched, or else that of the Gateway.
+    fn kubernetes(&self, out: &mut impl Members) {
+        let (request, matched) = (&self.exchange.request, self.exchange.request.matched());
+        let Some(route) = matched.map(|(route, _)| route).or(request.route.as_deref()) else { return };
+        let service = &route.service.stored().object;
+        let Some((kind, object)) = kubernetes::owner_kind(service).zip(kubernetes::owner(service)) else { return };
+        out.object("kubernetes", |out| {
+            out.text("kind", kind);
+            out.text("object", object.trim_start_matches('/'));
+            if let Some((_, rule)) = matched {
+                out.number("rule", rule.into());
+            }
+        });
     }
 
     /// `type` of a request to a model or an MCP server.

@@ -39,6 +39,8 @@ pub struct Case {
     pub(super) now_unix_nanos: i64,
     pub(super) seen: Seen,
     pub(super) record: Option<Recorded>,
+    /// The Kubernetes object whose route takes a sample; empty if none does.
+    pub(super) kubernetes_object: String,
     /// For a sample of a tool from an API: the request that it makes.
     pub(super) next: Option<Box<Self>>,
 }
@@ -104,6 +106,7 @@ impl Case {
             now_unix_nanos,
             seen,
             record: None,
+            kubernetes_object: String::new(),
             next: None,
         }
     }

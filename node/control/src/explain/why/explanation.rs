@@ -56,6 +56,7 @@ impl Case {
             let foreign = rule.as_ref().filter(|rule| rule.effect != "ALLOW" && !rights.scope.has(&rule.resource));
             words::advise_team(&mut all, foreign, has_service);
         }
+        self.advise_on_route(&mut all);
         all.withheld = censor.withheld;
         all
     }
@@ -126,6 +127,9 @@ impl Case {
         let ending = seen.refusal.as_ref().or(seen.obstacle.as_ref().filter(|_| goes_on));
         all.set_verdict(decided.verdict);
         all.service = self.route.as_ref().map(|route| route.reference.name.clone()).unwrap_or_default();
+        if !self.kubernetes_object.is_empty() && censor.shows("Service") {
+            all.kubernetes_object.clone_from(&self.kubernetes_object);
+        }
         if seen.refusal.is_none() {
             decided.reason.clone_into(&mut all.reason);
             all.gates = words::gates(decided.reason, self.session.is_some());
@@ -180,6 +184,7 @@ impl Case {
         ] {
             record.text(pointer).clone_into(field);
         }
+        all.kubernetes_object = record.kubernetes_object();
         // The cause of a denial only repeats its reason.
         all.detail =
             Some(record.text("/error/cause")).filter(|cause| *cause != all.reason).unwrap_or_default().to_owned();
@@ -232,6 +237,9 @@ fn items(list: &Json) -> impl Iterator<Item = &Json> {
 }
 
 fn named_config<'r>(route: &'r Route, name: &str) -> Option<&'r Arc<EffectiveConfig>> {
+    if let Some(routing) = &route.routing {
+        return routing.configs().find(|config| *config.name == *name);
+    }
     // One that an expression made may have any name.
     let named =
         route.rules.iter().map(|rule| if let Choice::Named(config) = &rule.choice { Some(config) } else { None });

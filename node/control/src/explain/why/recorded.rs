@@ -233,9 +233,10 @@ impl World {
         case.seen = Seen { refusal: case.seen.refusal.take(), ..record.seen() };
         case.record = Some(record.clone());
         let Some(route) = route else { return case };
-        case.seen.refusal = route.check_served().err();
+        case.seen.refusal = route.check_route().err();
         // A tunnel or a listener may have chosen the Service. Rules then saw another host than the record has.
-        if !(is_by_host && route.is_public || route.reference.name == API_SERVICE) {
+        let is_at_gateway = record.at("/kubernetes").is_object();
+        if !(is_by_host && route.is_public || is_at_gateway || route.reference.name == API_SERVICE) {
             case.seen.unknown.push("host");
         }
         if record.text("/entry/common/mode") != route.mode.as_str_name() {

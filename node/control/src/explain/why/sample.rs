@@ -30,12 +30,12 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// The parts of a sample's URL.
-struct Url<'a> {
+pub(super) struct Url<'a> {
     /// `None` if it has no scheme.
-    is_https: Option<bool>,
-    authority: String,
-    host: String,
-    target: &'a str,
+    pub is_https: Option<bool>,
+    pub authority: String,
+    pub host: String,
+    pub target: &'a str,
 }
 
 impl World {
@@ -56,9 +56,13 @@ impl World {
         let method = method.map_err(|_| Rejection::at("request.method", "is no HTTP method"))?;
         let claims = object(caller.claims.as_bytes(), "caller.claims")?;
         let now_unix_nanos = sample.time.map_or(now_unix_nanos, unix_nanos);
-        let route = self.locate(&mut url);
+        let (route, kubernetes_object) = self.locate(&mut url, sample).unzip();
         let mut case = Case { claims: claims.clone(), ..Case::new(&self.state, route, now_unix_nanos) };
+        case.kubernetes_object = kubernetes_object.unwrap_or_default();
         let Some(route) = route else {
+            if let Some(refusal) = case.seen.refusal.as_mut().filter(|_| !self.routes.ports.is_empty()) {
+                refusal.cause.push_str(", and no route of a Gateway matches the request");
+            }
             let (method, path) = (sample.method.clone(), url.target.split('?').next().unwrap_or_default().to_owned());
             case.seen.request = OwnedRequest { method, path, host: url.host, ..OwnedRequest::default() };
             return Ok(case);
@@ -122,7 +126,7 @@ impl World {
         sample: &SampleRequest,
     ) -> Result<(), Rejection> {
         let Scope::Teams(teams) = scope else { return Ok(()) };
-        let service = self.locate(&mut url(&sample.url)?).map_or("", |route| route.reference.name.as_str());
+        let service = self.locate(&mut url(&sample.url)?, sample).map_or("", |(route, _)| route.reference.name.as_str());
         let named = [(Kind::User, &caller.user), (Kind::Credential, &caller.key), (Kind::Session, &caller.session)];
         let team =
             named.into_iter().find_map(|(kind, name)| team::namespace_of(&self.state.by_name(kind, name)?.object));
@@ -137,8 +141,13 @@ impl World {
         ))
     }
 
-    /// Finds the Service. If the URL has its name, that becomes its usual host.
-    fn locate(&self, url: &mut Url<'_>) -> Option<&Arc<Route>> {
+    /// Finds the Service, and the Kubernetes object if a route leads there.
+    fn locate(&self, url: &mut Url<'_>, sample: &SampleRequest) -> Option<(&Arc<Route>, String)> {
+        self.locate_service(url).map(|route| (route, String::new())).or_else(|| self.locate_route(url, sample))
+    }
+
+    /// If the URL has the Service's name, that becomes its usual host.
+    fn locate_service(&self, url: &mut Url<'_>) -> Option<&Arc<Route>> {
         let domain = &*self.routes.domain;
         if url.host.strip_prefix("octelium-api.") == Some(domain) {
             return self.route(API_SERVICE);
@@ -146,7 +155,7 @@ impl World {
         if let Some(route) = self.routes.route(&url.host) {
             return Some(route);
         }
-        let route = self.route(&url.host).filter(|_| url.is_https.is_none())?;
+        let route = self.route(&url.host).filter(|_| url.is_https.is_none() && self.routes.routed.get(&url.host).is_none())?;
         url.host = match name::hosts(&route.reference.name, domain) {
             _ if route.reference.name == API_SERVICE => format!("octelium-api.{domain}"),
             hosts if route.is_public => hosts.public_fqdn,
@@ -233,7 +242,7 @@ fn url(text: &str) -> Result<Url<'_>, Rejection> {
     is_valid.then_some(Url { is_https, authority, host, target }).ok_or_else(invalid)
 }
 
-fn headers(lines: &[String]) -> Result<Vec<(HeaderName, HeaderValue)>, Rejection> {
+pub(super) fn headers(lines: &[String]) -> Result<Vec<(HeaderName, HeaderValue)>, Rejection> {
     let header = |line: &str| {
         let (name, value) = line.split_once(':')?;
         Some((name.parse().ok()?, HeaderValue::from_bytes(value.trim().as_bytes()).ok()?))

@@ -54,7 +54,7 @@ impl World {
     pub(super) fn route(&self, service: &str) -> Option<&Arc<Route>> {
         match name::canonical_service(service) {
             full if full == API_SERVICE => self.routes.api.as_ref(),
-            full => self.routes.service(&full),
+            full => self.routes.service(&full).or_else(|| self.routes.routed.get(&full)),
         }
     }
 
