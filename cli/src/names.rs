@@ -24,11 +24,11 @@ const NAMES_MAX: u32 = 1_000;
 /// # Errors
 /// An [`rpc::Error`].
 pub async fn get(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Object> {
-    let found = cluster.core(async |core| kinds::get(core, kind, name).await).await;
+    let found = Box::pin(cluster.core(async |core| kinds::get(core, kind, name).await)).await;
     match (found, kind, name::split_service(name)) {
         (Err(error), Kind::Service, (host, name::DEFAULT_NAMESPACE)) if exit::of(&error) == Exit::NotFound => {
             let name = format!("default.{host}");
-            cluster.core(async |core| kinds::get(core, kind, &name).await).await.map_err(|_| error)
+            Box::pin(cluster.core(async |core| kinds::get(core, kind, &name).await)).await.map_err(|_| error)
         }
         (found, ..) => found,
     }

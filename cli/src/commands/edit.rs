@@ -66,7 +66,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     };
     outlive_interrupts()?;
     let mut file = Draft::new(kind, before.name())?;
-    match edit(cluster, &editor, &before, &mut file).await {
+    match Box::pin(edit(cluster, &editor, &before, &mut file)).await {
         Ok(sentence) => Ok(output::result(&sentence)?),
         Err(error) => Err(file.keep(error)),
     }

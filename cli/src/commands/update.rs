@@ -154,7 +154,7 @@ impl Decision {
 }
 
 async fn get<T: TryFrom<Object>>(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<(T, Read)> {
-    let object = match cluster.core(async |core| kinds::get(core, kind, name).await).await {
+    let object = match Box::pin(cluster.core(async |core| kinds::get(core, kind, name).await)).await {
         Ok(object) => object,
         Err(error) => return Err(names::with_hint(cluster, kind, name, error).await),
     };
