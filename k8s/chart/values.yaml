@@ -65,6 +65,21 @@ upstreams:
   # list and watch their Services and EndpointSlices.
   namespaces: []
 
+# Serve Gateways, HTTPRoutes and GRPCRoutes. Install the CRDs of Gateway API first: the GatewayClass is made only if they exist.
+gatewayAPI:
+  enabled: false
+# Serve Ingresses, at the Service <name>-ingress.
+ingress:
+  enabled: false
+# For both. Either lets the gateway read the Services and Secrets of all namespaces.
+routes:
+  # The GatewayClass and the IngressClass. Default: octelium, or octelium-<gitops.class>.
+  className: ""
+  # Names of Policies. They add the classes <className>-login, all of whose routes demand log-in under these Policies.
+  loginPolicies: []
+  # Of each Gateway's Service and of <name>-ingress: LoadBalancer, NodePort or ClusterIP.
+  serviceType: LoadBalancer
+
 # Resources as Kubernetes objects in the release's namespace, and in those of teams.
 gitops:
   enabled: true
@@ -77,7 +92,7 @@ gitops:
   # any Secret of that namespace to the team's upstreams.
   teams: []
 crds:
-  # Install and upgrade the CRDs if gitops is enabled.
+  # Install and upgrade the CRDs that gitops needs, and RouteFilter for gatewayAPI and ingress.
   install: true
 
 # The Service for callers.

@@ -63,6 +63,15 @@ namespace: {{ .root.Release.Namespace | quote }}
 {{- end -}}
 {{- end }}
 
+{{/* Not empty if the gateway serves Gateway API or Ingress. */}}
+{{- define "octelium.servesRoutes" -}}
+{{ if or (.Values.gatewayAPI).enabled (.Values.ingress).enabled }}true{{ end }}
+{{- end }}
+
+{{- define "octelium.className" -}}
+{{ (.Values.routes).className | default (list "octelium" .Values.gitops.class | compact | join "-") }}
+{{- end }}
+
 {{/* The size in the claim template. Kubernetes refuses to change it, so an installed StatefulSet keeps its own. */}}
 {{- define "octelium.initialSize" -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "octelium.name" .) -}}

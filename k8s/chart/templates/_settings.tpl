@@ -21,6 +21,9 @@ kubernetesContainerEgress: {{ join "," .Values.containers.egress | quote }}
 kubernetesResources: {{ .Values.gitops.enabled | quote }}
 kubernetesClass: {{ .Values.gitops.class | quote }}
 kubernetesPrivateSecrets: {{ include "octelium.privateSecrets" . | quote }}
+kubernetesGatewayAPI: {{ (.Values.gatewayAPI).enabled | default false }}
+kubernetesIngress: {{ (.Values.ingress).enabled | default false }}
+kubernetesRouteServiceType: {{ include "octelium.servesRoutes" . | empty | ternary "" ((.Values.routes).serviceType | default "") | quote }}
 {{- with (.Values.upstreams).namespaces }}
 kubernetesUpstreamNamespaces: {{ join "," . | quote }}
 {{- end }}

@@ -58,6 +58,9 @@
 {{- if and $values.gitops.administrators (not (and $values.gitops.enabled $values.rbac.create)) -}}
 {{- fail "gitops.administrators needs gitops.enabled and rbac.create" -}}
 {{- end -}}
+{{- if and ($values.routes).loginPolicies (not (include "octelium.servesRoutes" .)) -}}
+{{- fail "routes.loginPolicies needs gatewayAPI.enabled or ingress.enabled" -}}
+{{- end -}}
 {{- $taken := list .Release.Namespace -}}
 {{- range $values.gitops.teams -}}
 {{- if not (and $values.gitops.enabled $values.rbac.create) -}}

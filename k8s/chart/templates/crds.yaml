@@ -9,8 +9,9 @@ So what is rendered depends on the CRD that is installed:
 
 `helm template` sees no installed CRD. Argo CD, which does delete hooks, therefore always gets ordinary objects.
 */ -}}
-{{- if and .Values.gitops.enabled .Values.crds.install }}
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
+{{- $isNeeded := eq (base $path) "routefilters.yaml" | ternary (include "octelium.servesRoutes" $) $.Values.gitops.enabled }}
+{{- if and $isNeeded $.Values.crds.install }}
 {{- $text := $.Files.Get $path }}
 {{- $crd := fromYaml $text }}
 {{- $annotations := dict

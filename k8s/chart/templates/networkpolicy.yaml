@@ -10,7 +10,8 @@ spec:
       {{- include "octelium.selector" . | nindent 6 }}
   policyTypes: [Ingress{{ if $policy.egress }}, Egress{{ end }}]
   ingress:
-  - ports: [{port: 8443, protocol: TCP}{{ if .Values.service.httpPort }}, {port: 8080, protocol: TCP}{{ end }}{{ with (.Values.tunnel).hostPort }}, {port: {{ . }}, protocol: UDP}{{ end }}]
+  - ports: [{port: 8443, protocol: TCP}{{ if .Values.service.httpPort }}, {port: 8080, protocol: TCP}{{ end }}{{ with (.Values.tunnel).hostPort }}, {port: {{ . }}, protocol: UDP}{{ end }}
+    {{- if include "octelium.servesRoutes" . }}, {port: 20000, endPort: 29999, protocol: TCP}{{ end }}]
     {{- with $policy.callersFrom }}
     from:
     {{- toYaml . | nindent 4 }}

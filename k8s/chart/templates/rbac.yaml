@@ -1,5 +1,6 @@
 {{- $name := include "octelium.name" . -}}
 {{- $plurals := list "budgets" "clusterconfigs" "configs" "credentials" "groups" "identityproviders" "namespaces" "policies" "secrets" "services" "users" -}}
+{{- $filters := include "octelium.servesRoutes" . | empty | ternary "" ", routefilters" -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -31,6 +32,11 @@ rules:
 - {apiGroups: [""], resources: [secrets], verbs: [create, patch, delete]}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
 - {apiGroups: [""], resources: [limitranges], verbs: [list, watch]}
+{{- end }}
+{{- if (.Values.ingress).enabled }}
+# The Service for Ingresses.
+- {apiGroups: [""], resources: [services], verbs: [get, create, patch, delete]}
+- {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [create, patch, delete]}
 {{- end }}
 {{- if .Values.gitops.enabled }}
 # Custom resources.
@@ -115,9 +121,9 @@ metadata:
   {{- include "octelium.labelsAndAnnotations" (dict "root" $) | nindent 2 }}
 rules:
 # `kubectl get octelium` lists every kind.
-- {apiGroups: [octelium.com], resources: [{{ join ", " $plurals }}], verbs: [get, list, watch]}
+- {apiGroups: [octelium.com], resources: [{{ join ", " $plurals }}{{ $filters }}], verbs: [get, list, watch]}
 - apiGroups: [octelium.com]
-  resources: [budgets, configs, credentials, policies, secrets, services, users]
+  resources: [budgets, configs, credentials, policies, secrets, services, users{{ $filters }}]
   verbs: [create, update, patch, delete, deletecollection]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -132,7 +138,7 @@ subjects:
 {{- end }}
 {{- end }}
 
-{{- if or .Values.gitops.enabled (not .Values.join.existingSecret) }}
+{{- if or .Values.gitops.enabled (not .Values.join.existingSecret) (include "octelium.servesRoutes" .) }}
 {{- /* Neither part can hold a colon, so no two releases get the same name. */}}
 {{- $clusterName := printf "octelium:%s:%s" .Release.Namespace $name | quote }}
 ---
@@ -156,6 +162,29 @@ rules:
   {{- end }}
   verbs: [get]
 {{- end }}
+{{- if include "octelium.servesRoutes" . }}
+# Routes: their backends, certificates and filters.
+- {apiGroups: [""], resources: [services], verbs: [list, watch]}
+- {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
+- {apiGroups: [""], resources: [secrets], verbs: [get, watch]}
+- {apiGroups: [""], resources: [events], verbs: [create]}
+- {apiGroups: [octelium.com], resources: [routefilters], verbs: [list, watch]}
+{{- end }}
+{{- if (.Values.gatewayAPI).enabled }}
+{{- $kinds := list "backendtlspolicies" "gatewayclasses" "gateways" "grpcroutes" "httproutes" "listenersets" }}
+- {apiGroups: [gateway.networking.k8s.io], resources: [{{ join ", " $kinds }}, referencegrants], verbs: [list, watch]}
+- {apiGroups: [gateway.networking.k8s.io], resources: [{{ join "/status, " $kinds }}/status], verbs: [patch]}
+# Listeners select namespaces by their labels, and ConfigMaps hold the certificates of authorities.
+- {apiGroups: [""], resources: [namespaces], verbs: [list, watch]}
+- {apiGroups: [""], resources: [configmaps], verbs: [get, watch]}
+# Each Gateway has a Service in its own namespace.
+- {apiGroups: [""], resources: [services], verbs: [get, create, patch, delete]}
+- {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [create, patch, delete]}
+{{- end }}
+{{- if (.Values.ingress).enabled }}
+- {apiGroups: [networking.k8s.io], resources: [ingressclasses, ingresses], verbs: [list, watch]}
+- {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [patch]}
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -176,7 +205,7 @@ metadata:
   {{- include "octelium.metadata" (dict "root" . "suffix" "-admin") | nindent 2 }}
 rules:
 - apiGroups: [octelium.com]
-  resources: [{{ join ", " $plurals }}]
+  resources: [{{ join ", " $plurals }}{{ $filters }}]
   verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 {{- with .Values.gitops.administrators }}
 ---

@@ -11,6 +11,9 @@ containers:
   defaults: {resourceRequest: {memory: {megabytes: 64}}, nodeSelector: {pool: apps}, imagePullSecrets: [{name: registry}]}
   serviceAccounts: [apps]
 upstreams: {namespaces: [default]}
+gatewayAPI: {enabled: true}
+ingress: {enabled: true}
+routes: {serviceType: NodePort}
 gitops:
   class: blue
   administrators: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: alice}]

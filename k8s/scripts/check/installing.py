@@ -8,6 +8,7 @@ from ..common import CHART, expect, expect_refusal, wait_for
 from .rendering import ALL_OPTIONS, CRDS, MANIFESTS, NO_CRDS, REQUIRED, template
 
 GROUP = {"apiVersion": "octelium.com/v1", "kind": "Group", "metadata": {"name": "kept"}, "spec": {}}
+GITOPS_CRDS = [f"{crd.stem}.octelium.com" for crd in CRDS.iterdir() if crd.stem != "routefilters"]
 STRICT_DRY_RUN = ["apply", "--dry-run=server", "--validate=strict"]
 
 
@@ -38,16 +39,16 @@ def fields(crd):
     return crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
 
 
-def schemaless_crd(group, kind):
+def schemaless_crd(group, kind, scope="Namespaced"):
     """Stands in for another project's CRD."""
-    plural = f"{kind.lower()}s"
+    plural = kind.lower() + ("es" if kind.endswith("s") else "s")
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     version = {"name": "v1", "served": True, "storage": True, "schema": schema}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"{plural}.{group}"},
-        "spec": {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural}, "versions": [version]},
+        "metadata": {"name": f"{plural}.{group}", "annotations": {"api-approved.kubernetes.io": "unapproved, a stand-in"}},
+        "spec": {"group": group, "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": [version]},
     }
 
 
@@ -83,7 +84,39 @@ def releases_share_the_crds(cluster):
     cluster.helm(there, "upgrade", "c", later_chart(cluster, 102))
     expect_field("since102", "the CRDs aren't upgraded once their owner is gone")
     cluster.helm(there, "uninstall", "c")
-    cluster.get(here, "groups.octelium.com/kept", "pvc/data-b-c-0", *(f"crd/{crd.stem}.octelium.com" for crd in CRDS.iterdir()))
+    cluster.get(here, "groups.octelium.com/kept", "pvc/data-b-c-0", *(f"crd/{crd}" for crd in GITOPS_CRDS))
+
+
+def classes_follow_the_crds_and_rights_follow_the_values(cluster):
+    there = namespace(cluster, "routes")
+    may = ["--namespace=default", "auth", "can-i", "--as=system:serviceaccount:routes:gateway"]
+    values = [REQUIRED, "--set=gitops.enabled=false,ingress.enabled=true,routes.loginPolicies={staff}"]
+
+    # The RouteFilter comes with the same revision as its CRD.
+    cluster.helm(there, "install", "gateway", CHART, *values)
+    parameters = cluster.get("ingressclass/octelium-login")["spec"]["parameters"]
+    login = f"routefilters.octelium.com/{parameters['name']}"
+    first = cluster.get(f"--namespace={parameters['namespace']}", login)
+    expect(first["spec"] == {"policies": ["staff"]}, f"the class for log-in has the filter {first['spec']}")
+    cluster.kubectl(*may, "get", "secrets")
+    for call in ("list secrets", "create services", "patch endpointslices", "get configmaps", "patch ingresses"):
+        expect_refusal("no\n", cluster.kubectl, *may, *call.split())
+
+    values.append("--set=gatewayAPI.enabled=true")
+    notes = cluster.helm(there, "upgrade", "gateway", CHART, *values)
+    expect("There is no GatewayClass yet" in notes, f"the notes don't name what is missing: {notes}")
+    cluster.create([schemaless_crd("gateway.networking.k8s.io", "GatewayClass", "Cluster")])
+    wait_for("the CRD", lambda: cluster.get("gatewayclasses"))
+    cluster.helm(there, "upgrade", "gateway", CHART, *values)
+    expect("parametersRef" not in cluster.get("gatewayclass/octelium")["spec"], "the open class has a filter")
+    expect(cluster.get("gatewayclass/octelium-login")["spec"]["parametersRef"]["name"] == parameters["name"], "the class is open")
+    expect(cluster.get(there, login)["metadata"]["uid"] == first["metadata"]["uid"], "an upgrade closed the routes for a moment")
+    for verb in ("get", "create"):
+        cluster.kubectl(*may, verb, "services")
+
+    cluster.helm(there, "uninstall", "gateway")
+    left = cluster.kubectl(there, "get", "gatewayclasses,ingressclasses,routefilters.octelium.com", "--output=name")
+    expect(not left, f"uninstalling left {left}")
 
 
 def an_upgrade_keeps_the_scale_and_asks_for_larger_volumes(cluster):
@@ -136,8 +169,9 @@ def a_new_installation_starts_a_pod_for_each_volume(cluster):
 
 def all_options_reach_the_pod(cluster):
     there = namespace(cluster, "options")
-    # `restricted` forbids a host port, which has a check of its own.
-    cluster.helm(there, "install", "gateway", CHART, REQUIRED, NO_CRDS, "--values", ALL_OPTIONS, "--set=tunnel.hostPort=null")
+    # `restricted` forbids a host port, and routes add rights in all namespaces. Both have checks of their own.
+    without = "--set=tunnel.hostPort=null,gatewayAPI.enabled=false,ingress.enabled=false"
+    cluster.helm(there, "install", "gateway", CHART, REQUIRED, NO_CRDS, "--values", ALL_OPTIONS, without)
     pod = first_pod(cluster, there, "gateway")
     labels, container = pod["metadata"]["labels"], pod["spec"]["containers"][0]
     expect((labels["team"], labels["cost-center"]) == ("pods", "12345678"), f"wrong labels: {labels}")
@@ -148,8 +182,8 @@ def all_options_reach_the_pod(cluster):
     used = {"gateway-tls", *re.findall(r"secret-[a-z-]+", ALL_OPTIONS.read_text())}
     expect(set(private.split(",")) == used, f"the private Secrets are {private}, not {used}")
 
-    for crd in CRDS.iterdir():
-        cluster.kubectl(there, "auth", "can-i", "create", f"{crd.stem}.octelium.com", "--as=alice")
+    for crd in GITOPS_CRDS:
+        cluster.kubectl(there, "auth", "can-i", "create", crd, "--as=alice")
     for call in ("list secrets", "create tokenreviews", "patch statefulsets/gateway", "patch services.octelium.com"):
         expect_refusal("no\n", cluster.kubectl, there, "auth", "can-i", *call.split(), "--as=system:serviceaccount:options:gateway")
 
@@ -190,6 +224,7 @@ def every_release_name_works(cluster):
 CHECKS = [
     the_api_server_accepts_what_is_rendered,
     releases_share_the_crds,
+    classes_follow_the_crds_and_rights_follow_the_values,
     an_upgrade_keeps_the_scale_and_asks_for_larger_volumes,
     replicas_can_be_handed_over,
     the_notes_warn_of_a_rollback_that_drops_replicas,

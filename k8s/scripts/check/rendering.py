@@ -14,6 +14,7 @@ REQUIRED = "--set=domain=example.com,image.repository=registry.example.com/octel
 ALL_OPTIONS = Path(__file__).with_name("all-options.yaml")
 CRDS = CHART / "files/crds"
 NO_CRDS = "--set=crds.install=false"
+HAS_GATEWAY_API = "--api-versions=gateway.networking.k8s.io/v1/GatewayClass"
 MANIFESTS = K8S / "manifests/gateway.yaml"
 MANIFESTS_HEAD = """\
 # Generated from k8s/chart by `k8s/check --update-manifests`.
@@ -60,6 +61,24 @@ def the_grace_period_lets_model_calls_drain() -> None:
         expect(found == [5 + 60 + model_calls + 10, requests, model_calls], f"{values} gives the times {found}")
 
 
+def routes_add_only_what_is_turned_on() -> None:
+    marks = {
+        "gatewayAPI": ["kind: GatewayClass", "httproutes", "OCTELIUM_NODE_KUBERNETES_GATEWAY_API\n"],
+        "ingress": ["kind: IngressClass", "ingresses", "OCTELIUM_NODE_KUBERNETES_INGRESS\n"],
+    }
+    shared = ["name: routefilters.octelium.com", "endPort: 29999", "OCTELIUM_NODE_KUBERNETES_ROUTE_SERVICE_TYPE\n"]
+    every = [*marks["gatewayAPI"], *marks["ingress"], *shared]
+    for chosen in (None, *marks):
+        text = template(HAS_GATEWAY_API, *([f"--set={chosen}.enabled=true,gitops.enabled=false"] if chosen else []))
+        found = [mark for mark in every if mark in text]
+        expect(found == (marks[chosen] + shared if chosen else []), f"{chosen} renders {found}")
+    # As after `helm upgrade --reuse-values` of a release that is older than these values.
+    expect(template(NO_CRDS, "--set=gatewayAPI=null,ingress=null,routes=null") == template(NO_CRDS), "absent values change the chart")
+    text = template(NO_CRDS, HAS_GATEWAY_API, "--values", ALL_OPTIONS, "--set=routes.loginPolicies={staff}")
+    expect(text.count(": octelium.com/gateway-blue\n") == 4, "a class doesn't name the controller of gitops.class")
+    expect(text.count('name: "octelium-blue-login"') == 2 and "helm.sh/hook" not in text, "the classes for log-in are wrong")
+
+
 def numeric_tags_keep_their_digits():
     for tag in ("0", "1.10", "20261225", "1234e56"):
         expect(f'/octelium:{tag}"' in template(NO_CRDS, f"--set=image.tag={tag}"), f"the tag {tag} is changed")
@@ -85,6 +104,9 @@ def wrong_values_are_refused_by_name():
         "containers.defaults.resourceRequest.memory=64Mi": "/containers/defaults/resourceRequest/memory",
         "gitops.teams[0].namespace=octelium": "the gateway's own namespace",
         "gitops.teams[0].namespace=payments,gitops.enabled=false": "gitops.teams needs",
+        "routes.loginPolicies[0]=staff": "routes.loginPolicies needs",
+        "routes.serviceType=ExternalName": "/routes/serviceType",
+        "settings.kubernetesIngress=true": "settings.kubernetesIngress is managed",
         "tunnel.hostPort=443": "/tunnel/hostPort",
         "tunnel.hostPort=7443": "gossip",
         "tunnel.hostPort=53820,settings.tunnelAddress=192.0.2.1": "settings.tunnelAddress is managed",
@@ -125,6 +147,7 @@ CHECKS = [
     the_manifests_are_up_to_date,
     the_same_values_render_the_same_text,
     the_grace_period_lets_model_calls_drain,
+    routes_add_only_what_is_turned_on,
     numeric_tags_keep_their_digits,
     wrong_values_are_refused_by_name,
 ]
