@@ -32,7 +32,9 @@ def follow(page, runner, cluster, namespace, environment=None):
         (directory / "kubeconfig").write_text(Path(cluster.environment["KUBECONFIG"]).read_text())
         environment = cluster.environment | {"HOME": directory, "KUBECONFIG": directory / "kubeconfig", "NAMESPACE": namespace} | (environment or {})
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-        with subprocess.Popen(["bash", "-eo", "pipefail"], cwd=directory, env=environment, start_new_session=True, **pipes) as bash:
+        # Outside the cluster's network, its addresses are those of other machines.
+        command = [*cluster.enter(), "bash", "-eo", "pipefail"]
+        with subprocess.Popen(command, cwd=directory, env=environment, start_new_session=True, **pipes) as bash:
             try:
                 reader = Reader(page, runner, directory, bash)
                 reader.shell(f"kubectl config set-context --current --namespace={namespace}")
