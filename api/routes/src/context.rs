@@ -34,6 +34,8 @@ pub(crate) enum Topic<'t> {
     Service(&'t str),
     /// Whether one of the gateway's Services has this host.
     Taken(&'t str),
+    /// Whether local ports are left.
+    Ports,
 }
 
 /// What a route adds to the status of another object.
@@ -60,6 +62,8 @@ pub(crate) struct World {
     /// What each Gateway made of its ListenerSets.
     pub verdicts: BTreeMap<Key, BTreeMap<Key, Verdict>>,
     pub ports: Ports,
+    /// The Ingresses that were ours when they were last translated.
+    pub adopted: BTreeSet<Key>,
 }
 
 /// What a translation read, and what it leaves for others.
@@ -73,6 +77,7 @@ pub(crate) struct Notes {
     pub marks: BTreeSet<(Key, Mark)>,
     pub verdicts: BTreeMap<Key, Verdict>,
     pub ports: Local,
+    pub is_adopted: bool,
 }
 
 pub(crate) struct Context<'w> {
@@ -190,10 +195,22 @@ impl<'w> Context<'w> {
 
     /// The local port for this port of the object that is translated; `None` if none is left.
     pub(crate) fn local_port(&self, port: u16) -> Option<u16> {
-        let ports = &mut self.notes.borrow_mut().ports;
-        let local = ports.get(&port).copied().or_else(|| self.world.ports.find(self.key, port, ports))?;
-        ports.insert(port, local);
-        Some(local)
+        let found = self.world.ports.find(self.key, port, &self.notes.borrow().ports, &self.cluster.release_namespace);
+        match found {
+            Some(local) => _ = self.notes.borrow_mut().ports.insert(port, local),
+            None => _ = self.read(Topic::Ports),
+        }
+        found
+    }
+
+    /// The Ingresses that were ours. That matters only once their class is gone, which their readers learn anyway.
+    pub(crate) fn adopted(&self) -> &'w BTreeSet<Key> {
+        &self.world.adopted
+    }
+
+    /// Says that the Ingress that is translated is ours.
+    pub(crate) fn adopt(&self) {
+        self.notes.borrow_mut().is_adopted = true;
     }
 
     pub(crate) fn exposure(&self, owner: &Key) -> Option<&'w Exposure> {

@@ -9,6 +9,10 @@ use crate::object::{items, text};
 
 /// What a Secret of the gateway may hold.
 const PEM_BYTES_MAX: usize = 512 * 1024;
+/// Of a chain with its key. Real ones have a tenth of it.
+const PAIR_BYTES_MAX: usize = 64 * 1024;
+/// About what a Secret takes beside them.
+const SECRET_BYTES: usize = 512;
 
 /// A Kubernetes Service.
 #[derive(Debug, Hash)]
@@ -61,10 +65,18 @@ impl KeyPair {
             String::from_utf8(bytes).unwrap_or_default()
         };
         let (chain, key) = (certificates(&decoded("tls.crt"), "tls.crt")?, decoded("tls.key"));
-        if !key.contains("PRIVATE KEY-----") || key.len() > PEM_BYTES_MAX {
+        if !key.contains("PRIVATE KEY-----") {
             return Err("`tls.key` holds no private key in PEM form".to_owned());
         }
+        if chain.len() + key.len() > PAIR_BYTES_MAX {
+            return Err(format!("`tls.crt` and `tls.key` have more than {} KiB", PAIR_BYTES_MAX >> 10));
+        }
         Ok(Self { chain, key })
+    }
+
+    /// About the size of its Secret.
+    pub(crate) fn bytes(&self) -> usize {
+        self.chain.len() + self.key.len() + SECRET_BYTES
     }
 
     /// The gateway's Secret of this name that holds it.

@@ -6,7 +6,7 @@ use crate::{
     Object,
     context::Context,
     filter::{Filter, is_pre_auth},
-    names,
+    names, regexes,
     status::shortened,
 };
 
@@ -265,6 +265,9 @@ pub(crate) fn config(namespace: &str, name: &str, port: &str, scheme: &str) -> V
 pub(crate) fn regex_error(pattern: &str) -> Option<String> {
     if pattern.len() > REGEX_BYTES_MAX {
         return Some(format!("a regular expression has more than {REGEX_BYTES_MAX} bytes"));
+    }
+    if let Some(cause) = regexes::re2_error(pattern) {
+        return Some(format!("`{pattern}` isn't a usable regular expression: {cause}"));
     }
     // Matches have the syntax of RE2, where these classes are ASCII, and so compile a hundred times smaller.
     let classes = ["\\w", "\\W", "\\d", "\\D", "\\s", "\\S"];

@@ -74,6 +74,13 @@ impl Filter {
                     "the Policy `{policy}` could allow more than those of the class; use a class without Policies"
                 ));
             }
+            // The sum would allow more than the rule asks for, and the rule's alone would drop a DENY of the class.
+            let left_out = class.policies.iter().find(|policy| !self.policies.contains(policy));
+            if let Some(policy) = left_out.filter(|_| !self.policies.is_empty()) {
+                return Err(format!(
+                    "the class's Policy `{policy}` would let callers in too; use a class without Policies"
+                ));
+            }
             let mut own = self.authentication.keys().filter(|member| !class.authentication.contains_key(*member));
             if let Some(member) = own.find(|member| !STRICTER.contains(&member.as_str())) {
                 return Err(format!("only the class can set `authentication.{member}`, since it demands log-in"));

@@ -28,12 +28,14 @@ pub(crate) use self::{
     class::{Class, translate_class},
     spec::Ingress,
 };
-use crate::{Event, Output, context::Context, names, object::Object, status::shortened};
+use crate::{Event, Key, Kind, Output, context::Context, names, object::Object, status::shortened};
 
 const REFUSED: &str = "Refused";
 /// The reason for a backend or Secret that isn't there, which only a cluster can tell.
 const MISSING: &str = "Missing";
 const EVENTS_MAX: usize = 64;
+/// The gateway stores at most 12 MiB for one object, and the routes must have room.
+const SECRETS_BYTES_MAX: usize = 6 << 20;
 
 /// What the author of an Ingress should know. In a cluster it becomes an Event.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,9 +74,12 @@ impl Finding {
 
 pub(crate) fn translate(cx: &Context<'_>, object: &Object, ingress: &Ingress) -> Output {
     let classes = Classes::read(cx);
-    let (Some(class), Some(oldest)) = (classes.of(ingress), classes.oldest()) else { return Output::default() };
+    let Some(class) = classes.of(object, ingress) else { return Output::default() };
+    cx.adopt();
+    // Without any class its routes attach to nothing. They are stored all the same, so that the next leader knows it as ours.
+    let oldest = classes.oldest().map_or_else(|| Key::new(Kind::IngressClass, "", "none"), |class| class.key.clone());
     let member = Member { object, ingress };
-    let mut builder = Builder::new(cx, (&classes, class), class::parent(cx, oldest), member);
+    let mut builder = Builder::new(cx, (&classes, class), class::parent(cx, &oldest), member);
     let mut secrets = BTreeSet::new();
     for name in ingress.hosts() {
         if !name.is_empty()
@@ -91,13 +96,24 @@ pub(crate) fn translate(cx: &Context<'_>, object: &Object, ingress: &Ingress) ->
             secrets.extend(certificate(cx, &host, member, &mut builder.findings));
         }
     }
+    let (mut resources, mut bytes) = (Vec::new(), 0);
+    for name in secrets {
+        let Ok(pair) = cx.key_pair(member.namespace(), name) else { continue };
+        bytes += pair.bytes();
+        if bytes <= SECRETS_BYTES_MAX {
+            resources.push(pair.manifest(&names::secret(&object.key, name)));
+        } else {
+            let text = format!("its Secrets have more than {} MiB; divide the Ingress", SECRETS_BYTES_MAX >> 20);
+            builder.findings.push(Finding::new("CertificateNotUsed", name, text));
+        }
+    }
     let (services, findings) = builder.finish();
-    let secret =
-        |name: &str| Some(cx.key_pair(member.namespace(), name).ok()?.manifest(&names::secret(&object.key, name)));
-    let addresses = cx.exposure(&oldest.key).into_iter().flat_map(|exposure| &exposure.addresses);
+    resources.extend(services);
+    let addresses = cx.exposure(&oldest).into_iter().flat_map(|exposure| &exposure.addresses);
     Output {
-        resources: secrets.into_iter().filter_map(secret).chain(services).collect(),
-        status: Some(status(addresses)),
+        resources,
+        // A controller that needs no IngressClass may have taken it over.
+        status: (!class.is_deleted()).then(|| status(addresses)),
         events: events(findings, cx.refusal.is_some()),
         front: None,
     }

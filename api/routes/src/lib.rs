@@ -20,6 +20,7 @@ mod object;
 mod output;
 mod ports;
 mod reference;
+mod regexes;
 mod route;
 mod status;
 mod store;

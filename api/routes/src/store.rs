@@ -50,6 +50,7 @@ impl Store {
             marks: BTreeMap::new(),
             verdicts: BTreeMap::new(),
             ports: Ports::default(),
+            adopted: BTreeSet::new(),
         };
         Self {
             world,
@@ -144,6 +145,11 @@ impl Store {
     /// Says which local port a stored listener has. It stays the owner's for as long as that has the port.
     pub fn keep_port(&mut self, owner: &Key, port: u16, local_port: u16) {
         self.world.ports.keep(owner, port, local_port);
+    }
+
+    /// Says that an Ingress has stored resources. It stays ours, closed, while the class that it names doesn't exist.
+    pub fn keep_ingress(&mut self, ingress: Key) {
+        self.world.adopted.insert(ingress);
     }
 
     /// Keeps a port that the nodes use themselves from being given out.
@@ -246,12 +252,19 @@ impl Store {
                 self.dirty.insert(object.clone());
             }
         }
+        if notes.is_adopted {
+            self.world.adopted.insert(key.clone());
+        } else {
+            self.world.adopted.remove(key);
+        }
         if !notes.is_waiting {
             new.events = hash(&*events);
             if new.events == old.events {
                 events.clear();
             }
-            self.world.ports.set(key, notes.ports);
+            if self.world.ports.set(key, notes.ports) {
+                self.changed.insert(hash(Topic::Ports));
+            }
             let earlier = self.world.verdicts.remove(key).unwrap_or_default();
             let sets = notes.verdicts.iter().filter(|(set, verdict)| earlier.get(*set) != Some(*verdict));
             self.dirty.extend(sets.map(|(set, _)| set.clone()));

@@ -10,14 +10,17 @@ use crate::{
     context::{Context, is_hostname},
     draft::{self, set},
     names,
-    object::known,
-    ports::Local,
+    object::{items, known, text},
+    ports::{Local, NAMESPACE_MAX, TOTAL_MAX},
     status::Problem,
 };
 
 /// What one Service of the gateway may have.
 const PORTS_MAX: usize = 64;
 const LISTENERS_MAX: usize = 4096;
+/// Of certificates, keys and authorities. With the listeners' names, that stays below the 12 MiB that the gateway stores for one
+/// object. Another namespace than the Gateway's gets half of it.
+const TLS_BYTES_MAX: usize = 8 << 20;
 
 /// What was made of a listener.
 pub(super) struct Judged<'w> {
@@ -44,12 +47,14 @@ pub(super) struct Listeners<'c, 'w> {
     /// By port and host name: the listener in `spec.listeners`, and whether it serves.
     claims: BTreeMap<(u16, &'w str), (Value, bool)>,
     secrets: BTreeMap<String, Value>,
+    /// By namespace: what counts for [`TLS_BYTES_MAX`].
+    tls_bytes: BTreeMap<&'w str, usize>,
 }
 
 impl<'c, 'w> Listeners<'c, 'w> {
     pub(super) fn new(cx: &'c Context<'w>, key: &'w Key, gateway: &'w Gateway) -> Self {
-        let (ports, is_tls, claims, secrets) = Default::default();
-        Self { cx, key, gateway, ports, is_tls, claims, secrets }
+        let (ports, is_tls, claims, secrets, tls_bytes) = Default::default();
+        Self { cx, key, gateway, ports, is_tls, claims, secrets, tls_bytes }
     }
 
     /// Adds all listeners of one object. Those of earlier objects win a conflict; within an object, none does.
@@ -105,7 +110,10 @@ impl<'c, 'w> Listeners<'c, 'w> {
         let port = listener.port;
         let has_room = port != 0 && (self.ports.len() < PORTS_MAX || self.ports.contains_key(&port));
         let Some(local_port) = has_room.then(|| self.cx.local_port(port)).flatten() else {
-            let message = format!("port {port} can't be opened; a Gateway has at most {PORTS_MAX} ports");
+            let message = format!(
+                "port {port} can't be opened; a Gateway has at most {PORTS_MAX} ports, a namespace {NAMESPACE_MAX}, and all \
+                 together {TOTAL_MAX}"
+            );
             return Err(Problem::new("PortUnavailable", message));
         };
         let mut written = json!({"port": port, "localPort": local_port});
@@ -114,6 +122,8 @@ impl<'c, 'w> Listeners<'c, 'w> {
         let mut result = known(&listener.unknown).map_err(Problem::unsupported);
         if listener.is_tls() {
             result = self.validate_clients(judged, &mut written).and(result).and_then(|()| check_tls(listener));
+            let bytes = items(&written["clientValidation"]["trustedCAs"]).iter().map(|pem| text(pem).len()).sum();
+            self.spend(owner, bytes).map_err(|why| Problem::new("TooManyListeners", why))?;
         }
         judged.is_valid = result.is_ok() && (!listener.is_tls() || self.add_certificates(judged, &mut written));
         // No route names a listener with that ending.
@@ -122,6 +132,20 @@ impl<'c, 'w> Listeners<'c, 'w> {
         self.is_tls.insert(port, listener.is_tls());
         self.claims.insert((port, &listener.hostname), (written, judged.is_valid));
         result
+    }
+
+    fn spend(&mut self, owner: &'w Key, bytes: usize) -> Result<(), String> {
+        let share = if owner.namespace == self.key.namespace { TLS_BYTES_MAX } else { TLS_BYTES_MAX / 2 };
+        let total: usize = self.tls_bytes.values().sum();
+        let own = self.tls_bytes.entry(&*owner.namespace).or_default();
+        if total + bytes > TLS_BYTES_MAX || *own + bytes > share {
+            return Err(format!(
+                "a Gateway holds at most {} MiB of certificates, and half of that for another namespace",
+                TLS_BYTES_MAX >> 20
+            ));
+        }
+        *own += bytes;
+        Ok(())
     }
 
     fn check_hostname(&self, owner: &Key, hostname: &str) -> Result<(), String> {
@@ -175,6 +199,14 @@ impl<'c, 'w> Listeners<'c, 'w> {
         }
         if problem.is_some() || secrets.is_empty() {
             judged.unresolved = problem.or_else(|| Some(invalid("it has no `tls.certificateRefs`".to_owned())));
+            return false;
+        }
+        let mut bytes = 0;
+        for (name, pair) in &secrets {
+            bytes += name.len() + if self.secrets.contains_key(name) { 0 } else { pair.bytes() };
+        }
+        if let Err(why) = self.spend(judged.owner, bytes) {
+            judged.unresolved = Some(invalid(why));
             return false;
         }
         let mut seen = BTreeSet::new();

@@ -2,7 +2,7 @@
 //!
 //! The gateway can reach more than the author of an Ingress may: its own loopback, a cloud's metadata, and servers whose
 //! NetworkPolicies admit it. So it looks up no name that only the author has chosen. The server is one that the class lists, a Service
-//! of the Ingress's own namespace, or a backend that an Ingress already offers to everybody at that URL.
+//! of the Ingress's own namespace, or a backend that an Ingress of that namespace offers to everybody at that URL.
 
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ fn server(namespace: &str, name: &str, port: &str, scheme: &str) -> Value {
     config
 }
 
-/// The open backend at a host and path. Only the asking namespace and the host's owner count, or any other could add a longer path
+/// The open backend at a host and path. Only the asking namespace counts, or any other could claim the host or a longer path
 /// there, and decide who gets in.
 fn published(cx: &Context<'_>, classes: &Classes<'_>, namespace: &str, name: &str, target: &str) -> Option<Value> {
     let path = target.split('?').next().unwrap_or(target);
@@ -99,14 +99,13 @@ fn published(cx: &Context<'_>, classes: &Classes<'_>, namespace: &str, name: &st
         };
         fits.then_some(text.len())
     };
-    let trusted =
-        claims.iter().filter(|claim| [Some(namespace), host.owner()].contains(&Some(claim.member.namespace())));
+    let trusted = claims.iter().filter(|claim| claim.member.namespace() == namespace);
     // Of equal ones this takes the last, which is the oldest.
     let (_, claim) = trusted.rev().filter_map(|claim| Some((rank(claim)?, claim))).max_by_key(|(rank, _)| *rank)?;
     let (ingress, backend) = (claim.member.ingress, claim.path.backend.as_ref()?);
     let (text, literal) = claim.pattern.texts();
-    let is_open =
-        ingress.refusals.is_empty() && ingress.annotations.is_plain() && !classes.of(ingress)?.has_parameters();
+    let class = classes.of(claim.member.object, ingress)?;
+    let is_open = ingress.refusals.is_empty() && ingress.annotations.is_plain() && !class.has_parameters();
     if !is_open || text != literal || !path.starts_with(text) {
         return None;
     }

@@ -1,6 +1,6 @@
 //! IngressClasses. All of ours share one pair of ports, whose Service belongs to the oldest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use super::{
     values::{self, Url},
 };
 use crate::{
-    Event, Front, Kind, Output,
+    Event, Front, Key, Kind, Output,
     context::Context,
     draft::{self, Parent},
     filter::Filter,
@@ -31,7 +31,15 @@ pub(crate) struct Class {
     parameters: Value,
 }
 
+/// Stands for the deleted class of an Ingress that was ours. Its paths stay closed, or they would fall to an open Ingress.
+static DELETED: Class =
+    Class { controller: String::new(), is_default: false, auth_origins: Vec::new(), parameters: Value::Bool(true) };
+
 impl Class {
+    pub(super) fn is_deleted(&self) -> bool {
+        std::ptr::eq(self, &raw const DELETED)
+    }
+
     pub(crate) fn read(json: &Value) -> Self {
         let annotations = &json["metadata"]["annotations"];
         let origins = values::items(annotations[AUTH_ORIGINS].as_str().unwrap_or_default());
@@ -51,6 +59,9 @@ impl Class {
 
     /// What applies to all its Ingresses.
     pub(super) fn filter(&self, cx: &Context<'_>) -> Result<Filter, String> {
+        if self.is_deleted() {
+            return Err("it no longer exists; create it again, name another, or delete the Ingress".to_owned());
+        }
         if !self.has_parameters() {
             return Ok(Filter::default());
         }
@@ -65,40 +76,47 @@ impl Class {
     }
 }
 
-/// Ours, the oldest first.
-pub(super) struct Classes<'a>(Vec<(&'a Object, &'a Class)>);
+pub(super) struct Classes<'a> {
+    /// The oldest first.
+    ours: Vec<(&'a Object, &'a Class)>,
+    others: Vec<(&'a Object, &'a Class)>,
+    adopted: &'a BTreeSet<Key>,
+}
 
 impl<'a> Classes<'a> {
     pub fn read(cx: &'a Context<'_>) -> Self {
-        let ours = |object: &'a Object| match &object.spec {
-            Spec::IngressClass(class) if class.controller == cx.cluster.controller => Some((object, &**class)),
+        let class = |object: &'a Object| match &object.spec {
+            Spec::IngressClass(class) => Some((object, &**class)),
             _ => None,
         };
-        let mut all: Vec<_> = cx.all(Kind::IngressClass).filter_map(ours).collect();
+        let mut all: Vec<_> = cx.all(Kind::IngressClass).filter_map(class).collect();
         all.sort_by_key(|&(object, _)| (&object.created_at, &object.key));
-        Self(all)
+        let (ours, others) = all.into_iter().partition(|(_, class)| class.controller == cx.cluster.controller);
+        Self { ours, others, adopted: cx.adopted() }
     }
 
     /// `None` if the Ingress is another controller's.
-    pub fn of(&self, ingress: &Ingress) -> Option<&'a Class> {
-        let mut all = self.0.iter();
-        let found = match &ingress.class {
-            Some(name) => all.find(|(object, _)| *object.key.name == **name),
-            // Of several defaults, Kubernetes takes the newest.
-            None => all.rfind(|(_, class)| class.is_default),
+    pub fn of(&self, object: &Object, ingress: &Ingress) -> Option<&'a Class> {
+        let is_meant = |&(object, class): &(&Object, &Class)| match &ingress.class {
+            Some(name) => *object.key.name == **name,
+            None => class.is_default,
         };
-        found.map(|(_, class)| *class)
+        // Of several defaults, Kubernetes takes the newest.
+        match self.ours.iter().rfind(|entry| is_meant(entry)) {
+            Some(&(_, class)) => Some(class),
+            None => (self.adopted.contains(&object.key) && !self.others.iter().any(is_meant)).then_some(&DELETED),
+        }
     }
 
     /// The class that has the ports.
     pub fn oldest(&self) -> Option<&'a Object> {
-        self.0.first().map(|(object, _)| *object)
+        self.ours.first().map(|(object, _)| *object)
     }
 }
 
 /// Where routes attach. The listeners of single hosts only choose certificates.
-pub(super) fn parent(cx: &Context<'_>, class: &Object) -> Parent {
-    Parent { service: names::service(cx, &class.key, ""), listeners: vec!["http".into(), "https".into()] }
+pub(super) fn parent(cx: &Context<'_>, class: &Key) -> Parent {
+    Parent { service: names::service(cx, class, ""), listeners: vec!["http".into(), "https".into()] }
 }
 
 pub(crate) fn translate_class(cx: &Context<'_>, object: &Object, class: &Class) -> Output {
@@ -128,7 +146,7 @@ pub(crate) fn translate_class(cx: &Context<'_>, object: &Object, class: &Class) 
         let message = format!("the {left_out} newest hosts get the gateway's own certificate; use wildcard hosts");
         output.events.push(Event::warning("TooManyCertificates", message));
     }
-    output.resources.push(draft::listeners(&parent(cx, object).service, listeners));
+    output.resources.push(draft::listeners(&parent(cx, &object.key).service, listeners));
     let problem = cx.exposure(&object.key).and_then(|exposure| exposure.problem.clone());
     output.events.extend(problem.map(|problem| Event::warning("NotReachable", problem)));
     let name = format!("{}-ingress", cx.cluster.release);

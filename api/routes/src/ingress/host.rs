@@ -24,7 +24,7 @@ impl<'a> Member<'a> {
     /// Ours among these objects, the oldest first.
     pub fn among(objects: impl Iterator<Item = &'a Object>, classes: &Classes<'_>) -> Vec<Self> {
         let member = |object: &'a Object| match &object.spec {
-            Spec::Ingress(ingress) if classes.of(ingress).is_some() => Some(Self { object, ingress }),
+            Spec::Ingress(ingress) if classes.of(object, ingress).is_some() => Some(Self { object, ingress }),
             _ => None,
         };
         let mut members: Vec<_> = objects.filter_map(member).collect();

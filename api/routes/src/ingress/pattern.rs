@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 
 use super::spec::{Path, PathKind};
-use crate::draft;
-
-const SPECIAL: &str = r"\.+*?()|[]{}^$";
+use crate::{
+    draft,
+    regexes::{SPECIAL, stand_in},
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pattern<'a> {
@@ -60,12 +61,12 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// Why it can't be compiled, and what to close in its place.
-    pub fn error(self) -> Option<(String, Self)> {
-        let Self::Regex { text, literal } = self else { return None };
+    /// Why it can't be compiled, and the match to close in its place.
+    pub fn error(self) -> Option<(String, Value)> {
+        let Self::Regex { text, .. } = self else { return None };
         // It must stand alone too, or it could close the group that is put around it.
         let error = draft::regex_error(text).or_else(|| draft::regex_error(&beginning(text)))?;
-        Some((error, if literal.len() > 1 { Self::Regex { text: literal, literal } } else { Self::Prefix("/") }))
+        Some((error, json!({"regex": stand_in(text)})))
     }
 
     /// The `matches` of a rule.
@@ -86,15 +87,4 @@ fn beginning(regex: &str) -> String {
 
 fn escaped(text: &str) -> String {
     text.chars().flat_map(|one| SPECIAL.contains(one).then_some('\\').into_iter().chain([one])).collect()
-}
-
-/// How many of the first bytes of a regular expression each of its matches begins with.
-pub(super) fn literal_bytes(regex: &str) -> usize {
-    // What precedes a `|` is an expression of its own only outside of all groups and classes.
-    if regex.match_indices('|').any(|(at, _)| draft::regex_error(&regex[..at]).is_none()) {
-        return 0;
-    }
-    // Beyond ASCII, other characters can be the same but for their case.
-    let end = regex.find(|one: char| SPECIAL.contains(one) || !one.is_ascii()).unwrap_or(regex.len());
-    if regex[end..].starts_with(['?', '*', '{']) { end.saturating_sub(1) } else { end }
 }

@@ -143,7 +143,7 @@ impl<'a> Builder<'a> {
         let Some((error, wider)) = claim.pattern.error() else { return claim.pattern.matches() };
         let text = format!("{error}; write it in the syntax of RE2");
         self.findings.push(Finding::refusal(&claim.path.subject(), text));
-        wider.matches()
+        vec![wider]
     }
 
     fn backends(&mut self, host: &Host<'a>, claim: Claim<'a>) -> Vec<Backend> {

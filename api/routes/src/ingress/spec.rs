@@ -2,11 +2,13 @@
 
 use serde_json::Value;
 
-use super::{Finding, annotations::Annotations, pattern, values};
-use crate::object::items;
+use super::{Finding, annotations::Annotations, values};
+use crate::{object::items, regexes};
 
 /// With what is put around it, a path must still fit into a rewrite.
 pub(super) const PATH_BYTES_MAX: usize = 1000;
+/// Of rules, and of paths. Every Ingress of the cluster is read, and the paths of a host are compared in pairs.
+const ENTRIES_MAX: usize = 2000;
 
 #[derive(Debug)]
 pub(crate) struct Ingress {
@@ -74,19 +76,25 @@ impl Ingress {
             ingress.refusals.push(Finding::refusal("apiVersion", "expected `networking.k8s.io/v1`"));
         }
         let default = spec.get("defaultBackend").filter(|backend| !backend.is_null());
-        for (index, rule) in items(&spec["rules"]).iter().enumerate() {
-            ingress.read_rule(index, rule, default);
+        let (rules, mut room) = (items(&spec["rules"]), ENTRIES_MAX);
+        if rules.len().max(rules.iter().map(|rule| items(&rule["http"]["paths"]).len()).sum()) > ENTRIES_MAX {
+            let text = format!("has more than {ENTRIES_MAX} rules or paths; divide the Ingress");
+            ingress.refusals.push(Finding::refusal("spec.rules", text));
         }
-        if items(&spec["rules"]).is_empty() {
+        for (index, rule) in rules.iter().take(ENTRIES_MAX).enumerate() {
+            ingress.read_rule(index, rule, default, room);
+            room = room.saturating_sub(items(&rule["http"]["paths"]).len());
+        }
+        if rules.is_empty() {
             match default {
-                Some(_) => ingress.read_rule(0, &Value::Null, default),
+                Some(_) => ingress.read_rule(0, &Value::Null, default, 0),
                 None => ingress.refusals.push(Finding::refusal("spec", "needs `rules` or `defaultBackend`")),
             }
         }
         ingress
     }
 
-    fn read_rule(&mut self, index: usize, rule: &Value, default: Option<&Value>) {
+    fn read_rule(&mut self, index: usize, rule: &Value, default: Option<&Value>, paths_max: usize) {
         let host = rule["host"].as_str().unwrap_or_default();
         if !host.is_empty() && (!values::is_host(host) || host.parse::<std::net::IpAddr>().is_ok()) {
             let text = "expected a host name in lower case, or `*.` and a domain";
@@ -95,7 +103,7 @@ impl Ingress {
         let path = |kind: PathKind, text: &str, backend: &Value| {
             // The beginning of a longer one is kept, so that it can be closed.
             let text = &text[..text.floor_char_boundary(PATH_BYTES_MAX)];
-            let (literal_bytes, backend) = (pattern::literal_bytes(text), Backend::read(backend));
+            let (literal_bytes, backend) = (regexes::literal_bytes(text), Backend::read(backend));
             Path { host: host.to_owned(), index, kind, text: text.to_owned(), literal_bytes, backend }
         };
         if !self.hosts.iter().any(|known| known == host) {
@@ -103,7 +111,7 @@ impl Ingress {
             self.paths.extend(self.annotations.app_root.as_ref().map(|_| path(PathKind::AppRoot, "/", &Value::Null)));
             self.paths.extend(default.map(|backend| path(PathKind::DefaultBackend, "", backend)));
         }
-        for (at, entry) in items(&rule["http"]["paths"]).iter().enumerate() {
+        for (at, entry) in items(&rule["http"]["paths"]).iter().take(paths_max).enumerate() {
             let text = entry["path"].as_str().filter(|text| !text.is_empty()).unwrap_or("/");
             let kind = match entry["pathType"].as_str() {
                 _ if text.len() > PATH_BYTES_MAX => PathKind::ImplementationSpecific,

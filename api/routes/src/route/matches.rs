@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::{
     draft::{regex_error, set},
     object::{items, text},
+    regexes::stand_in,
 };
 
 const MEMBERS: [&str; 4] = ["path", "method", "headers", "queryParams"];
@@ -62,13 +63,13 @@ impl Matches {
             "PathPrefix" => return json!({"prefix": value}),
             other => self.refuse(format!("paths of the type `{other}` aren't supported")),
         }
-        json!({"prefix": literal_prefix(value)})
+        json!({"regex": stand_in(value)})
     }
 
     fn regex(&mut self, pattern: &str) -> Value {
         let Some(why) = regex_error(pattern) else { return json!({"regex": pattern}) };
         self.refuse(why);
-        json!({"prefix": literal_prefix(pattern)})
+        json!({"regex": stand_in(pattern)})
     }
 
     /// A gRPC call has the path `/SERVICE/METHOD`.
@@ -115,16 +116,5 @@ impl Matches {
             }
         }
         all
-    }
-}
-
-/// The whole segments with which every path begins that `pattern` may have been meant for.
-fn literal_prefix(pattern: &str) -> &str {
-    let pattern = pattern.trim_start_matches('^');
-    let end =
-        pattern.find(|sign: char| !sign.is_ascii_alphanumeric() && !"/-_".contains(sign)).unwrap_or(pattern.len());
-    match pattern[..end].rsplit_once('/') {
-        Some((segments, _)) if segments.starts_with('/') => segments,
-        _ => "/",
     }
 }

@@ -150,8 +150,8 @@ impl Rules<'_, '_> {
         }
         match cx.is_anonymous(&name) {
             None => Err(Problem::new("BackendNotFound", format!("the gateway has no public Service `{written}`"))),
-            Some(true) if !self.class.is_open() => {
-                Err(Problem::new("RefNotPermitted", format!("`{written}` is anonymous, and the class demands log-in")))
+            Some(_) if *self.class != Filter::default() => {
+                Err(Problem::new("RefNotPermitted", format!("`{written}` would skip the class's Policies and plugins")))
             }
             Some(_) => Ok(name),
         }

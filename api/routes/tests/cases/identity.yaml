@@ -76,8 +76,22 @@
       - spec:
           isAnonymous: null
           authorization: {policies: [employees]}
-          route: {rules: [{backends: [{error: null}, {error: "`demo` is anonymous, and the class demands log-in"}]}]}
+          route: {rules: [{backends: [{error: null}, {error: "`demo` would skip the class's Policies and plugins"}]}]}
       - spec: {authorization: {policies: [employees]}, config: null}
+
+- name: a Service of the gateway is no way around the plugins of a class
+  objects:
+  - {is: RouteFilter octelium/internal, spec: {plugins: [{name: stop, condition: {matchAny: true}, direct: {statusCode: 403}}]}}
+  - is: GatewayClass octelium
+    spec: {controllerName: octelium.com/gateway, parametersRef: {group: octelium.com, kind: RouteFilter, name: internal, namespace: octelium}}
+  - is: ReferenceGrant octelium/shop
+    spec: {from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: shop}], to: [{group: octelium.com, kind: Service}]}
+  - is: HTTPRoute shop/web
+    spec: {parentRefs: [{name: edge}], rules: [{backendRefs: [{group: octelium.com, kind: Service, name: ai, namespace: octelium}]}]}
+  expect:
+    HTTPRoute shop/web:
+      problems: ["edge: ResolvedRefs=False RefNotPermitted"]
+      resources: [{spec: {route: {rules: [{backends: [{service: null}]}]}}}]
 
 - name: a class whose parameters don't resolve closes its routes
   objects:

@@ -178,7 +178,7 @@
             - backends: [{error: "the filter `ExternalAuth` isn't supported"}]
             - backends: [{error: "the header `x_octelium_user` is the gateway's own"}]
             - backends: [{error: "the path `/a/%2E%2E/b` has `//`, or a segment `.` or `..`"}]
-            - matches: [{prefix: /admin, headers: [{name: a, value: ".*", isRegex: true}]}]
+            - matches: [{regex: "(?i)(?:/admin/[/////]?).*", headers: [{name: a, value: ".*", isRegex: true}]}]
     HTTPRoute shop/void:
       problems: ["edge: Accepted=False UnsupportedValue"]
       resources: [{spec: {route: {rules: [{matches: [{prefix: /}], backends: [{error: "`soon` isn't a duration such as `1m30s`"}]}]}}}]

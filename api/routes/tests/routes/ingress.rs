@@ -330,7 +330,63 @@ fn what_is_not_understood_closes_its_paths_by_name() {
     let mut world = World::new();
     world.ingress("a/web", &[("use-regex", "true")], rules("a.org", &["~/admin/(?!open)", "~/x)(y"]));
     world.assert_closed("a/web", "a.org/admin/(?!open)");
-    assert_eq!(world.matches("a/web"), json!([{"regex": "(?i)(?:/admin/).*"}, {"regex": "(?i)(?:/x).*"}]));
+    assert_eq!(world.matches("a/web"), json!([{"regex": "(?i)(?:/admin/[/////]?).*"}, {"regex": "(?i)(?:/x.*?).*"}]));
+}
+
+#[test]
+fn an_invalid_regex_closes_all_that_it_may_mean_at_its_rank() {
+    for (path, closed) in [
+        ("/(?!public).*", "/[/////////]?"),
+        ("/a/[^/]++", "/a/[///]?"),
+        ("/a/x{1001}", "/a/[////]?"),
+        ("/a(?x)", "/a[/]?"),
+        ("/a(?!x)|/b", "/[//////]?"),
+        (r"/a[]\](]|(", "/[//////]?"),
+        (r"/a[|]\|(b|c", "/a[//////]?"),
+    ] {
+        let mut world = World::new();
+        world.ingress("a/web", &[("use-regex", "true")], rules("a.org", &[&format!("~{path}")]));
+        world.assert_closed("a/web", path);
+        assert_eq!(closed.len(), path.len());
+        assert_eq!(world.matches("a/web"), json!([{"regex": format!("(?i)(?:{closed}).*")}]));
+    }
+    let mut world = World::new();
+    world.ingress("a/web", &[("use-regex", "true")], rules("a.org", &[r"~/a+?[*+]\++\x{41}+(?P<x>b){2,}"]));
+    assert_eq!(world.said("a/web", "Refused"), "");
+}
+
+#[test]
+fn an_ingress_has_a_bounded_number_of_paths() {
+    let mut world = World::new();
+    world.ingress("a/web", &[], rules("a.org", &["/a"; 2001]));
+    world.assert_closed("a/web", "more than 2000");
+}
+
+#[test]
+fn the_paths_of_a_deleted_class_stay_closed() {
+    let login = Key::new(Kind::IngressClass, "", "login");
+    let spec = |path: &str| with(rules("a.org", &[path]), "ingressClassName", "login".into());
+    let mut world = World::new();
+    world.class("login", json!({}), Value::Null);
+    world.ingress("a/admin", &[], spec("/admin"));
+    world.ingress("a/open", &[], rules("a.org", &["/admin", "/"]));
+    world.store.remove(&login);
+    world.settle();
+    world.assert_closed("a/admin", "no longer exists");
+    assert_eq!(world.matches("a/open"), json!([{"prefix": "/"}]));
+    world.class("login", json!({}), Value::Null);
+    assert!(world.spec("a/admin")["route"]["error"].is_null());
+
+    let mut next_leader = World::new();
+    next_leader.store.keep_ingress(Key::new(Kind::Ingress, "a", "admin"));
+    next_leader.ingress("a/admin", &[], spec("/admin"));
+    next_leader.ingress("a/foreign", &[], spec("/foreign"));
+    assert_eq!(next_leader.outputs["a/foreign"], Output::default());
+    next_leader.store.remove(&Key::new(Kind::IngressClass, "", "octelium"));
+    next_leader.settle();
+    next_leader.assert_closed("a/admin", "no longer exists");
+    next_leader.put(Kind::IngressClass, "login", json!({"spec": {"controller": "k8s.io/ingress-nginx"}}));
+    assert!(next_leader.outputs["a/admin"].resources.is_empty());
 }
 
 #[test]
@@ -345,6 +401,10 @@ fn a_class_can_demand_log_in() {
     assert!(world.spec("a/web")["isAnonymous"].is_null());
     world.ingress("a/wider", &[("octelium.com/policies", "guests")], spec("b.org"));
     world.assert_closed("a/wider", "guests");
+    world.put(Kind::RouteFilter, "gateway/login", json!({"spec": {"policies": ["employees", "guests"]}}));
+    world.assert_closed("a/wider", "`employees` would let callers in too");
+    world.ingress("a/equal", &[("octelium.com/policies", "guests, employees")], spec("c.org"));
+    assert_eq!(world.said("a/equal", "Refused"), "");
 }
 
 #[test]
@@ -378,7 +438,8 @@ fn auth_url_reaches_only_what_its_author_may() {
         world.ingress("a/proxy", &[], rules("a.org", &["/oauth2"]));
         world.ingress("b/intruder", &[], rules("a.org", &["/oauth2/auth"]));
         world.ingress("c/open", &[], rules("c.org", &["/verify"]));
-        world.ingress("d/private", &[("allowlist-source-range", "10.0.0.0/8")], rules("d.org", &["/"]));
+        world.ingress("a/sso", &[], rules("own.org", &["/verify"]));
+        world.ingress("a/private", &[("allowlist-source-range", "10.0.0.0/8")], rules("d.org", &["/"]));
         let upstream = &world.spec("a/web")["dynamicConfig"]["configs"][0]["upstream"];
         if upstream.is_null() {
             world.assert_closed("a/web", "auth-url");
@@ -390,9 +451,10 @@ fn auth_url_reaches_only_what_its_author_may() {
         ("http://shared.auth.svc.cluster.local:4180/auth", Some("auth")),
         ("https://sso.org:443/auth", Some("https://sso.org")),
         ("https://$host/oauth2/auth", Some("a")),
-        ("https://c.org/verify", Some("c")),
-        ("https://c.org/other", None),
-        ("https://c.org/verify/../other", None),
+        ("https://c.org/verify", None),
+        ("https://own.org/verify", Some("a")),
+        ("https://own.org/other", None),
+        ("https://own.org/verify/../other", None),
         ("https://d.org/verify", None),
         ("https://$host/itself", None),
         ("http://shared.auth.svc.cluster.local:9000/", None),

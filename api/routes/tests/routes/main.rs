@@ -5,4 +5,5 @@
 mod cases;
 mod changes;
 mod ingress;
+mod limits;
 mod support;
