@@ -14,12 +14,15 @@ pub mod guards;
 pub mod header_rules;
 pub mod health_check;
 pub mod hosts;
+pub mod listeners;
+pub mod matching;
 pub mod mcp;
 pub mod models;
 pub mod openapi;
 pub mod pins;
 pub mod retry;
 pub mod route;
+pub mod routing;
 mod sending;
 pub mod share;
 pub mod subrequests;
@@ -29,7 +32,10 @@ mod upstreams;
 pub mod user_token;
 pub mod visibility;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::HashSet,
+    sync::{Arc, OnceLock},
+};
 
 use octelium_consensus::{SealingKey, State, Stored};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
@@ -39,6 +45,8 @@ pub use directory::Directory;
 pub use header_rules::HeaderRules;
 pub use health_check::HealthCheck;
 pub use hosts::Hosts;
+pub use listeners::{Listener, Port, Ports};
+pub use matching::Located;
 pub use octelium_plugins::warnings as plugin_warnings;
 pub use retry::Retry;
 pub use route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, Route, Scheme, Tls, Upstream};
@@ -57,12 +65,20 @@ pub struct Routes {
     pub domain: Arc<str>,
     /// Host name (lower case, no port) → Service.
     pub hosts: Hosts,
+    /// Name → Service, for those with `route` or `listeners`. They are reached only at `ports`.
+    pub routed: Hosts,
+    /// The ports of Gateways.
+    pub ports: Ports,
+    /// The matches of routes.
+    pub matches: matching::Index,
     /// The resources of kind Budget.
     pub budgets: models::budget::Index,
     /// Secrets by name, sealed.
     pub secrets: imbl::HashMap<Arc<str>, Arc<Stored>>,
     /// The names of the teams.
     teams: imbl::HashSet<String>,
+    /// The keys of their `hostnames`.
+    team_hostnames: Arc<HashSet<Box<str>>>,
     /// The keys of tokens and of owned IDs, by name, sealed.
     pub keys: Arc<[(String, Arc<[u8]>)]>,
     /// People's tokens for upstreams by the names of their keys, sealed.
@@ -84,9 +100,13 @@ impl Routes {
             index: 0,
             domain: domain.into(),
             hosts: Hosts::default(),
+            routed: Hosts::default(),
+            ports: Ports::default(),
+            matches: matching::Index::default(),
             budgets: models::budget::Index::default(),
             secrets: imbl::HashMap::new(),
             teams: imbl::HashSet::new(),
+            team_hostnames: Arc::default(),
             keys: Arc::new([]),
             connections: imbl::OrdMap::new(),
             api: None,
@@ -101,7 +121,12 @@ impl Routes {
         self.hosts.get(host)
     }
 
-    /// The Service of this name, as `NAME.NAMESPACE`.
+    /// All Services but that of the control API, some of them several times.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Route>> {
+        self.hosts.values().chain(self.routed.values())
+    }
+
+    /// The Service of this name, as `NAME.NAMESPACE`, unless it is one of [`Self::routed`].
     pub fn service(&self, name: &str) -> Option<&Arc<Route>> {
         self.route(&[name, ".local.", &self.domain].concat())
     }

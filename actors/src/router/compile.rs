@@ -19,7 +19,7 @@ use octelium_api::{
     validate::Violation,
 };
 use octelium_consensus::{State, Stored};
-use octelium_http::{FixedResponse, Timeouts};
+use octelium_http::Timeouts;
 use octelium_plugins::{
     Phase, Plugin, cache, compression::Compression, json_schema, path::PathRewrite, rate_limit, shadow,
 };
@@ -38,6 +38,7 @@ use super::{
     mcp, models,
     openapi::Api,
     route::{Access, Body, Choice, ConfigRule, EffectiveConfig, Route, Scheme, Tls, Upstream},
+    routing::Routing,
     subrequests::{self, Subrequests},
     upstream_auth::{TokenClient, UpstreamAuth},
     visibility::Visibility,
@@ -61,7 +62,10 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 pub fn check(service: &Service) -> Result<Vec<models::Unpriced>, Vec<Violation>> {
     let spec = long_form(service);
     let mut violations = Vec::new();
-    let (.., mut unpriced) = configs(service, &spec, &Upstreams::default(), &mut Vec::new(), &mut violations);
+    let mut named = HashMap::new();
+    let (config, _, mut unpriced) =
+        configs(service, &spec, &Upstreams::default(), &mut Vec::new(), &mut named, &mut violations);
+    Routing::compile(&spec, (config.as_ref(), &named), &mut violations);
     cors(&spec, &mut violations);
     pre_auth(service, &spec, &mut violations);
     let written = service.spec.as_ref().unwrap_or(&spec);
@@ -101,9 +105,12 @@ pub fn route(
     let confinement = team.map(|team| Confinement::new(team, domain, &containers)).transpose();
     let confinement = confinement.map_err(|violation| violations.push(violation)).ok().flatten().map(Arc::new);
     violations.extend(confinement.iter().flat_map(|confinement| confinement.violations(&stored.object)));
+    violations.extend(crate::policies::unresolved(state, &stored.object));
     let upstreams = &upstreams.within(confinement.as_deref());
-    let mut deliveries = Vec::new();
-    let (config, rules, _) = configs(service, &spec, upstreams, &mut deliveries, &mut violations);
+    let (mut deliveries, mut named) = (Vec::new(), HashMap::new());
+    let (config, rules, _) = configs(service, &spec, upstreams, &mut deliveries, &mut named, &mut violations);
+    let routing = Routing::compile(&spec, (config.as_ref(), &named), &mut violations);
+    let routing = routing.map(|routing| Box::new(routing.owned_by(&stored.object, team.map(|team| team.name))));
     let generates = rules.iter().any(|rule| matches!(rule.choice, Choice::Generated(_)));
     let balancing = (!deliveries.is_empty() || generates || octelium_api::mcp::is_served(&spec))
         .then(|| Box::new(Balancing::new(stored.object.uid(), deliveries, generates, upstreams)));
@@ -165,6 +172,7 @@ pub fn route(
         Choice::Generated(expression) => reads | rule.condition.reads() | expression.reads(),
     });
     reads |= config_reads(config.as_ref());
+    reads = routing.iter().flat_map(|routing| routing.configs()).fold(reads, |reads, config| reads | config.reads());
     let subrequests = Subrequests::compile(service, &spec, upstreams).map(Box::new);
     reads |= subrequests.as_deref().map(Subrequests::reads).unwrap_or_default();
     let llm = models::service(&spec, state, upstreams).map(Box::new);
@@ -189,6 +197,8 @@ pub fn route(
         hostnames: spec.hostnames.iter().map(|hostname| hostname.as_str().into()).collect(),
         is_public: spec.is_public,
         is_disabled: spec.is_disabled,
+        is_transparent: spec.route.is_some(),
+        redirects_to_https: spec.config.as_ref().and_then(http_of).is_some_and(|http| http.redirect_to_https),
         access,
         policies: collected.policies,
         names_policies: collected.names_policies,
@@ -206,6 +216,7 @@ pub fn route(
         revision: state.index(),
         cache: cache::Scope::of(service, stored.created_index, state.index()).map(Arc::new),
         config,
+        routing,
         rule_index: PathIndex::new(rules.iter().map(|rule| &rule.condition)),
         rules: rules.into(),
         broken: violations.first().map(|problem| format!("{}: {}", problem.path, problem.message).into()),
@@ -288,6 +299,7 @@ fn configs(
     spec: &Spec,
     upstreams: &Upstreams,
     deliveries: &mut Vec<Named>,
+    named: &mut HashMap<String, Arc<EffectiveConfig>>,
     violations: &mut Vec<Violation>,
 ) -> Configs {
     let mut compiler = models::Compiler::new(service, spec, upstreams);
@@ -301,7 +313,6 @@ fn configs(
     };
     let default = default_config(service, spec).map(|config| compile(&config, "spec.config", true, violations));
     let Some(dynamic) = &spec.dynamic_config else { return (default, Vec::new(), compiler.unpriced) };
-    let mut named = HashMap::new();
     let (mut header_rules, mut plugins) = (0, 0);
     for (index, config) in dynamic.configs.iter().enumerate() {
         let path = format!("spec.dynamicConfig.configs[{index}]");
@@ -418,6 +429,9 @@ pub fn generated(
                 .into(),
         );
     }
+    if http_of(&own).is_some_and(|http| http.redirect_to_https) {
+        return Err("http.redirectToHTTPS can only be set in `spec.config`".into());
+    }
     if http_of(&own).is_some_and(|http| http.plugins.iter().any(|plugin| plugin.phase() == plugin::Phase::PreAuth)) {
         return Err("only plugins of `spec.config` can be PRE_AUTH".into());
     }
@@ -498,6 +512,16 @@ pub(super) fn effective(
     }
     let (plugins, shadows) =
         shadow::split(http.map(|http| steps(http, &format!("{path}.http"), violations)).unwrap_or_default());
+    let rewrite = http.and_then(|http| http.path.as_ref()).map_or(Ok(None), PathRewrite::compile);
+    let rewrite = rewrite.unwrap_or_else(|message| {
+        violations.push(Violation { path: format!("{path}.http.path.regex"), message });
+        None
+    });
+    let direct = http.and_then(|http| http.response.as_ref()?.r#type.as_ref()).map(direct::compile).transpose();
+    let direct = direct.unwrap_or_else(|(member, message)| {
+        violations.push(Violation { path: format!("{path}.http.response.{member}"), message });
+        None
+    });
     EffectiveConfig {
         name: if config.name.is_empty() { "default".into() } else { config.name.as_str().into() },
         upstream: endpoints.first().map(|(upstream, _)| upstream.clone()),
@@ -511,7 +535,8 @@ pub(super) fn effective(
         delivery: delivery::compile(config, mode, &endpoints, path, violations),
         total_timeout: delivery::total_timeout(config),
         auth: auth.map(Box::new),
-        path: http.and_then(|http| http.path.as_ref()).and_then(rewrite).map(Box::new),
+        path: rewrite.map(Box::new),
+        body_bytes_max: http.map_or(0, |http| http.max_body_size),
         compression: http.and_then(|http| http.compression.as_ref()).map(Compression::compile).map(Box::new),
         visibility: http.and_then(|http| http.visibility.as_ref()).map(Visibility::compile).map(Arc::new),
         headers: http
@@ -519,10 +544,7 @@ pub(super) fn effective(
             .map(|block| HeaderRules::compile(block, &format!("{path}.http.header"), violations)),
         plugins,
         shadows,
-        direct: direct(http).map(|direct| direct.map(Box::new)).unwrap_or_else(|message| {
-            violations.push(Violation { path: format!("{path}.http.response.direct"), message });
-            None
-        }),
+        direct: direct.map(Box::new),
     }
 }
 
@@ -538,14 +560,6 @@ fn steps(http: &spec::config::Http, path: &str, violations: &mut Vec<Violation>)
     plugins
 }
 
-fn direct(http: Option<&spec::config::Http>) -> Result<Option<FixedResponse>, String> {
-    let response = http.and_then(|http| http.response.as_ref()).and_then(|response| response.r#type.as_ref());
-    match response {
-        Some(spec::config::http::response::Type::Direct(block)) => direct::compile(block).map(Some),
-        None => Ok(None),
-    }
-}
-
 /// The settings of `tls`. Those of the older `clientCertificate` replace what `tls` says about the same.
 pub(crate) fn tls(config: &spec::Config) -> spec::config::Tls {
     use spec::config::{client_certificate, tls};
@@ -559,6 +573,11 @@ pub(crate) fn tls(config: &spec::Config) -> spec::config::Tls {
     let secret = secret.map(tls::client_certificate::Type::FromSecret);
     settings.client_certificate = Some(tls::ClientCertificate { r#type: secret });
     settings
+}
+
+/// Whether the upstream is asked or accepted under other names than that of its URL.
+pub(crate) fn names_server(tls: &spec::config::Tls) -> bool {
+    !tls.server_name.is_empty() || !tls.subject_alt_names.is_empty()
 }
 
 /// Parses the URL of an upstream. `wants_http2` is about TLS alone: without TLS, HTTP/2 has schemes of its own.
@@ -598,7 +617,12 @@ pub fn upstream(text: &str, tls: &spec::config::Tls, wants_http2: bool) -> Resul
             Some(name.as_str().into())
         }
     };
+    if scheme == Scheme::Http && names_server(tls) {
+        return Err("`tls.serverName` and `tls.subjectAltNames` need TLS; use https, or leave them out".into());
+    }
     let tls = Tls {
+        server_name: (!tls.server_name.is_empty()).then(|| tls.server_name.as_str().into()),
+        alt_names: tls.subject_alt_names.clone(),
         trusted_cas: tls.trusted_c_as.clone(),
         append_to_system: tls.append_to_system_pool,
         insecure_skip_verify: tls.insecure_skip_verify,
@@ -631,13 +655,9 @@ pub fn upstream(text: &str, tls: &spec::config::Tls, wants_http2: bool) -> Resul
 
 /// The TLS settings as a part of the pool key. They are written out, so that different ones never share a key.
 fn fingerprint(tls: &Tls) -> String {
-    let Tls { trusted_cas, append_to_system, insecure_skip_verify, is_http2 } = tls;
-    format!("{append_to_system} {insecure_skip_verify} {is_http2} {}", trusted_cas.join(" "))
-}
-
-fn rewrite(path: &spec::config::http::Path) -> Option<PathRewrite> {
-    let rewrite = PathRewrite::new(&path.remove_prefix, &path.add_prefix);
-    (rewrite != PathRewrite::default()).then_some(rewrite)
+    let Tls { trusted_cas, append_to_system, insecure_skip_verify, is_http2, server_name, alt_names } = tls;
+    let trusted_cas = trusted_cas.join(" ");
+    format!("{append_to_system} {insecure_skip_verify} {is_http2} {server_name:?} {alt_names:?} {trusted_cas}")
 }
 
 /// The references of the Namespaces of one state, by uid. Routes that are compiled together share them.

@@ -248,13 +248,13 @@ impl Target {
 }
 
 impl Route {
-    /// The default configuration, and each that a rule names.
+    /// The default configuration, and each that a rule or a backend names.
     pub fn configs(&self) -> impl Iterator<Item = &Arc<EffectiveConfig>> {
         let named = self.rules.iter().filter_map(|rule| match &rule.choice {
             Choice::Named(config) => config.as_ref(),
             Choice::Generated(_) => None,
         });
-        self.config.iter().chain(named)
+        self.config.iter().chain(named).chain(self.routing.iter().flat_map(|routing| routing.configs()))
     }
 
     /// The models of those configurations.

@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::AtomicU64};
 
 use http::HeaderValue;
 use octelium_api::{Reference, core::service::spec::config::upstream::KubernetesService};
-use octelium_http::{Code, FixedResponse, Rejection, TimeLimit, Timeouts, client::Destinations};
+use octelium_http::{Code, Rejection, TimeLimit, Timeouts, client::Destinations};
 use octelium_plugins::{Plugin, compression::Compression, path::PathRewrite, shadow::Shadow};
 use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
@@ -12,12 +12,14 @@ use super::{
     authentication::Authentication,
     balancing::Balancing,
     cors::Cors,
+    direct::Direct,
     header_rules::HeaderRules,
     health_check::HealthCheck,
     mcp::{McpService, Servers},
     models::{LlmService, Models},
     openapi::Api,
     retry::Retry,
+    routing::Routing,
     share::Share,
     subrequests::{Mirror, Subrequests},
     upstream_auth::{SecretName, UpstreamAuth},
@@ -38,6 +40,8 @@ use crate::{
 pub struct Route {
     /// The configuration where no rule chooses another.
     pub config: Option<Arc<EffectiveConfig>>,
+    /// Set if it stands for one of Kubernetes' routes.
+    pub routing: Option<Box<Routing>>,
     /// Its public host name.
     pub fqdn: Arc<str>,
     /// Why this Service can't be served on this node: every request is refused.
@@ -63,6 +67,10 @@ pub struct Route {
     /// Whether all requests get a 503.
     pub is_disabled: bool,
     pub(crate) names_policies: bool,
+    /// Whether it stands for one of Kubernetes' routes, whose backends expect no more changes than the route asks for.
+    pub is_transparent: bool,
+    /// Whether callers without HTTPS are sent there.
+    pub redirects_to_https: bool,
     /// Set if it serves models.
     pub llm: Option<Box<LlmService>>,
     /// Set if it serves MCP.
@@ -195,8 +203,8 @@ pub struct EffectiveConfig {
     pub plugins: Box<[Plugin]>,
     /// The shadows among them. [`Self::reads`] leaves out these and all others.
     pub shadows: Box<[Arc<Shadow>]>,
-    /// A fixed response, which is given without an upstream.
-    pub direct: Option<Box<FixedResponse>>,
+    /// The response that is given without an upstream.
+    pub direct: Option<Box<Direct>>,
     /// What the upstream is shown instead of the caller's credential; `None`: nothing.
     pub auth: Option<Box<UpstreamAuth>>,
     /// How the path changes; `None`: not at all.
@@ -211,6 +219,8 @@ pub struct EffectiveConfig {
     pub delivery: Option<Arc<Delivery>>,
     /// The limit for a whole request; `None`: the node's.
     pub total_timeout: Option<TimeLimit>,
+    /// The most bytes of a request's body, streamed or not; 0: any number.
+    pub body_bytes_max: u64,
     /// Its models, if the Service serves any.
     pub models: Option<Arc<Models>>,
     /// Its MCP servers, if the Service serves any.
@@ -368,4 +378,8 @@ pub struct Tls {
     pub insecure_skip_verify: bool,
     /// HTTP/2 is negotiated, instead of HTTP/1.1.
     pub is_http2: bool,
+    /// The name in the handshake, and in the certificate; `None`: the upstream's host.
+    pub server_name: Option<Box<str>>,
+    /// If there are any, the certificate needs one of these DNS names or URIs instead.
+    pub alt_names: Vec<String>,
 }

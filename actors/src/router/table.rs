@@ -11,7 +11,7 @@ use octelium_consensus::{
     state::{TOKEN_KEY_PREFIX, keyspace},
 };
 
-use super::{Routes, compile, route::Route, user_token};
+use super::{Routes, compile, listeners, route::Route, user_token};
 use crate::{login, policies::PolicyCache, sessions::table::before_and_after};
 
 /// The Service that stands for the control API, as it would be at `state`.
@@ -53,6 +53,7 @@ impl Table {
             .extend(state.keys_with(user_token::PREFIX).map(|(name, sealed)| (Arc::<str>::from(name), sealed.clone())));
         let teams = state.list(Kind::Namespace).filter_map(|stored| Team::of(&stored.object));
         table.view.teams = teams.map(|team| team.name.to_owned()).collect();
+        table.set_team_hostnames(state);
         table.set_keys(state);
         table.view.offers_login = login::is_offered(state);
         table.view.index = state.index();
@@ -71,7 +72,7 @@ impl Table {
         let mut services = HashSet::new();
         let mut namespaces = HashSet::new();
         let (mut old_budgets, mut new_budgets) = (Vec::new(), Vec::new());
-        let mut all = false;
+        let (mut all, mut namespaces_changed) = (false, false);
         let (mut policies_changed, mut prices_changed) = (false, false);
         let mut configs = HashSet::new();
         for change in old.changes(new) {
@@ -100,6 +101,7 @@ impl Table {
                         None => self.view.teams.remove(&name),
                     };
                     namespaces.insert(name);
+                    namespaces_changed = true;
                 }
                 Object::ClusterConfig(_) => all = true,
                 // Only the team's own Services can name these.
@@ -123,6 +125,9 @@ impl Table {
             }
         }
         self.view.budgets.replace(&old_budgets, &new_budgets, new.index());
+        if namespaces_changed {
+            self.set_team_hostnames(new);
+        }
         if policies_changed {
             self.policy_cache.retain(new);
         }
@@ -161,6 +166,12 @@ impl Table {
         routes.collect()
     }
 
+    fn set_team_hostnames(&mut self, state: &State) {
+        let teams = state.list(Kind::Namespace).filter_map(|stored| Team::of(&stored.object));
+        let hostnames = teams.flat_map(|team| &team.spec.hostnames);
+        self.view.team_hostnames = Arc::new(hostnames.map(|hostname| listeners::key(hostname).into()).collect());
+    }
+
     /// Replaces the token keys, but only if they changed: workers drop their verified tokens then.
     fn set_keys(&mut self, state: &State) {
         let keys = state.keys_with(TOKEN_KEY_PREFIX).chain(state.keys_with(keyspace::OWNER_KEYS));
@@ -176,6 +187,9 @@ impl Table {
         for host in hosts {
             self.view.hosts.remove(&host);
         }
+        self.view.routed.remove(&route.reference.name);
+        self.view.ports.remove(&route);
+        self.view.matches.remove(&route);
         if route.reference.name == API_SERVICE {
             self.view.api = None;
         }
@@ -196,6 +210,11 @@ impl Table {
     fn add(&mut self, stored: &Stored, route: Arc<Route>) {
         let hosts: Vec<Arc<str>> = if route.reference.name == API_SERVICE {
             self.view.api = Some(route.clone());
+            Vec::new()
+        } else if octelium_api::route::is_service(&stored.object) {
+            self.view.routed.insert(route.reference.name.as_str().into(), route.clone());
+            self.view.ports.add(&route);
+            self.view.matches.add(&route);
             Vec::new()
         } else if is_managed(stored) {
             // The gateway answers for a managed Service itself.

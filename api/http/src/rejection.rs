@@ -41,6 +41,10 @@ codes! {
     PathInvalid = "PATH_INVALID", BAD_REQUEST,
     /// No Service has this host name.
     HostUnknown = "HOST_UNKNOWN", NOT_FOUND,
+    /// No route matches this request.
+    RouteUnknown = "ROUTE_UNKNOWN", NOT_FOUND,
+    /// The route or its backend is invalid. The status of its Kubernetes object says why.
+    RouteInvalid = "ROUTE_INVALID", INTERNAL_SERVER_ERROR,
     /// This page does not exist.
     NotFound = "NOT_FOUND", NOT_FOUND,
     /// The previous response wasn't found.
