@@ -1,5 +1,6 @@
 //! What a log-in is for. It goes from page to page in the query, and through the provider in the sealed state.
 
+use octelium_actors::router::Routes;
 use url::{Url, form_urlencoded};
 
 /// Longer values are dropped.
@@ -81,15 +82,17 @@ impl Flow {
             .map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"))
     }
 
-    /// `redirect` as a browser would read it, if it leads to the portal at `origin` or to a Service beside it.
-    pub fn destination(&self, origin: &str, is_service: impl Fn(&str) -> bool) -> Option<String> {
+    /// `redirect` as a browser would read it, if it leads to the portal at `origin`, to a Service beside it, or to a route with a log-in.
+    pub fn destination(&self, origin: &str, routes: Option<&Routes>) -> Option<String> {
         let portal = Url::parse(origin).ok()?;
         let url = portal.join(Some(&self.redirect).filter(|text| !text.is_empty())?).ok()?;
+        let named = url.domain().zip(routes);
+        let is_service = named.is_some_and(|(host, routes)| routes.route(host).is_some_and(|route| route.is_public));
+        let is_route = named.is_some_and(|(host, routes)| routes.has_route_login(host, url.port().unwrap_or(443)));
         let is_ours = url.scheme() == portal.scheme()
-            && url.port() == portal.port()
             && url.username().is_empty()
             && url.password().is_none()
-            && (url.host() == portal.host() || url.domain().is_some_and(is_service));
+            && (is_route || url.port() == portal.port() && (url.host() == portal.host() || is_service));
         is_ours.then(|| url.into())
     }
 }

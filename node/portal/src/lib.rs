@@ -144,5 +144,5 @@ async fn route(visit: &mut Visit) -> Outcome {
 #[doc(hidden)]
 pub fn parse_flow(query: &str, origin: &str) -> (String, Option<String>) {
     let flow = flow::Flow::parse(query);
-    (flow.query(), flow.destination(origin, |_| false))
+    (flow.query(), flow.destination(origin, None))
 }

@@ -5,7 +5,7 @@ use std::{borrow::Cow, cell::RefCell, rc::Rc, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use octelium_actors::{
-    router::{Access, Route, Routes},
+    router::{Access, Routes},
     sessions::{ConnectionId, SessionEntry, Sessions, entry::LiveToken, gate},
 };
 use octelium_consensus::SealingKey;
@@ -65,10 +65,10 @@ struct Inner {
     awaited: BoundedMap<u64, (), AWAITED_MAX>,
 }
 
-/// A cookie, with the Service's uid and the host for which it has opened.
+/// A cookie, with the [realm](Request::cookie_realm) and the host for which it has opened.
 struct OpenedCookie {
     cookie: SessionCookie,
-    service: Arc<str>,
+    realm: Arc<str>,
     host: Box<str>,
 }
 
@@ -84,6 +84,8 @@ enum Shown<'a> {
 #[derive(Clone, Copy, Default)]
 struct Sources<'a> {
     offers_login: bool,
+    /// A browser sends its host's cookie also where only a token counts.
+    lacks_login: bool,
     allows_basic: bool,
     key_header: Option<&'a http::HeaderName>,
 }
@@ -94,6 +96,7 @@ impl<'a> Sources<'a> {
         let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
         Self {
             offers_login: routes.offers_login,
+            lacks_login: request.lacks_login(),
             allows_basic: block.is_some_and(|block| block.allows_basic),
             key_header: block.and_then(|block| block.key_header.as_ref()),
         }
@@ -147,21 +150,20 @@ impl TokenVerifier {
         inner.keys.as_ref()?.sign_identity(claims, now_unix)
     }
 
-    /// What a Session's cookie says, if it was made for this host of this Service.
-    pub(crate) fn cookie(&self, text: &[u8], route: &Route, host: &str, routes: &Routes) -> Option<SessionCookie> {
+    /// What a Session's cookie says, if it was made for the host and the realm of this request.
+    pub(crate) fn cookie(&self, text: &[u8], request: &Request, routes: &Routes) -> Option<SessionCookie> {
+        let (realm, host) = (request.cookie_realm()?, request.service_host());
         {
             let inner = &mut *self.inner.borrow_mut();
             self.refresh(inner, routes).ok()?;
-            if let Some(known) =
-                inner.cookies.get(text).filter(|known| known.service == route.uid && *known.host == *host)
-            {
+            if let Some(known) = inner.cookies.get(text).filter(|known| known.realm == *realm && *known.host == *host) {
                 return Some(known.cookie);
             }
         }
         let text = Some(text).filter(|text| text.len() <= TOKEN_BYTES_MAX)?;
-        let cookie = SessionCookie::open(&self.sealer(routes), &route.uid, host, text)?;
+        let cookie = SessionCookie::open(&self.sealer(routes), realm, host, text)?;
         let cookies = &mut self.inner.borrow_mut().cookies;
-        cookies.insert(text.into(), OpenedCookie { cookie, service: route.uid.clone(), host: host.into() });
+        cookies.insert(text.into(), OpenedCookie { cookie, realm: realm.clone(), host: host.into() });
         Some(cookie)
     }
 
@@ -340,7 +342,7 @@ fn of_cookie(
     verifier: &TokenVerifier,
     now_unix: i64,
 ) -> Result<(Arc<SessionEntry>, LiveToken), &'static str> {
-    let cookie = request.route.as_ref().and_then(|route| verifier.cookie(text, route, request.service_host(), routes));
+    let cookie = verifier.cookie(text, request, routes);
     let cookie = cookie.ok_or("the cookie is damaged, or is for another host or Service")?;
     let entry = sessions.get(cookie.session).ok_or("the cookie's Session is gone")?;
     let token = entry.tokens.first().ok_or("the cookie's Session was revoked")?.id;
@@ -420,8 +422,8 @@ fn shown<'h>(headers: &'h Headers, sources: Sources<'_>) -> Result<Shown<'h>, St
         };
     }
     if headers.contains_key("cookie") {
-        if let Some(value) = sources.offers_login.then(|| find_cookie(headers.get_all("cookie"), HOST_COOKIE)).flatten()
-        {
+        let counts = sources.offers_login && !sources.lacks_login;
+        if let Some(value) = counts.then(|| find_cookie(headers.get_all("cookie"), HOST_COOKIE)).flatten() {
             return Ok(Shown::Cookie(value));
         }
         // Any subdomain's script can plant this one in a browser.

@@ -12,7 +12,7 @@ use octelium_actors::{
 };
 use octelium_api::login;
 use octelium_http::{Body, Headers, Response};
-use octelium_tokens::browser::{HOST_COOKIE, find_cookie, origin_of};
+use octelium_tokens::browser::{HOST_COOKIE, find_cookie, origin_at, origin_of};
 use url::form_urlencoded::byte_serialize;
 
 use super::{
@@ -81,7 +81,13 @@ fn is_shown(request: &Request) -> bool {
 
 /// Whether people can log in at the host of this request.
 pub(crate) fn takes_cookies(request: &Request, route: &Route) -> bool {
-    route.access == Access::Session && route.is_public && request.peer.is_https && request.peer.fixed_host().is_none()
+    let is_web = request.peer.is_https && request.peer.fixed_host().is_none();
+    route.access == Access::Session && route.is_public && is_web && !request.lacks_login()
+}
+
+/// The origin of a host at the port of this request.
+fn origin(proxy: &Proxy, request: &Request, host: &str) -> String {
+    request.listener_port().map_or_else(|| origin_of(host, &proxy.public_url), |port| origin_at(host, port))
 }
 
 /// Refuses a request with a Session's cookie that another site's page has made, or whose Session owes a second factor.
@@ -117,7 +123,7 @@ pub(crate) async fn identify_again(
 ) -> Result<(), Rejection> {
     let request = &exchange.request;
     let text = find_cookie(request.headers.get_all("cookie"), HOST_COOKIE);
-    let cookie = text.and_then(|text| proxy.token_verifier.cookie(text, route, request.service_host(), routes));
+    let cookie = text.and_then(|text| proxy.token_verifier.cookie(text, request, routes));
     let cookie = cookie.filter(|_| matches!(rejection.code, Code::Unauthenticated | Code::StepUpRequired));
     reach(proxy, cookie.ok_or(rejection)?.index).await?;
     authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, Now::read())
@@ -139,7 +145,7 @@ pub(crate) fn is_reserved(request: &Request, route: &Route) -> bool {
 }
 
 /// What follows `/.octelium/` in the path, as any upstream might read it.
-fn reserved_name(request: &Request) -> Option<String> {
+pub(crate) fn reserved_name(request: &Request) -> Option<String> {
     let path = Some(request.path()).filter(|path| path.contains(".octelium") || path.contains('%'))?;
     let name = |path: &str| path.strip_prefix(RESERVED).map(str::to_owned);
     name(path).or_else(|| readings::others(path, &request.target).iter().rev().find_map(|reading| name(&reading.path)))
@@ -160,7 +166,7 @@ pub(crate) async fn serve(
         (Some("whoami"), _) => whoami(proxy, exchange, route, routes, now).await?,
         (Some("start"), true) => handshake::start(proxy, exchange, routes)?,
         (Some("finish"), true) => handshake::finish(proxy, exchange, route, routes, now).await?,
-        (Some("authorize"), true) => redirect(&oauth::authorization_url(proxy, request)),
+        (Some("authorize"), true) if request.routed.is_none() => redirect(&oauth::authorization_url(proxy, request)),
         (Some("logout"), true) => redirect(&format!("{}/logout", portal(proxy, routes))),
         _ => return Err(Rejection::new(Code::NotFound, "the gateway keeps /.octelium/ for itself")),
     };
@@ -211,7 +217,7 @@ pub(crate) fn adapt_refusal(proxy: &Proxy, exchange: &mut Exchange, routes: &Rou
     if !takes_cookies(request, route) {
         return;
     }
-    let origin = origin_of(&request.host, &proxy.public_url);
+    let origin = origin(proxy, request, &request.host);
     let page = |notice| proxy.built_in.page(notice, &request.id.to_string());
     let is_person =
         || exchange.session().is_none_or(|session| session.status().is_some_and(|status| status.is_browser));

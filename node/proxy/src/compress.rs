@@ -20,7 +20,7 @@ pub fn request(exchange: &mut Exchange) {
 
 /// A cache in phase PRE_AUTH compares tags too. It works only where there is one configuration.
 pub fn before_authentication(exchange: &mut Exchange, route: &Route) {
-    let config = route.config.as_ref().filter(|_| route.rules.is_empty());
+    let config = exchange.request.known_config(route);
     if let Some(compression) = config.and_then(|config| config.compression.as_ref()) {
         let exchange::Request { method, headers, .. } = &mut exchange.request;
         exchange.outcome.known_tags.decode(method, compression.negotiate(headers), headers);

@@ -50,6 +50,8 @@ impl Connection {
             tunnel: None,
             service_host: self.peer.service_host.clone(),
             is_redirected: self.peer.is_redirected,
+            local_port: self.peer.local_port,
+            port_terms: self.peer.port_terms,
         })
     }
 
@@ -122,6 +124,7 @@ impl Exchange {
                 tool: None,
                 approvals: None,
                 route: None,
+                routed: None,
                 upstream_session: None,
                 permit: None,
                 user: None,

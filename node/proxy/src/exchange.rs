@@ -30,6 +30,7 @@ use super::{
     openapi::Tool,
     protocol::Protocol,
     respond::{Code, ErrorFormat, Rejection},
+    routed::Routed,
     shadow::Shadows,
     share::{self, Owner},
     telemetry::timeline::Timeline,
@@ -55,6 +56,10 @@ pub struct Peer {
     pub service_host: Option<Rc<str>>,
     /// Whether the listener only redirects to HTTPS.
     pub is_redirected: bool,
+    /// Set at a Gateway's port: its number on the node.
+    pub local_port: Option<u16>,
+    /// The [terms](octelium_actors::router::Port::terms) of that port when the connection was accepted.
+    pub port_terms: u64,
 }
 
 /// What a connection inside a tunnel says by itself. Nothing in its requests can change either.
@@ -149,6 +154,8 @@ pub struct Request {
     pub approvals: Option<Arc<[Arc<RuleId>]>>,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
+    /// Set at a Gateway's port.
+    pub routed: Option<Routed>,
     /// The connected Session that it was sent to last.
     pub upstream_session: Option<Arc<SessionEntry>>,
     /// Counts it among the requests in flight, until its record is written.
@@ -420,6 +427,7 @@ impl Request {
             headers: self.headers.clone(),
             buffered: self.buffered.clone(),
             route: self.route.clone(),
+            routed: self.routed.clone(),
             tool: self.tool.clone(),
             approvals: self.approvals.clone(),
             protocol: self.protocol.clone(),
@@ -435,9 +443,13 @@ impl Request {
     }
 
     /// The host that chooses the Service, and that rules see. With a [fixed one](Peer::fixed_host), `host` is whatever the
-    /// caller's program was given, such as `localhost`, and is used only to write links back to it.
+    /// caller's program was given, such as `localhost`, and is used only to write links back to it. So it is after a
+    /// route has handed the request over.
     pub fn service_host(&self) -> &str {
-        self.peer.fixed_host().unwrap_or(&self.host)
+        match &self.route {
+            Some(service) if self.is_handed_over() => &service.fqdn,
+            _ => self.peer.fixed_host().unwrap_or(&self.host),
+        }
     }
 
     /// Refuses a request inside a tunnel for a name that may be somebody else's. A web page could point its own name at a

@@ -99,7 +99,11 @@ pub(crate) fn begin(request: &mut Request, routes: &Routes) -> Option<Instant> {
         return None;
     }
     let (mut variant, _) = Variant::of(&request.headers, "content-type")?;
-    routes.route(request.service_host()).filter(|route| route.mode == Mode::Grpc)?;
+    match request.peer.local_port {
+        // What no route matches is refused in the caller's protocol too.
+        Some(_) => request.route.as_ref().filter(|route| route.mode == Mode::Grpc || request.matched().is_none())?,
+        None => routes.route(request.service_host()).filter(|route| route.mode == Mode::Grpc)?,
+    };
     if variant == Variant::WebText {
         request.body = web::decode_text(std::mem::take(&mut request.body));
     }

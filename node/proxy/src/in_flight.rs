@@ -30,6 +30,7 @@ use super::{
     context::RequestContext,
     exchange::{self, Caller, Exchange},
     respond::{Code, Rejection},
+    routed,
     shutdown::{self, ModelCall, Phase, Shutdown},
     view_age::ViewAge,
 };
@@ -57,9 +58,12 @@ struct Inner {
     first_end_unix: i64,
     /// When requests whose rules read the time are checked next.
     next_timed_unix: i64,
-    /// The hosts of the last comparison, and the memory addresses of their routes.
+    /// The Services of the last comparison, and their memory addresses.
     hosts: Hosts,
+    routed: Hosts,
     routes: HashSet<usize>,
+    /// How many protected routes had been added by then.
+    protected_added: u64,
     /// The index of the issuers and Users of the last comparison.
     issuers: u64,
 }
@@ -78,6 +82,10 @@ struct Slot {
     reads_time: bool,
     /// Whether a rule reads the Session that serves the request, which is chosen after the slot is taken.
     reads_upstream: bool,
+    /// Whether a new route can come before its own.
+    is_routed: bool,
+    /// Whether it also depends on a route that has handed it over.
+    is_handed_over: bool,
     /// Whether the request must be checked again.
     is_due: bool,
     /// Wakes the request's task.
@@ -85,7 +93,7 @@ struct Slot {
 }
 
 impl Slot {
-    fn of(session: Option<&Arc<SessionEntry>>, route: &Arc<Route>) -> Self {
+    fn of(request: &exchange::Request, session: Option<&Arc<SessionEntry>>, route: &Arc<Route>) -> Self {
         Self {
             session: session.map(|session| (session.uid, address(session))),
             bearer: session.filter(|session| session.bearer.is_some()).cloned(),
@@ -93,6 +101,8 @@ impl Slot {
             ends_unix: session.map_or(i64::MAX, |session| ends_unix(session)),
             reads_time: reads(session, route).now,
             reads_upstream: reads(session, route).upstream && !route.served_upstreams.is_empty(),
+            is_routed: request.routed.is_some(),
+            is_handed_over: request.is_handed_over(),
             is_due: false,
             waker: None,
         }
@@ -138,7 +148,7 @@ impl InFlight {
 
     /// Takes a slot for a request whose Service and caller are known.
     pub fn enter(self: &Rc<Self>, exchange: &Exchange, route: &Arc<Route>) -> RevocationGuard {
-        let mut slot = Slot::of(exchange.session(), route);
+        let mut slot = Slot::of(&exchange.request, exchange.session(), route);
         let is_late = self.phase.get() >= Phase::ModelsOnly;
         // A comparison since the request began has missed this slot.
         slot.is_due = exchange.epoch != self.epoch.get() || is_late;
@@ -188,10 +198,13 @@ impl InFlight {
             return;
         }
         let routes = self.views.routes.load();
-        if !inner.hosts.ptr_eq(&routes.hosts) {
-            inner.hosts = routes.hosts.clone();
-            inner.routes = inner.hosts.values().map(address).collect();
+        let are_routed_same = inner.routed.ptr_eq(&routes.routed);
+        if !(are_routed_same && inner.hosts.ptr_eq(&routes.hosts)) {
+            (inner.hosts, inner.routed) = (routes.hosts.clone(), routes.routed.clone());
+            inner.routes = routes.all().map(address).collect();
         }
+        let added = routes.matches.protected_added();
+        let is_more_protected = std::mem::replace(&mut inner.protected_added, added) != added;
         let sessions = &self.views.sessions;
         let issuers = sessions.issuers();
         let are_issuers_same = std::mem::replace(&mut inner.issuers, issuers.index) == issuers.index;
@@ -200,7 +213,10 @@ impl InFlight {
                 Some(session) => !bearer::is_withdrawn(session) && (are_issuers_same || issuers.is_current(session)),
                 None => sessions.get(uid).is_some_and(|entry| address(&entry) == known),
             };
-            if slot.reads_upstream || !inner.routes.contains(&slot.route) || !slot.session.is_none_or(is_session_same) {
+            let has_changed = !inner.routes.contains(&slot.route)
+                || slot.is_routed && is_more_protected
+                || slot.is_handed_over && !are_routed_same;
+            if slot.reads_upstream || has_changed || !slot.session.is_none_or(is_session_same) {
                 slot.schedule();
             }
         }
@@ -348,7 +364,10 @@ impl RevocationGuard {
         let now = Now::read();
         let routes = self.in_flight.views.routes.load_full();
         let began = request.route.as_ref().map(|route| route.reference.uid.as_str());
-        let route = routes.route(request.service_host()).filter(|route| Some(route.reference.uid.as_str()) == began);
+        let route = match request.routed {
+            Some(_) => Some(routed::current(request, &routes)?),
+            None => routes.route(request.service_host()).filter(|route| Some(route.reference.uid.as_str()) == began),
+        };
         let route = route.ok_or_else(|| Rejection::new(Code::HostUnknown, "the Service is gone from this host"))?;
         if route.is_disabled {
             return Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled"));
@@ -384,7 +403,7 @@ impl RevocationGuard {
             decide(request, session.as_ref(), route, upstream.as_deref(), reads, now)?;
         }
         self.share = None;
-        let mut slot = Slot::of(session.as_ref(), route);
+        let mut slot = Slot::of(request, session.as_ref(), route);
         // No decision yet: the pipeline will decide by the views of the request's start. Check again right after that.
         slot.is_due = !is_decided;
         self.session = session;

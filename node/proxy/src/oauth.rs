@@ -22,7 +22,7 @@ const PATH_BYTES_MAX: usize = 240;
 
 /// The scope, if OAuth clients can log in for the host of this request.
 fn scope(request: &Request, route: &Route) -> Option<&'static str> {
-    route.oauth_scope().filter(|_| browser::takes_cookies(request, route))
+    route.oauth_scope().filter(|_| browser::takes_cookies(request, route) && request.routed.is_none())
 }
 
 /// Lets a page of any origin read the response, which must not depend on a cookie. Some clients run in a browser.

@@ -10,7 +10,7 @@ use std::{
 use http::{HeaderValue, header};
 use octelium_actors::{
     access,
-    router::{Access, EffectiveConfig, Route, Routes},
+    router::{Access, EffectiveConfig, Route, Routes, direct::Direct},
 };
 use octelium_api::user::Approval;
 use octelium_http::{Body, Request, Response};
@@ -32,7 +32,7 @@ use super::{
     in_flight, oauth, openapi, plugins, protocol,
     respond::{self, Code, Rejection},
     response_guard::{self, ResponseGuard},
-    shadow, strip_credentials,
+    routed, shadow, strip_credentials,
 };
 
 impl Handler for Connection {
@@ -41,11 +41,18 @@ impl Handler for Connection {
         // From here on there is a record, even if the caller goes away while we wait.
         let mut pending = ResponseGuard::new(&self.proxy.access_log, || self.exchange(request, &now));
         let routes = self.proxy.routes();
+        // At a Gateway's port the path chooses the Service, whose mode tells the protocol.
+        let found = self.peer.local_port.map(|_| {
+            let Proxy { token_verifier, random, .. } = &*self.proxy;
+            routed::find(&mut pending.exchange().request, &routes, token_verifier, || random.next())
+        });
         let of_caller = protocol::begin(&mut pending.exchange().request, &routes);
         let deadline = Deadline::new(self.proxy.request_timeout, of_caller);
-        let result = match self.admit_request(pending.exchange()) {
+        let result = match self.admit_request(pending.exchange()).and(found.transpose()) {
             Err(rejection) => Err(rejection),
-            Ok(()) => deadline.watch(pin!(run(&self.proxy, pending.exchange(), &routes, now, &deadline))).await,
+            Ok(found) => {
+                deadline.watch(pin!(run(&self.proxy, pending.exchange(), &routes, found, now, &deadline))).await
+            }
         };
         let mut response = match result {
             Ok(response) => response,
@@ -67,7 +74,10 @@ impl Handler for Connection {
         let is_own = exchange.outcome.rejection.is_some() || exchange.request.route.is_none();
         let deadline = if is_own { Some(Instant::now() + BUILT_IN_TIMEOUT) } else { deadline };
         strip_credentials::from_response(&mut response.headers);
-        respond::finish(&mut response, self.peer.is_tls);
+        // A Gateway's hosts are its routes' own, and these say whether they have `Server` and HSTS.
+        if self.peer.local_port.is_none() {
+            respond::finish(&mut response, self.peer.is_tls);
+        }
         if let Some(route) = &exchange.request.route {
             cors::respond(exchange, route, &mut response.headers);
         }
@@ -107,7 +117,7 @@ pub(crate) async fn of_tool(
 ) -> (Result<Response, Rejection>, Option<Box<Approval>>) {
     let mut pending = ResponseGuard::new(&proxy.access_log, || exchange);
     let (deadline, exchange) = (Deadline::new(proxy.request_timeout, None), pending.exchange());
-    let result = deadline.watch(pin!(run(proxy, exchange, routes, Now::read(), &deadline))).await;
+    let result = deadline.watch(pin!(run(proxy, exchange, routes, None, Now::read(), &deadline))).await;
     let refusal = result.as_ref().err().cloned();
     let mut response = result.unwrap_or_else(|rejection| respond::refuse(exchange, rejection));
     let (deadline, time_limit) = deadline.get();
@@ -145,15 +155,17 @@ fn refuse(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, mut rejection
     response
 }
 
-/// Decides and forwards one request. A stage that isn't written out here is the file of its name.
+/// Decides and forwards one request. A stage that isn't written out here is the file of its name. `found` is its Service,
+/// if a Gateway's routes have chosen that.
 async fn run(
     proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
     routes: &Arc<Routes>,
+    found: Option<&Arc<Route>>,
     now: Now,
     deadline: &Deadline,
 ) -> Result<Response, Rejection> {
-    let route = match admit(proxy, exchange, routes, now).await? {
+    let route = match admit(proxy, exchange, routes, found, now).await? {
         Continue(route) => route,
         Break(response) => return Ok(response),
     };
@@ -168,6 +180,9 @@ async fn run(
     };
     if let Some(limit) = config.total_timeout {
         deadline.replace(limit, exchange.request.started)?;
+    }
+    if config.body_bytes_max > 0 {
+        body::limit(&mut exchange.request, config.body_bytes_max)?;
     }
     // Before anybody is asked to approve it.
     if let Some(api) = &route.openapi {
@@ -185,20 +200,33 @@ async fn admit<'r>(
     proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
     routes: &'r Arc<Routes>,
+    found: Option<&'r Arc<Route>>,
     now: Now,
 ) -> Result<ControlFlow<Response, &'r Arc<Route>>, Rejection> {
-    // Before anything reads it: policy and upstream see one path.
-    exchange.request.canonicalize()?;
-    if exchange.request.peer.fixed_host().is_none() && proxy.built_in.serves(exchange, routes) {
-        exchange.charge()?;
-        return proxy.built_in.answer(proxy, exchange, routes, now).await.map(Break);
-    }
-    let route = routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?;
-    exchange.request.route = Some(route.clone());
-    exchange.request.check_tunnel_host(route, routes)?;
-    route.check_served()?;
+    let route = match found {
+        Some(route) => route,
+        None => {
+            // Before anything reads it: policy and upstream see one path.
+            exchange.request.canonicalize()?;
+            if exchange.request.peer.fixed_host().is_none() && proxy.built_in.serves(exchange, routes) {
+                exchange.charge()?;
+                return proxy.built_in.answer(proxy, exchange, routes, now).await.map(Break);
+            }
+            let route = routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?;
+            exchange.request.route = Some(route.clone());
+            exchange.request.check_tunnel_host(route, routes)?;
+            route.check_served()?;
+            route
+        }
+    };
     if forward::is_loop(&exchange.request.headers, route) {
         return Err(Rejection::new(Code::LoopDetected, "the Service's upstream leads back to it"));
+    }
+    // Before anything asks for a credential.
+    if route.redirects_to_https
+        && let Some(answer) = crate::redirect::to_https(proxy, exchange)
+    {
+        return answer.map(Break);
     }
     // An OAuth client reads this document before it has a token, whatever `cors` says.
     if routes.offers_login
@@ -252,8 +280,8 @@ fn decide(
     reads: Reads,
     now: Now,
 ) -> Result<Vec<Selected>, Rejection> {
-    let (decision, config, headers, selected) = if is_settled(route) {
-        (access::ANONYMOUS, Ok(route.config.clone()), Ok(EvaluatedHeaders::default()), Ok(Vec::new()))
+    let (decision, config, headers, selected) = if let Some(config) = settled(&exchange.request, route) {
+        (access::ANONYMOUS, Ok(Some(config.clone())), Ok(EvaluatedHeaders::default()), Ok(Vec::new()))
     } else {
         let context = RequestContext::new(&exchange.request, None);
         let session = exchange.session().map(AsRef::as_ref);
@@ -306,19 +334,17 @@ pub(crate) async fn serve(
     {
         return Ok(response);
     }
-    if let Some(fixed) = &config.direct {
-        return Ok(fixed.response());
+    match config.direct.as_deref() {
+        Some(Direct::Fixed(fixed)) => return Ok(fixed.response()),
+        Some(Direct::Redirect(block)) => return crate::redirect::respond(exchange, block),
+        None => {}
     }
     let reads = in_flight::reads(exchange.session(), route);
     protocol::send(proxy, exchange, route, config, routes, reads).await
 }
 
-/// Whether nothing has to be evaluated: nobody is asked for anything, and there is one configuration without expressions.
-fn is_settled(route: &Route) -> bool {
-    route.access == Access::Anonymous
-        && route.rules.is_empty()
-        && route
-            .config
-            .as_ref()
-            .is_none_or(|config| config.plugins.is_empty() && !config.has_evals() && config.sticky_to().is_none())
+/// The configuration, if nothing has to be evaluated: nobody is asked for anything, no rule chooses it, and it has no expressions.
+fn settled<'r>(request: &crate::exchange::Request, route: &'r Route) -> Option<&'r Arc<EffectiveConfig>> {
+    let config = (route.access == Access::Anonymous).then(|| request.known_config(route))??;
+    (config.plugins.is_empty() && !config.has_evals() && config.sticky_to().is_none()).then_some(config)
 }

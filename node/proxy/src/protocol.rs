@@ -150,10 +150,13 @@ pub(crate) async fn read_body(
     body::buffer(exchange, route, reads).await
 }
 
-/// The configuration, if [`read`] had to choose it.
+/// The configuration, if a route's backend has it or [`read`] had to choose it.
 #[inline]
 pub(crate) fn chosen(request: &Request) -> Option<Result<Option<Arc<EffectiveConfig>>, Rejection>> {
-    request.protocol.mcp()?.config.get().cloned()
+    match request.route.as_ref().and_then(|route| request.drawn_config(route)) {
+        Some(config) => Some(Ok(Some(config.clone()))),
+        None => request.protocol.mcp()?.config.get().cloned(),
+    }
 }
 
 /// Gets the response from upstream. `config` is the configuration that was chosen.
@@ -186,7 +189,8 @@ pub(crate) async fn send(
         Protocol::Grpc(_) | Protocol::Http => {}
     }
     crate::mirrors::start(proxy, exchange, (route, routes), config);
-    let prepared = proxy.forwarder.prepare(exchange, route, config, routes, reads.headers).await?;
+    let keeps_headers = reads.headers || exchange.request.is_matched_by_headers();
+    let prepared = proxy.forwarder.prepare(exchange, route, config, routes, keeps_headers).await?;
     proxy.forwarder.deliver(exchange, route, routes, prepared).await
 }
 

@@ -13,7 +13,7 @@ use http::{HeaderName, HeaderValue, Method, Version, header};
 use octelium_actors::{
     context_of,
     rehearsal::{Question, Reader, Seen},
-    router::{Access, EffectiveConfig, Route},
+    router::{Access, EffectiveConfig, Located, Port, Route},
     sessions::entry::LiveToken,
 };
 use octelium_api::core::service::spec::Mode;
@@ -36,7 +36,7 @@ use crate::{
     random::Random,
     readings,
     respond::{Code, Rejection},
-    share,
+    routed, share,
     trace::Trace,
 };
 
@@ -108,9 +108,16 @@ impl Means<'_> {
     /// The stages in the order of the pipeline.
     async fn admit(&self, question: &Question, exchange: &mut Exchange, seen: &mut Seen) -> Result<(), Rejection> {
         let Question { route, routes, .. } = question;
+        if exchange.request.peer.local_port.is_some() {
+            let found = routed::find(&mut exchange.request, routes, self.verifier, || 0)?;
+            if !Arc::ptr_eq(found, route) {
+                let cause = "without its dot segments and the gateway's credentials, it goes to another route; ask about that";
+                return Err(Rejection::new(Code::PathInvalid, cause));
+            }
+        }
         protocol::begin(&mut exchange.request, routes);
         exchange.request.canonicalize()?;
-        route.check_served()?;
+        route.check_route()?;
         exchange.request.cors = cors::request_of(exchange, route, routes);
         seen.is_preflight = cors::preflight(exchange, route).transpose()?.is_some();
         if seen.is_preflight {
@@ -208,6 +215,7 @@ fn exchange(question: &Question) -> Exchange {
         headers,
         ..octelium_http::Request::new(method, if question.target.is_empty() { path } else { question.target.clone() })
     };
+    let at = gateway_port(question, &request);
     let peer = Rc::new(Peer {
         ip: question.address.as_str().into(),
         is_tls: question.is_https,
@@ -217,6 +225,8 @@ fn exchange(question: &Question) -> Exchange {
         tunnel: None,
         service_host: None,
         is_redirected: false,
+        local_port: at.map(|port| port.local_port),
+        port_terms: at.map_or(0, |port| port.terms),
     });
     let started = UNIX_EPOCH + Duration::from_nanos(question.now_unix_nanos.try_into().unwrap_or_default());
     let trace = Trace::of(&request.headers, false, &Random::default());
@@ -227,6 +237,17 @@ fn exchange(question: &Question) -> Exchange {
     let tool = || Rc::new(Tool { service: question.mcp_service.clone(), ..Tool::default() });
     exchange.request.tool = (!question.mcp_service.is_empty()).then(tool);
     exchange
+}
+
+/// The port at which a route leads the request to its Service, or at which that Service is the Gateway.
+fn gateway_port<'q>(question: &'q Question, request: &octelium_http::Request) -> Option<&'q Port> {
+    let (Question { routes, route, .. }, is_tls) = (question, question.is_https);
+    let octelium_http::Request { host, method, target, headers, .. } = request;
+    let port = crate::exchange::port(headers, host).unwrap_or(if is_tls { 443 } else { 80 });
+    let located = routes.locate(&Located { host, port, is_tls, method, target, headers });
+    let of_route = located.into_iter().find(|(.., service)| Arc::ptr_eq(service, route)).map(|(port, ..)| port);
+    let mut ports = routes.ports.iter().map(|own| &**own);
+    of_route.or_else(|| ports.find(|own| own.port == port && Arc::ptr_eq(&own.service, route)))
 }
 
 /// The path and the body of the shortest chat, in the protocol that the Service speaks.

@@ -123,6 +123,9 @@ impl SessionCookie {
 pub struct Handshake {
     /// The host that asks.
     pub host: String,
+    /// Set if it is the host of a route.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<AtRoute>,
     /// The [`browser_id`] at that host.
     pub browser: String,
     /// How often it has started over.
@@ -132,6 +135,17 @@ pub struct Handshake {
     pub target: Target,
     /// The hosts of `alsoLogInTo` that come after `host`.
     pub rest: Vec<String>,
+}
+
+/// The route that asks. Other Gateways and other owners may have the same host name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AtRoute {
+    /// The number of its Gateway's port on the nodes.
+    pub local_port: u16,
+    /// Its team or Kubernetes namespace, for which the cookie is sealed in place of a Service.
+    pub owner: String,
+    /// The name of its Service, which says how strong the log-in must be.
+    pub service: String,
 }
 
 /// The path and query of the page that the person opened.
@@ -182,5 +196,10 @@ impl Ticket {
 /// The origin of one of the cluster's hosts: it has the port of `public_url`.
 pub fn origin_of(host: &str, public_url: &str) -> String {
     let port = octelium_api::origin::Origin::parse(public_url).and_then(|origin| origin.port);
-    port.map_or_else(|| format!("https://{host}"), |port| format!("https://{host}:{port}"))
+    origin_at(host, port.unwrap_or(443))
+}
+
+/// The origin of a host at a port with TLS.
+pub fn origin_at(host: &str, port: u16) -> String {
+    if port == 443 { format!("https://{host}") } else { format!("https://{host}:{port}") }
 }

@@ -66,8 +66,7 @@ pub async fn callback(visit: &mut Visit) -> Outcome {
     let response = ProviderResponse { code: code.as_deref(), issuer: issuer.as_deref(), error };
     visit.logins.connect(&session, &connecting, &visit.request.path, response).await?;
     let routes = visit.logins.routes();
-    let is_service = |host: &str| routes.route(host).is_some_and(|route| route.is_public);
-    if let Some(url) = back.destination(&visit.logins.origin(), is_service) {
+    if let Some(url) = back.destination(&visit.logins.origin(), Some(&routes)) {
         return Ok(page::redirect(&url));
     }
     let text = format!(

@@ -8,7 +8,7 @@ use octelium_api::{
     login::Assurance,
 };
 use octelium_control::login::{Begin, Challenge, Factor, Finished, ProviderResponse, Reason, Refusal};
-use octelium_tokens::browser::Handshake;
+use octelium_tokens::browser::{Handshake, origin_at};
 
 use crate::{
     Outcome,
@@ -53,6 +53,9 @@ fn handshake(visit: &Visit) -> Result<Option<Handshake>, Refusal> {
 fn needed(visit: &Visit, handshake: Option<&Handshake>) -> Assurance {
     let of_host = |host: &str| visit.logins.routes().route(host).map_or(Assurance::ANY, |route| route.assurance());
     match (handshake, &visit.browser.session) {
+        (Some(Handshake { route: Some(at), .. }), _) => {
+            visit.logins.routes().routed.get(&at.service).map_or(Assurance::ANY, |route| route.assurance())
+        }
         (Some(handshake), _) => of_host(&handshake.host),
         (None, Some(session)) if visit.flow.needs_recent_proof => visit.logins.assurance_for_changes(session),
         (None, _) => of_host(&visit.flow.service),
@@ -100,17 +103,26 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     Ok(page::redirect(&destination(visit, &session, handshake)))
 }
 
+/// Where the ticket goes, if the host that has asked is still there.
+fn origin_of(visit: &Visit, Handshake { host, route, .. }: &Handshake) -> Option<String> {
+    let routes = visit.logins.routes();
+    let Some(at) = route else { return routes.route(host).map(|_| visit.logins.origin_of(host)) };
+    let port = routes.ports.get(at.local_port)?;
+    let login = routes.site(port, host).ok()?.login()?;
+    (*login.routing.as_ref()?.owner == *at.owner).then(|| origin_at(host, port.port))
+}
+
 fn destination(visit: &Visit, session: &SessionEntry, handshake: Option<Handshake>) -> String {
     let (logins, flow, routes) = (&visit.logins, &visit.flow, visit.logins.routes());
-    if let Some(handshake) = handshake.filter(|handshake| routes.route(&handshake.host).is_some()) {
-        let origin = logins.origin_of(&handshake.host);
+    if let Some(handshake) = handshake
+        && let Some(origin) = origin_of(visit, &handshake)
+    {
         return format!("{origin}/.octelium/finish?ticket={}", logins.ticket(session, handshake, &flow.fragment));
     }
     if !flow.client.is_empty() {
         return Flow { client: flow.client.clone(), ..Flow::default() }.at("/callback/success/approval");
     }
-    let is_service = |host: &str| routes.route(host).is_some_and(|route| route.is_public);
-    match flow.destination(&logins.origin(), is_service) {
+    match flow.destination(&logins.origin(), Some(&routes)) {
         Some(url) if !flow.fragment.is_empty() && !url.contains('#') => format!("{url}#{}", flow.fragment),
         url => url.unwrap_or_else(|| "/".to_owned()),
     }

@@ -84,8 +84,8 @@ pub fn response(exchange: &mut Exchange, response: &mut Response) {
     // The request may have ended before a configuration was chosen. If there are several, none applies: the one that
     // wasn't reached may hide what the default one shows.
     if exchange.outcome.capture.is_none()
-        && let Some(route) = exchange.request.route.as_ref().filter(|route| route.rules.is_empty())
-        && let Some(config) = route.config.as_ref().filter(|config| config.visibility.is_some()).cloned()
+        && let Some(route) = &exchange.request.route
+        && let Some(config) = exchange.request.known_config(route).filter(|config| config.visibility.is_some()).cloned()
     {
         request(exchange, &config);
     }

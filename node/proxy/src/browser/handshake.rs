@@ -10,12 +10,12 @@ use octelium_actors::{
 use octelium_api::name;
 use octelium_http::Response;
 use octelium_tokens::browser::{
-    HOST_COOKIE, Handshake, NONCE_COOKIE, RETURN_COOKIE, Target, Ticket, browser_id, derive, find_cookie, origin_of,
-    random, set_cookie,
+    AtRoute, HOST_COOKIE, Handshake, NONCE_COOKIE, RETURN_COOKIE, Target, Ticket, browser_id, derive, find_cookie,
+    origin_of, random, set_cookie,
 };
 use url::form_urlencoded;
 
-use super::{LoginStep, portal, reach, redirect};
+use super::{LoginStep, origin, portal, reach, redirect};
 use crate::{
     Now, Proxy,
     exchange::{Caller, Exchange, Request},
@@ -49,6 +49,17 @@ fn fail(exchange: &mut Exchange, reason: &'static str, cause: &str) -> Rejection
     Rejection::new(Code::LoginFailed, format!("{reason}: {cause}"))
 }
 
+fn at_route(request: &Request) -> Option<AtRoute> {
+    let (local_port, route) = request.peer.local_port.zip(request.route.as_ref())?;
+    Some(AtRoute { local_port, owner: request.cookie_realm()?.to_string(), service: route.reference.name.clone() })
+}
+
+/// Whether it was made for the host of this request, and at a route for the same port and owner.
+fn is_for(handshake: &Handshake, request: &Request) -> bool {
+    let place = |at: &AtRoute| (at.local_port, at.owner.clone());
+    handshake.host == request.host && handshake.route.as_ref().map(place) == at_route(request).as_ref().map(place)
+}
+
 /// Sends the browser to the domain, for the page that it has asked for.
 pub fn begin(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes) -> Response {
     let request = &exchange.request;
@@ -63,7 +74,7 @@ pub fn begin(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes) -> Respons
             Target::InCookie(derive("return", text.as_bytes()))
         }
     };
-    let handshake = Handshake { host: request.host.clone(), target, ..Handshake::default() };
+    let handshake = Handshake { host: request.host.clone(), route: at_route(request), target, ..Handshake::default() };
     ask(proxy, exchange, routes, handshake, cookies)
 }
 
@@ -87,7 +98,7 @@ fn ask(
 /// Goes on with a handshake that another host has passed here because of its `alsoLogInTo`.
 pub fn start(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes) -> Result<Response, Rejection> {
     let handshake = Handshake::open(&proxy.token_verifier.sealer(routes), &parameter(&exchange.request, "request"));
-    match handshake.filter(|handshake| handshake.host == exchange.request.host) {
+    match handshake.filter(|handshake| is_for(handshake, &exchange.request)) {
         Some(handshake) => Ok(ask(proxy, exchange, routes, handshake, Vec::new())),
         None => Err(fail(exchange, "INVALID", "the request is damaged, or is for another host")),
     }
@@ -104,7 +115,7 @@ pub async fn finish(
     proxy.view_age.check()?;
     let sealer = proxy.token_verifier.sealer(routes);
     let ticket = Ticket::open(&sealer, &parameter(&exchange.request, "ticket"));
-    let Some(ticket) = ticket.filter(|ticket| ticket.handshake.host == exchange.request.host) else {
+    let Some(ticket) = ticket.filter(|ticket| is_for(&ticket.handshake, &exchange.request)) else {
         return Err(fail(exchange, "INVALID", "the ticket is damaged, or is for another host"));
     };
     let is_own = cookie(&exchange.request, NONCE_COOKIE).map(browser_id).as_ref() == Some(&ticket.handshake.browser);
@@ -125,7 +136,8 @@ pub async fn finish(
             }
         };
     };
-    let value = content.seal(&sealer, &route.uid, &handshake.host, session.began_unix());
+    let realm = handshake.route.as_ref().map_or(&*route.uid, |at| at.owner.as_str());
+    let value = content.seal(&sealer, realm, &handshake.host, session.began_unix());
     let mut cookies = vec![set_cookie(HOST_COOKIE, &value, Some(session.cookie_end_unix() - now.unix))];
     let mut target = match std::mem::take(&mut handshake.target) {
         Target::Root => None,
@@ -145,10 +157,11 @@ pub async fn finish(
     exchange.caller = session.tokens.first().copied().map(|token| Caller { session, token });
     let (home, mut rest) = match handshake.home {
         Some(home) => (home, handshake.rest),
+        None if handshake.route.is_some() => (handshake.host, Vec::new()),
         None => (handshake.host, also_log_in_to(route, routes)),
     };
     if rest.is_empty() {
-        return Ok(redirect(&format!("{}{target}", origin_of(&home, &proxy.public_url))));
+        return Ok(redirect(&format!("{}{target}", origin(proxy, &exchange.request, &home))));
     }
     let next =
         Handshake { host: rest.remove(0), home: Some(home), target: Target::Is(target), rest, ..Handshake::default() };

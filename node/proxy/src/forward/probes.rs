@@ -54,7 +54,8 @@ struct Target {
 struct Prober {
     proxy: Rc<Proxy>,
     hosts: Hosts,
-    /// Those of `hosts` that may have checks.
+    routed: Hosts,
+    /// Those of the two that may have checks.
     routes: Vec<Arc<Route>>,
     /// By the uid of the Service and the ID of the endpoint.
     targets: HashMap<(Arc<str>, u64), (Rc<Target>, AbortHandle)>,
@@ -69,6 +70,7 @@ pub async fn run(proxy: Rc<Proxy>) {
     let mut prober = Prober {
         proxy,
         hosts: Hosts::default(),
+        routed: Hosts::default(),
         routes: Vec::new(),
         targets: HashMap::new(),
         tasks: JoinSet::new(),
@@ -94,13 +96,12 @@ impl Prober {
     /// Returns whether they have changed.
     fn follow_routes(&mut self) -> bool {
         let routes = self.proxy.routes();
-        if self.hosts.ptr_eq(&routes.hosts) {
+        if self.hosts.ptr_eq(&routes.hosts) && self.routed.ptr_eq(&routes.routed) {
             return false;
         }
-        self.hosts = routes.hosts.clone();
+        (self.hosts, self.routed) = (routes.hosts.clone(), routes.routed.clone());
         // A broken Service may name what its team must not reach.
-        let checked =
-            self.hosts.values().filter(|route| route.balancing().may_be_checked() && route.check_served().is_ok());
+        let checked = routes.all().filter(|route| route.balancing().may_be_checked() && route.check_served().is_ok());
         self.routes = checked.cloned().collect();
         self.routes.sort_by(|one, other| one.uid.cmp(&other.uid));
         self.routes.dedup_by(|one, other| one.uid == other.uid);
@@ -115,7 +116,8 @@ impl Prober {
             for (_, delivery) in route.balancing().deliveries(now) {
                 let (Some(check), Some(first)) = (&delivery.health_check, delivery.endpoints.first()) else { continue };
                 let kubernetes = &self.proxy.forwarder.kubernetes;
-                let pods = delivery.kubernetes.as_ref().map(|service| kubernetes.pods(service).now_or_never()?.ok());
+                let pods =
+                    delivery.kubernetes.as_ref().map(|service| kubernetes.pods(route, service).now_or_never()?.ok());
                 let destinations = match &pods {
                     Some(pods) => Destination::of_pods(first, pods.as_deref().unwrap_or_default()),
                     None => Destination::of_endpoints(&delivery),

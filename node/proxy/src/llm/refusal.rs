@@ -99,6 +99,7 @@ pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut
             | Code::SecretUnavailable
             | Code::ServiceDisabled
             | Code::ServiceInvalid
+            | Code::RouteInvalid
             | Code::UpstreamMissing
             | Code::ConfigInvalid
             | Code::HeaderInvalid

@@ -154,6 +154,8 @@ impl Request {
             tunnel: None,
             service_host: None,
             is_redirected: false,
+            local_port: None,
+            port_terms: 0,
         };
         let request = octelium_http::Request {
             host,

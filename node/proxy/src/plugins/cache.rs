@@ -22,8 +22,7 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(60);
 /// decide or to evaluate.
 fn config<'a>(host: &PluginHost<'a>) -> Option<&'a Arc<EffectiveConfig>> {
     host.config.or_else(|| {
-        let Route { config, access, rules, .. } = &**host.route;
-        let config = config.as_ref().filter(|_| *access == Access::Anonymous && rules.is_empty())?;
+        let config = host.request.known_config(host.route).filter(|_| host.route.access == Access::Anonymous)?;
         (!config.has_evals()).then_some(config)
     })
 }
@@ -63,7 +62,7 @@ pub fn finish(proxy: &Proxy, exchange: &mut Exchange, response: &mut Response) {
     }
     // A hit in phase PRE_AUTH is to look like the miss before it.
     if exchange.outcome.config.is_none() {
-        exchange.outcome.config = route.config.clone();
+        exchange.outcome.config = exchange.request.known_config(route).cloned();
         let compression = exchange.outcome.compression();
         exchange.outcome.coding = compression.and_then(|compression| compression.negotiate(&exchange.request.headers));
     }

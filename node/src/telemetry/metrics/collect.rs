@@ -129,7 +129,7 @@ impl Sources {
     fn endpoints(&self, out: &mut Out) {
         let routes = self.views.routes.load_full();
         let (mut seen, mut avoided) = (HashSet::new(), BTreeMap::<_, HashSet<_>>::new());
-        for route in routes.hosts.values().filter(|route| seen.insert(&route.uid)) {
+        for route in routes.all().filter(|route| seen.insert(&route.uid)) {
             for report in route.balancing().reports() {
                 let reason = match report.condition {
                     Condition::Ready | Condition::Recovering => continue,

@@ -34,8 +34,7 @@ pub(super) fn problems(views: &Views, scope: &Scope, services: &[String]) -> Vec
     let (routes, mut seen) = (views.routes.load_full(), HashSet::new());
     let wanted: HashSet<&String> = services.iter().collect();
     let asked = routes
-        .hosts
-        .values()
+        .all()
         .filter(|route| {
             scope.has(&route.reference.name) && (wanted.is_empty() || wanted.contains(&route.reference.name))
         })

@@ -104,6 +104,8 @@ fn callers_request() -> exchange::Request {
         tunnel: None,
         service_host: None,
         is_redirected: false,
+        local_port: None,
+        port_terms: 0,
     };
     exchange::Request {
         id: Id(1, 2),
@@ -131,6 +133,7 @@ fn callers_request() -> exchange::Request {
         cors: None,
         protocol: Protocol::Http,
         route: None,
+        routed: None,
         operation: None,
         tool: None,
         approvals: None,

@@ -186,6 +186,8 @@ impl Provider {
             tunnel: None,
             service_host: None,
             is_redirected: false,
+            local_port: None,
+            port_terms: 0,
         });
         let trace = (Trace::of(&request.headers, false, &proxy.random), Default::default());
         let mut exchange = Exchange::new(request, (proxy.next_id(), Now::read().time), (peer, None, Some(0)), trace, 0);

@@ -29,6 +29,8 @@ pub struct Browser {
     jar: Mutex<BTreeMap<(String, String), String>>,
     /// Whether it keeps no cookie of a host.
     pub blocks: fn(&str) -> bool,
+    /// Where Gateways listen, by the ports of their URLs. Their certificates are from the providers' CA.
+    pub gateways: BTreeMap<u16, SocketAddr>,
 }
 
 /// A response, and where it came from.
@@ -45,12 +47,13 @@ impl Browser {
         let provider_ca = NamedTempFile::new().unwrap();
         fs::write(&provider_ca, &AUTHORITY.pem).unwrap();
         let (nodes, ca) = (nodes.to_vec(), ca.to_owned());
-        Self { nodes, turn: AtomicUsize::new(0), ca, provider_ca, jar: Mutex::default(), blocks: |_| false }
+        let (turn, gateways) = (AtomicUsize::new(0), BTreeMap::new());
+        Self { nodes, turn, ca, provider_ca, jar: Mutex::default(), blocks: |_| false, gateways }
     }
 
     /// The same cookies, at other nodes.
     pub fn at(&self, nodes: &[SocketAddr]) -> Self {
-        Self { jar: Mutex::new(self.jar.lock().clone()), ..Self::new(nodes, &self.ca) }
+        Self { jar: Mutex::new(self.jar.lock().clone()), gateways: self.gateways.clone(), ..Self::new(nodes, &self.ca) }
     }
 
     /// Names and values of the cookies for a URL's host.
@@ -70,6 +73,9 @@ impl Browser {
         assert_eq!(url.scheme(), "https", "{url}");
         let (address, ca) = match host.as_str() {
             "127.0.0.1" => (([127, 0, 0, 1], url.port().unwrap()).into(), self.provider_ca.path()),
+            _ if let Some(address) = url.port().and_then(|port| self.gateways.get(&port)) => {
+                (*address, self.provider_ca.path())
+            }
             _ => (self.nodes[self.turn.fetch_add(1, Ordering::SeqCst) % self.nodes.len()], &*self.ca),
         };
         let (target, authority) = (&url[Position::BeforePath..Position::AfterQuery], url.authority());
