@@ -825,6 +825,12 @@ pub mod service {
         /// How callers prove who they are. Not for anonymous Services.
         #[prost(message, optional, tag = "10000")]
         pub authentication: ::core::option::Option<spec::Authentication>,
+        /// Set if it stands for a Gateway or for the Ingress class. It then serves nothing itself. Only Kubernetes' routes write it. Since level 12.
+        #[prost(message, repeated, tag = "10002")]
+        pub listeners: ::prost::alloc::vec::Vec<spec::Listener>,
+        /// Set if it stands for a route or an Ingress. It is then reached only at its listeners. Only Kubernetes' routes write it. Since level 12.
+        #[prost(message, optional, tag = "10003")]
+        pub route: ::core::option::Option<spec::Route>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -990,6 +996,12 @@ pub mod service {
                 /// The API's description. `spec.config` only. Since level 10.
                 #[prost(message, optional, tag = "10006")]
                 pub openapi: ::core::option::Option<http::OpenApi>,
+                /// Answers requests without HTTPS with a 308 to it, before authentication. `spec.config` only. Default: false. Since level 12.
+                #[prost(bool, tag = "10007")]
+                pub redirect_to_https: bool,
+                /// Most bytes of a request's body, which isn't buffered for this. Larger ones get 413. Default: no limit. Since level 12.
+                #[prost(uint64, tag = "10008")]
+                pub max_body_size: u64,
             }
             /// Nested message and enum types in `HTTP`.
             pub mod http {
@@ -1024,6 +1036,11 @@ pub mod service {
                     /// Trusts https origins under the cluster's own domain, with credentials. Default: false.
                     #[prost(bool, tag = "7")]
                     pub allow_cluster_services: bool,
+                    /// More origins, whose host is `*` or begins with `*.` for any labels, e.g. `<https://*.example.com`.> At most 64. Since level 12.
+                    #[prost(string, repeated, tag = "10000")]
+                    pub allow_origin_patterns: ::prost::alloc::vec::Vec<
+                        ::prost::alloc::string::String,
+                    >,
                 }
                 impl ::prost::Name for Cors {
                     const NAME: &'static str = "CORS";
@@ -1517,6 +1534,13 @@ pub mod service {
                     /// Taken off the path's beginning, if it is there. Starts with `/`; at most 512 bytes.
                     #[prost(string, tag = "2")]
                     pub remove_prefix: ::prost::alloc::string::String,
+                    /// Takes the place of the whole path, instead of the two. Starts with `/`; at most 1024 bytes. Since level 12.
+                    #[prost(string, tag = "10000")]
+                    pub replace: ::prost::alloc::string::String,
+                    /// A regular expression of at most 1024 bytes. `replace` then applies only to paths in which it is found, and `$1` to `$9`
+                    /// stand for its groups. Since level 12.
+                    #[prost(string, tag = "10001")]
+                    pub regex: ::prost::alloc::string::String,
                 }
                 impl ::prost::Name for Path {
                     const NAME: &'static str = "Path";
@@ -1907,7 +1931,7 @@ pub mod service {
                 /// An answer without an upstream.
                 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                 pub struct Response {
-                    #[prost(oneof = "response::Type", tags = "1")]
+                    #[prost(oneof = "response::Type", tags = "1, 10000")]
                     pub r#type: ::core::option::Option<response::Type>,
                 }
                 /// Nested message and enum types in `Response`.
@@ -1948,11 +1972,45 @@ pub mod service {
                                 .into()
                         }
                     }
+                    /// Sends the caller to the request's URL with these changes, and those of `http.path`.
+                    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                    pub struct Redirect {
+                        /// 301, 302, 303, 307 or 308. Default: 302.
+                        #[prost(int32, tag = "1")]
+                        pub status_code: i32,
+                        /// `http` or `https`. Default: the request's.
+                        #[prost(string, tag = "2")]
+                        pub scheme: ::prost::alloc::string::String,
+                        /// Default: the request's.
+                        #[prost(string, tag = "3")]
+                        pub hostname: ::prost::alloc::string::String,
+                        /// Default: that of `scheme` if it is set, or else the request's.
+                        #[prost(uint32, tag = "4")]
+                        pub port: u32,
+                        /// A whole URL, or a path with its query, instead of `scheme`, `hostname`, `port` and `http.path`. At most 2048 bytes.
+                        #[prost(string, tag = "5")]
+                        pub url: ::prost::alloc::string::String,
+                    }
+                    impl ::prost::Name for Redirect {
+                        const NAME: &'static str = "Redirect";
+                        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                        fn full_name() -> ::prost::alloc::string::String {
+                            "octelium.api.main.core.v1.Service.Spec.Config.HTTP.Response.Redirect"
+                                .into()
+                        }
+                        fn type_url() -> ::prost::alloc::string::String {
+                            "/octelium.api.main.core.v1.Service.Spec.Config.HTTP.Response.Redirect"
+                                .into()
+                        }
+                    }
                     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                     pub enum Type {
                         /// The answer, as written.
                         #[prost(message, tag = "1")]
                         Direct(Direct),
+                        /// A redirect. Since level 12.
+                        #[prost(message, tag = "10000")]
+                        Redirect(Redirect),
                     }
                 }
                 impl ::prost::Name for Response {
@@ -2870,6 +2928,10 @@ pub mod service {
                         pub timeout: ::core::option::Option<
                             super::super::super::super::super::super::super::meta::v1::Duration,
                         >,
+                        /// Where a 401 sends the caller instead: a URL or a path, perhaps with `$scheme`, `$host`, `$http_host` and `$request_uri`. The
+                        /// request's URL is added as the parameter `rd`, unless there is one. At most 2048 bytes. Since level 12.
+                        #[prost(string, tag = "6")]
+                        pub sign_in_url: ::prost::alloc::string::String,
                     }
                     impl ::prost::Name for ExternalAuthorization {
                         const NAME: &'static str = "ExternalAuthorization";
@@ -7170,6 +7232,14 @@ pub mod service {
                 /// The certificate that the gateway shows to the upstream.
                 #[prost(message, optional, tag = "4")]
                 pub client_certificate: ::core::option::Option<tls::ClientCertificate>,
+                /// The name that is sent in the handshake, and expected in the certificate. Default: the upstream's host. Since level 12.
+                #[prost(string, tag = "10000")]
+                pub server_name: ::prost::alloc::string::String,
+                /// DNS names or URIs, one of which the certificate must have instead of `serverName`. At most 16. Since level 12.
+                #[prost(string, repeated, tag = "10001")]
+                pub subject_alt_names: ::prost::alloc::vec::Vec<
+                    ::prost::alloc::string::String,
+                >,
             }
             /// Nested message and enum types in `TLS`.
             pub mod tls {
@@ -8421,6 +8491,231 @@ pub mod service {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.Service.Spec.Config".into()
+            }
+        }
+        /// A host name at a port. A request belongs to the most specific listener of its port.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Listener {
+            /// Unique within the Service.
+            #[prost(string, tag = "1")]
+            pub name: ::prost::alloc::string::String,
+            /// The port that callers dial.
+            #[prost(uint32, tag = "2")]
+            pub port: u32,
+            /// The port on each node that it leads to. No other Service has it.
+            #[prost(uint32, tag = "3")]
+            pub local_port: u32,
+            /// A name or `*.domain`. Default: any.
+            #[prost(string, tag = "4")]
+            pub hostname: ::prost::alloc::string::String,
+            /// Whether it speaks TLS. Listeners of one port agree on this, and on `clientValidation`.
+            #[prost(bool, tag = "5")]
+            pub is_tls: bool,
+            /// Names of the Secrets with its certificates, the chain in `spec.data.value` and the key in `data.value`.
+            #[prost(string, repeated, tag = "6")]
+            pub certificates: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Default: callers aren't asked.
+            #[prost(message, optional, tag = "7")]
+            pub client_validation: ::core::option::Option<listener::ClientValidation>,
+        }
+        /// Nested message and enum types in `Listener`.
+        pub mod listener {
+            /// Asks callers for a certificate.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct ClientValidation {
+                /// PEM certificates of the authorities.
+                #[prost(string, repeated, tag = "1")]
+                pub trusted_c_as: ::prost::alloc::vec::Vec<
+                    ::prost::alloc::string::String,
+                >,
+                /// Also serves callers without a valid one. Default: false.
+                #[prost(bool, tag = "2")]
+                pub is_optional: bool,
+            }
+            impl ::prost::Name for ClientValidation {
+                const NAME: &'static str = "ClientValidation";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Service.Spec.Listener.ClientValidation"
+                        .into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Service.Spec.Listener.ClientValidation"
+                        .into()
+                }
+            }
+        }
+        impl ::prost::Name for Listener {
+            const NAME: &'static str = "Listener";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Service.Spec.Listener".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Service.Spec.Listener".into()
+            }
+        }
+        /// Which requests at which listeners are this Service's.
+        #[derive(Clone, PartialEq, ::prost::Message)]
+        pub struct Route {
+            #[prost(message, repeated, tag = "1")]
+            pub parents: ::prost::alloc::vec::Vec<route::Parent>,
+            /// Names or `*.domain`. Default: all of its listeners' names.
+            #[prost(string, repeated, tag = "2")]
+            pub hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            #[prost(message, repeated, tag = "3")]
+            pub rules: ::prost::alloc::vec::Vec<route::Rule>,
+            /// When its Kubernetes object was made. Among equal matches the oldest wins.
+            #[prost(message, optional, tag = "4")]
+            pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+            /// Why it is closed. All its requests get 500.
+            #[prost(string, tag = "5")]
+            pub error: ::prost::alloc::string::String,
+            /// Whether `*` stands for one label, and requests for its hosts fall to no less specific name.
+            #[prost(bool, tag = "6")]
+            pub is_ingress: bool,
+            /// Whether it only gets what no other Service of its listener matches.
+            #[prost(bool, tag = "7")]
+            pub is_default: bool,
+        }
+        /// Nested message and enum types in `Route`.
+        pub mod route {
+            /// Listeners of one Service.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Parent {
+                /// The name of that Service.
+                #[prost(string, tag = "1")]
+                pub service: ::prost::alloc::string::String,
+                /// Their names.
+                #[prost(string, repeated, tag = "2")]
+                pub listeners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            }
+            impl ::prost::Name for Parent {
+                const NAME: &'static str = "Parent";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Service.Spec.Route.Parent".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Service.Spec.Route.Parent".into()
+                }
+            }
+            /// A header or a query parameter.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Field {
+                #[prost(string, tag = "1")]
+                pub name: ::prost::alloc::string::String,
+                #[prost(string, tag = "2")]
+                pub value: ::prost::alloc::string::String,
+                /// Whether `value` is a regular expression for the whole value.
+                #[prost(bool, tag = "3")]
+                pub is_regex: bool,
+            }
+            impl ::prost::Name for Field {
+                const NAME: &'static str = "Field";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Service.Spec.Route.Field".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Service.Spec.Route.Field".into()
+                }
+            }
+            /// All of it must hold.
+            #[derive(Clone, PartialEq, ::prost::Message)]
+            pub struct Match {
+                #[prost(string, tag = "4")]
+                pub method: ::prost::alloc::string::String,
+                #[prost(message, repeated, tag = "5")]
+                pub headers: ::prost::alloc::vec::Vec<Field>,
+                #[prost(message, repeated, tag = "6")]
+                pub query_parameters: ::prost::alloc::vec::Vec<Field>,
+                /// Default: any path.
+                #[prost(oneof = "r#match::Path", tags = "1, 2, 3")]
+                pub path: ::core::option::Option<r#match::Path>,
+            }
+            /// Nested message and enum types in `Match`.
+            pub mod r#match {
+                /// Default: any path.
+                #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+                pub enum Path {
+                    #[prost(string, tag = "1")]
+                    Exact(::prost::alloc::string::String),
+                    /// Whole segments.
+                    #[prost(string, tag = "2")]
+                    Prefix(::prost::alloc::string::String),
+                    /// For the whole path.
+                    #[prost(string, tag = "3")]
+                    Regex(::prost::alloc::string::String),
+                }
+            }
+            impl ::prost::Name for Match {
+                const NAME: &'static str = "Match";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Service.Spec.Route.Match".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Service.Spec.Route.Match".into()
+                }
+            }
+            /// What answers a share of a rule's requests.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct Backend {
+                /// Relative to the rule's other backends. At least 1.
+                #[prost(uint32, tag = "1")]
+                pub weight: u32,
+                /// The configuration. Default: `spec.config`.
+                #[prost(string, tag = "2")]
+                pub config: ::prost::alloc::string::String,
+                /// Another Service, which gets the request under its own Policies. Of `config`, only `http.path` counts then.
+                #[prost(string, tag = "3")]
+                pub service: ::prost::alloc::string::String,
+                /// Why it is invalid. Its share gets 500.
+                #[prost(string, tag = "4")]
+                pub error: ::prost::alloc::string::String,
+            }
+            impl ::prost::Name for Backend {
+                const NAME: &'static str = "Backend";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Service.Spec.Route.Backend".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Service.Spec.Route.Backend".into()
+                }
+            }
+            #[derive(Clone, PartialEq, ::prost::Message)]
+            pub struct Rule {
+                /// Its place in the Kubernetes object, from 0.
+                #[prost(uint32, tag = "1")]
+                pub index: u32,
+                /// One must hold. Default: every request matches.
+                #[prost(message, repeated, tag = "2")]
+                pub matches: ::prost::alloc::vec::Vec<Match>,
+                /// Without any, its requests get 500.
+                #[prost(message, repeated, tag = "3")]
+                pub backends: ::prost::alloc::vec::Vec<Backend>,
+            }
+            impl ::prost::Name for Rule {
+                const NAME: &'static str = "Rule";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Service.Spec.Route.Rule".into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Service.Spec.Route.Rule".into()
+                }
+            }
+        }
+        impl ::prost::Name for Route {
+            const NAME: &'static str = "Route";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Service.Spec.Route".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Service.Spec.Route".into()
             }
         }
         /// How the Service's own proxies run.

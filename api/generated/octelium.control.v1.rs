@@ -196,6 +196,9 @@ pub struct Explanation {
     /// The ID of the approval that it has asked for or used.
     #[prost(string, tag = "36")]
     pub approval_id: ::prost::alloc::string::String,
+    /// The Kubernetes object whose route took the request, with its rule if that is known: `HTTPRoute shop/web, rules\[1\]`.
+    #[prost(string, tag = "37")]
+    pub kubernetes_object: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Explanation`.
 pub mod explanation {

@@ -31,8 +31,10 @@ impl Level {
     pub const APPROVALS: Self = Self(10);
     /// Slots for calls to models, health checks, mirrors, external authorization, client certificates and edits of prompts.
     pub const SLOTS: Self = Self(11);
+    /// Kubernetes' routes and their listeners, redirects, and names in upstreams' certificates.
+    pub const ROUTES: Self = Self(12);
     /// This program's level.
-    pub const CURRENT: Self = Self::SLOTS;
+    pub const CURRENT: Self = Self::ROUTES;
 }
 
 impl fmt::Display for Level {
