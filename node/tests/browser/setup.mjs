@@ -130,11 +130,21 @@ export async function provider() {
   return { url, ca: read("ca.pem") };
 }
 
-/** Starts Chromium, which finds the domain's hosts at the node, and no others but loopback. `trusts`: whether it imports the two CAs. */
-export async function launch(trusts, more = {}) {
+/**
+ * Starts Chromium, which finds the domain's hosts at the node, and no others but loopback. `trusts`: whether it imports the two CAs.
+ * With `gateway`, it also finds port 443 of that `host` at its `address`, and imports its `ca`.
+ */
+export async function launch(trusts, more = {}, gateway = undefined) {
   const HOME = fs.mkdtempSync(path.join(home, "chromium-"));
   fs.mkdirSync(path.join(HOME, ".pki/nssdb"), { recursive: true });
-  for (const file of trusts ? [path.join(dataDir, "ca.pem"), "ca.pem"] : []) {
+  const authorities = trusts ? [path.join(dataDir, "ca.pem"), "ca.pem"] : [];
+  const rules = [`MAP ${DOMAIN} ${address}`, `MAP *.${DOMAIN} ${address}`];
+  if (gateway) {
+    fs.writeFileSync(path.join(home, "gateway.pem"), gateway.ca);
+    authorities.push("gateway.pem");
+    rules.push(`MAP ${gateway.host}:443 ${gateway.address}`);
+  }
+  for (const file of authorities) {
     await run("certutil", ["-A", "-d", `sql:${HOME}/.pki/nssdb`, "-t", "C,,", "-n", file, "-i", file]);
   }
   const folders = process.env.PATH.split(path.delimiter);
@@ -144,7 +154,7 @@ export async function launch(trusts, more = {}) {
     args: [
       ...["background-networking", "component-update", "sync", "quic", "gpu"].map((name) => `--disable-${name}`),
       "--no-proxy-server",
-      `--host-resolver-rules=MAP ${DOMAIN} ${address},MAP *.${DOMAIN} ${address},MAP * ~NOTFOUND,EXCLUDE 127.0.0.1,EXCLUDE localhost`,
+      `--host-resolver-rules=${rules.join(",")},MAP * ~NOTFOUND,EXCLUDE 127.0.0.1,EXCLUDE localhost`,
     ],
   });
 }

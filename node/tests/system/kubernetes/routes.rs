@@ -1,6 +1,7 @@
 //! Gateway API, with its official CRDs, and Ingress. The controller sees all namespaces, so only one test can use the shared server.
 
 mod annotations;
+mod chromium;
 mod ingress;
 mod site;
 
@@ -98,14 +99,18 @@ async fn install_crds_late(site: &Site) {
     let attempts = || site.release.calls().iter().filter(|call| call.contains("/httproutes?")).count();
     eventually("several attempts", async || (attempts() > 2).then_some(())).await;
     assert_eq!(warnings(), 1);
-    // The CRDs of ListenerSets and the others never come.
+    install_crds(&site.release).await;
+    has(&site.release, "gatewayclass/octelium", "/status/conditions", ("Accepted", "True"), "").await;
+}
+
+/// Also creates the GatewayClass. The CRDs of ListenerSets and the others never come.
+async fn install_crds(release: &Release) {
     for kind in ["gatewayclasses", "gateways", "httproutes"] {
         let file = format!("--filename={CRDS}/gateway.networking.k8s.io_{kind}.yaml");
-        site.release.kubectl(&["create", &file]).await;
-        site.release.kubectl(&["wait", "--for=condition=Established", "--timeout=2m", &file]).await;
+        release.kubectl(&["create", &file]).await;
+        release.kubectl(&["wait", "--for=condition=Established", "--timeout=2m", &file]).await;
     }
-    site.release.apply(object("GatewayClass", "octelium", json!({ "controllerName": "octelium.com/gateway" }))).await;
-    has(&site.release, "gatewayclass/octelium", "/status/conditions", ("Accepted", "True"), "").await;
+    release.apply(object("GatewayClass", "octelium", json!({ "controllerName": "octelium.com/gateway" }))).await;
 }
 
 async fn a_gateway_is_programmed_once_it_can_be_reached(site: &Site, shop: &Release) -> (String, Port) {

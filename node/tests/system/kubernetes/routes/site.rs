@@ -26,7 +26,7 @@ pub struct Site {
     pub release: Release,
     pub api: Api,
     pub backend: Upstream,
-    node: Process,
+    pub node: Process,
     directory: TempDir,
 }
 
