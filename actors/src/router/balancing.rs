@@ -47,7 +47,7 @@ pub struct Balancing {
     generated: Option<Mutex<Vec<Generated>>>,
     budgets: HashMap<Arc<str>, Arc<RetryBudget>>,
     /// Callers may choose the names of generated configurations, so these share a budget.
-    generated_budget: Arc<RetryBudget>,
+    generated_budget: Option<Arc<RetryBudget>>,
 }
 
 /// How an endpoint of a configuration is doing.
@@ -67,7 +67,7 @@ impl Balancing {
         Self {
             table: upstreams.lasting(format!("endpoints {uid}"), Table::default),
             budgets: retrying.map(|(name, _)| (name.clone(), budget(name))).collect(),
-            generated_budget: budget(""),
+            generated_budget: generates.then(|| budget("")),
             generated: generates.then(Mutex::default),
             written: written.into(),
         }
@@ -75,7 +75,9 @@ impl Balancing {
 
     /// The budget of the configuration with this name.
     pub fn retry_budget(&self, config: &str) -> &RetryBudget {
-        self.budgets.get(config).unwrap_or(&self.generated_budget)
+        // For a request that outlasts the version of its Service that had the configuration.
+        static OTHER: LazyLock<RetryBudget> = LazyLock::new(RetryBudget::default);
+        self.budgets.get(config).or(self.generated_budget.as_ref()).map(Arc::as_ref).unwrap_or_else(|| &OTHER)
     }
 
     /// Whether it has health checks, or may get some from an expression.

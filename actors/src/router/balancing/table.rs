@@ -18,10 +18,13 @@ const IDLE_MS: u64 = 60_000;
 /// How long a new endpoint may wait for its first health check to begin.
 const FIRST_CHECK_MS: u64 = 3000;
 
+type Known = Vec<(u64, Arc<Endpoint>)>;
+
 /// Endpoints by [`Delivery::id_of`].
 #[derive(Default)]
 pub struct Table {
-    all: papaya::HashMap<u64, Arc<Endpoint>>,
+    /// Sorted, and copied for each change. A concurrent map takes 17 KB when empty, and there are thousands of Services.
+    all: ArcSwap<Known>,
     troubled_until: AtomicU64,
     tidy_at: AtomicUsize,
 }
@@ -43,10 +46,14 @@ pub(super) fn origin(pool_key: &str) -> &str {
     pool_key.split(' ').next().unwrap_or_default()
 }
 
+fn lookup(known: &Known, id: u64) -> Option<&Arc<Endpoint>> {
+    known.binary_search_by_key(&id, |(id, _)| *id).ok().map(|at| &known[at].1)
+}
+
 impl Table {
     /// The endpoint, if anything is known of it.
     pub fn find(&self, id: u64) -> Option<Arc<Endpoint>> {
-        self.all.pin().get(&id).cloned()
+        lookup(&self.all.load(), id).cloned()
     }
 
     /// The endpoint with this ID and pool key, which is added if need be.
@@ -54,26 +61,37 @@ impl Table {
         if let Some(known) = self.find(id) {
             return known;
         }
-        let count = self.all.len();
-        if count >= self.tidy_at.load(Relaxed).max(TIDY_MIN) {
-            self.all.pin().retain(|_, one| Arc::strong_count(one) > 1 || count < KNOWN_MAX && one.is_recent(now));
-            self.tidy_at.store(2 * self.all.len(), Relaxed);
-        }
         let check_ends = delivery.health_check.as_ref().map(|check| now + check.timeout.as_millis() as u64);
-        let new = || Endpoint {
+        let new = Arc::new(Endpoint {
             origin: origin(pool_key).into(),
             group: delivery.group,
             created_at: now,
             state: ArcSwap::from_pointee(State::new(check_ends.map_or(0, |ends| ends + FIRST_CHECK_MS))),
             answered_at: AtomicU64::new(0),
             slowest_ms: AtomicU64::new(0),
-        };
-        self.all.pin().get_or_insert_with(id, || Arc::new(new())).clone()
+        });
+        let before = self.all.rcu(|known| {
+            if lookup(known, id).is_some() {
+                return known.clone();
+            }
+            let is_tidied = known.len() >= self.tidy_at.load(Relaxed).max(TIDY_MIN);
+            let is_kept = |one: &Arc<Endpoint>| {
+                !is_tidied || Arc::strong_count(one) > 1 || known.len() < KNOWN_MAX && one.is_recent(now)
+            };
+            let mut next = Known::with_capacity(known.len() + 1);
+            next.extend(known.iter().filter(|(_, one)| is_kept(one)).cloned());
+            if is_tidied {
+                self.tidy_at.store(2 * next.len(), Relaxed);
+            }
+            next.insert(next.partition_point(|(other, _)| *other < id), (id, new.clone()));
+            Arc::new(next)
+        });
+        lookup(&before, id).cloned().unwrap_or(new)
     }
 
     /// Drops an endpoint that is no longer checked, so that its last result doesn't stay.
     pub fn forget(&self, id: u64) {
-        self.all.pin().remove(&id);
+        self.all.rcu(|known| known.iter().filter(|(other, _)| *other != id).cloned().collect::<Known>());
     }
 
     /// The standing of each endpoint, by ID and pool key. It is empty, and costs nothing, while all are well and none is checked.
@@ -87,10 +105,10 @@ impl Table {
         if delivery.health_check.is_none() && now >= self.troubled_until.load(Relaxed) {
             return Vec::new();
         }
-        let known = self.all.pin();
+        let known = self.all.load();
         let standing = |(id, pool_key): (u64, &str)| {
             let caller = Caller { key: share::mix(caller.key ^ !id), ..caller };
-            match known.get(&id) {
+            match lookup(&known, id) {
                 Some(endpoint) => endpoint.state.load().standing(caller, now),
                 None if delivery.health_check.is_none() => Standing::default(),
                 None => self.get(delivery, (id, pool_key), now).state.load().standing(caller, now),
@@ -103,9 +121,9 @@ impl Table {
 
     /// Those of a group that are checked or in use, by origin.
     pub(super) fn conditions_in(&self, group: u64, now: u64) -> Vec<(String, Condition)> {
-        let known = self.all.pin();
-        let used =
-            known.values().filter(|one| one.group == group && (Arc::strong_count(one) > 1 || one.is_recent(now)));
+        let known = self.all.load();
+        let all = known.iter().map(|(_, one)| one);
+        let used = all.filter(|one| one.group == group && (Arc::strong_count(one) > 1 || one.is_recent(now)));
         let mut all: Vec<_> = used.map(|one| (one.origin.to_string(), one.condition(now))).collect();
         all.sort_by(|one, other| one.0.cmp(&other.0));
         all
