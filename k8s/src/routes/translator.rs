@@ -27,7 +27,7 @@ use super::{
 use crate::Release;
 
 /// Objects that are translated in one round. Their parsed forms are large, and a change waits for the round before it.
-const BATCH_MAX: usize = 256;
+const BATCH_MAX: usize = 64;
 
 /// What has happened since the last round.
 pub struct News {
