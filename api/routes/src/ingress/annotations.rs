@@ -35,6 +35,8 @@ pub(super) struct Annotations {
     pub use_regex: bool,
     /// Members of `http` for each backend's configuration.
     pub limits: Map<String, Value>,
+    /// It can't be followed, but nearly always comes with `proxy-read-timeout`, and ignoring it opens nothing.
+    pub has_send_timeout: bool,
     pub scheme: &'static str,
     /// In CEL: whether the caller's address is refused.
     pub denied_sources: Option<String>,
@@ -72,6 +74,7 @@ impl Annotations {
             rewrite_target: reader.nginx("rewrite-target", rewrite_target),
             use_regex: reader.is_on("use-regex"),
             limits: reader.limits(),
+            has_send_timeout: reader.nginx("proxy-send-timeout", values::seconds).is_some(),
             scheme: reader.nginx("backend-protocol", scheme).unwrap_or("http"),
             denied_sources: reader.denied_sources(),
             cors: reader.cors(),
@@ -137,8 +140,6 @@ impl Reader<'_> {
             timeouts.insert("responseHead".into(), time.clone());
             timeouts.insert("idle".into(), time);
         }
-        // The node's own limit holds for a backend that stops reading.
-        self.nginx("proxy-send-timeout", values::seconds);
         if !timeouts.is_empty() {
             limits.insert("timeouts".into(), timeouts.into());
         }

@@ -37,6 +37,10 @@ impl<'a> Builder<'a> {
     pub fn new(cx: &'a Context<'a>, classes: (&'a Classes<'a>, &'a Class), parent: Parent, member: Member<'a>) -> Self {
         let annotations = &member.ingress.annotations;
         let mut findings = member.ingress.refusals.clone();
+        if annotations.has_send_timeout {
+            let text = "not applied: the node's `writeTimeout` limits a backend that stops reading; remove it";
+            findings.push(Finding::new("NotApplied", "nginx.ingress.kubernetes.io/proxy-send-timeout", text));
+        }
         let class = classes.1.filter(cx).unwrap_or_else(|error| {
             findings.push(Finding::refusal("its IngressClass", error));
             Filter::unresolved()

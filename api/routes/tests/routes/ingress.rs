@@ -301,6 +301,14 @@ fn each_annotation_becomes_its_setting() {
 }
 
 #[test]
+fn a_timeout_that_is_not_applied_is_named() {
+    let mut world = World::new();
+    world.ingress("a/web", &[("proxy-send-timeout", "90")], rules("a.org", &["/"]));
+    assert!(world.said("a/web", "NotApplied").contains("proxy-send-timeout"));
+    assert!(world.spec("a/web")["route"]["error"].is_null());
+}
+
+#[test]
 fn what_is_not_understood_closes_its_paths_by_name() {
     for (name, value) in [
         ("configuration-snippet", "deny all;"),
