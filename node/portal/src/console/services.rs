@@ -8,10 +8,14 @@ use octelium_api::{
     control::{GetTrafficRequest, ListServiceHealthRequest, ServiceFigures, ServiceHealth, service_health},
     core::{
         ListServiceOptions, Service,
-        service::{Spec, spec::Mode},
+        service::{
+            Spec,
+            spec::{Mode, Route, route::r#match::Path},
+        },
     },
+    kubernetes,
     meta::GetOptions,
-    kubernetes, name, portable, route,
+    name, portable, route,
 };
 
 use self::rules::Rules;
@@ -25,6 +29,7 @@ use super::{
 };
 use crate::words;
 
+const PATHS_BYTES_MAX: usize = 80;
 const MANIFEST_BYTES_MAX: usize = 48 << 10;
 const UPSTREAMS_MAX: usize = 20;
 
@@ -59,6 +64,8 @@ struct About {
     mode: &'static str,
     /// Who can reach it.
     reach: &'static str,
+    /// Those that its route matches.
+    paths: String,
     url: String,
 }
 
@@ -191,7 +198,7 @@ impl About {
             _ if spec.route.as_ref().is_some_and(|route| !route.error.is_empty()) => ("Closed", route::hosts(spec)),
             _ if !spec.listeners.is_empty() => ("Listeners", route::hosts(spec)),
             (_, is_anonymous) if spec.route.is_some() => {
-                (if is_anonymous { "Anonymous" } else { "Public" }, route::hosts(spec))
+                (if is_anonymous { "Anonymous" } else { "Behind log-in" }, route::hosts(spec))
             }
             (true, true) => ("Anonymous", public),
             (true, false) => ("Public", public),
@@ -205,8 +212,18 @@ impl About {
             mode: if spec.mode() == Mode::Unset { "HTTP" } else { spec.mode().as_str_name() },
             reach,
             url,
+            paths: spec.route.as_ref().map(paths).unwrap_or_default(),
         }
     }
+}
+
+/// One route may become several Services, which differ in these.
+fn paths(route: &Route) -> String {
+    let matches = route.rules.iter().flat_map(|rule| &rule.matches);
+    let paths = matches.filter_map(|it| it.path.as_ref());
+    let mut texts: Vec<_> = paths.map(|(Path::Exact(text) | Path::Prefix(text) | Path::Regex(text))| &**text).collect();
+    texts.dedup();
+    text::cut(&texts.join(" "), PATHS_BYTES_MAX)
 }
 
 impl Row {
