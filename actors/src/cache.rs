@@ -50,8 +50,7 @@ impl Actor for CacheActor {
                     args.store.clear();
                 }
                 let (store, routes) = (args.store.clone(), args.routes.load_full());
-                let sweep =
-                    move || store.sweep(routes.all().filter_map(|route| route.cache.as_ref()), routes.index);
+                let sweep = move || store.sweep(routes.all().filter_map(|route| route.cache.as_ref()), routes.index);
                 tokio::task::spawn_blocking(sweep).await?;
             }
             #[cfg(debug_assertions)]

@@ -285,7 +285,9 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
         Command::Explain(arguments) => return explain::run(arguments),
         Command::Import(arguments) => return import::run(arguments),
         Command::Mcp(arguments) if let Some(arguments) = arguments.serve() => return mcp::serve::run(arguments).await,
-        Command::Check(arguments) if let Some(arguments) = arguments.ingress() => return check::ingress::run(arguments),
+        Command::Check(arguments) if let Some(arguments) = arguments.ingress() => {
+            return check::ingress::run(arguments);
+        }
         Command::Logout => return logout::run(&mut open()?).await,
         _ => {}
     }

@@ -39,7 +39,10 @@ fn a_filter_has_members_of_a_service_and_a_service_has_no_route() {
     let (service, filter) = (crd::definition(Kind::Service, describe), crd::route_filter(describe));
     let (service, filter) = (service.pointer(SPEC).unwrap(), filter.pointer(SPEC).unwrap());
     assert!(service["hostnames"].is_object() && service["route"].is_null() && service["listeners"].is_null());
-    assert_eq!(["policies", "plugins", "authentication"].map(|name| &filter[name]["type"]), ["array", "array", "object"]);
+    assert_eq!(
+        ["policies", "plugins", "authentication"].map(|name| &filter[name]["type"]),
+        ["array", "array", "object"]
+    );
 }
 
 #[test]

@@ -119,7 +119,8 @@ impl Walk {
         }
         self.ancestors.push(message.clone());
         // Only the controller of routes writes these.
-        let is_reserved = |field: &FieldDescriptor| path == "Service.spec" && matches!(field.name(), "listeners" | "route");
+        let is_reserved =
+            |field: &FieldDescriptor| path == "Service.spec" && matches!(field.name(), "listeners" | "route");
         let served = message.fields().filter(|field| validate::not_served(field).is_none() && !is_reserved(field));
         let mut members: Value = served.map(|field| (field.name().to_owned(), self.field(&field, path))).collect();
         self.ancestors.pop();

@@ -111,7 +111,8 @@ impl Means<'_> {
         if exchange.request.peer.local_port.is_some() {
             let found = routed::find(&mut exchange.request, routes, self.verifier, || 0)?;
             if !Arc::ptr_eq(found, route) {
-                let cause = "without its dot segments and the gateway's credentials, it goes to another route; ask about that";
+                let cause =
+                    "without its dot segments and the gateway's credentials, it goes to another route; ask about that";
                 return Err(Rejection::new(Code::PathInvalid, cause));
             }
         }

@@ -105,7 +105,10 @@ async fn routes_are_neither_restored_nor_pruned() {
     let (old, new) = (Cluster::start().await, Cluster::start().await);
     let object = manifest::parse("test.yaml", GATEWAY, &manifest::Limits::default()).unwrap().remove(0).object;
     let owner = routes::Owner { kind: "Gateway".into(), object: "shop/web".into() };
-    assert_eq!(old.control.change_routes(vec![routes::Set { owner, team: None, resources: vec![object] }]).await, [Ok(())]);
+    assert_eq!(
+        old.control.change_routes(vec![routes::Set { owner, team: None, resources: vec![object] }]).await,
+        [Ok(())]
+    );
     let file = backup(&old).await;
     for (cluster, count) in [(&old, 1), (&new, 0)] {
         restore(cluster, &file, Begin { prune: true, ..begin() }).await.unwrap();

@@ -351,8 +351,8 @@ impl Connector<'_> {
     ) -> io::Result<TlsStream<IO>> {
         let upstream = self.upstream;
         let host = upstream.tls.server_name.as_deref().unwrap_or(&upstream.host);
-        let name =
-            ServerName::try_from(host.to_owned()).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let stream = tls.connect(name, io).await.map_err(|error| tls::explain(error, host))?;
         if upstream.is_http2 && stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err(io::Error::other("the upstream doesn't offer HTTP/2, which gRPC and isUpstreamHTTP2 need"));

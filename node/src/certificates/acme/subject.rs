@@ -62,7 +62,10 @@ pub fn wanted(state: &State, acme: &Acme, certificates: &ConfiguredCertificates)
     for object in state.list(Kind::Service).map(|stored| &stored.object) {
         let is_public =
             matches!(object, Object::Service(service) if service.spec.as_ref().is_some_and(|spec| spec.is_public));
-        if !is_public || octelium_api::route::is_service(object) || name::split_service(object.name()).1 == name::API_NAMESPACE {
+        if !is_public
+            || octelium_api::route::is_service(object)
+            || name::split_service(object.name()).1 == name::API_NAMESPACE
+        {
             continue;
         }
         let is_permitted = |hostname: &&String| state.team_of(object).is_none_or(|team| team.has_hostname(hostname));

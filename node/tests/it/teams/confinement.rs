@@ -254,7 +254,10 @@ async fn a_lent_secret_goes_only_to_its_origin_and_until_it_is_withdrawn() {
         (json!({ "config": { "upstream": { "user": "agent.payments" } } }), field),
         (http(json!({ "header": { "host": { "value": "other.example" } } })), field),
         (json!({ "config": { "upstream": { "url": secure }, "tls": { "serverName": "other.example" } } }), field),
-        (json!({ "config": { "upstream": { "url": secure }, "tls": { "subjectAltNames": ["other.example"] } } }), field),
+        (
+            json!({ "config": { "upstream": { "url": secure }, "tls": { "subjectAltNames": ["other.example"] } } }),
+            field,
+        ),
         (json!({ "dynamicConfig": { "configs": [child] } }), "dynamicConfig.configs[0].http.auth.bearer.fromSecret"),
         (http(json!({ "auth": custom })), "config.http.auth.custom.value.fromSecret"),
     ] {

@@ -126,7 +126,8 @@ impl World {
         sample: &SampleRequest,
     ) -> Result<(), Rejection> {
         let Scope::Teams(teams) = scope else { return Ok(()) };
-        let service = self.locate(&mut url(&sample.url)?, sample).map_or("", |(route, _)| route.reference.name.as_str());
+        let service =
+            self.locate(&mut url(&sample.url)?, sample).map_or("", |(route, _)| route.reference.name.as_str());
         let named = [(Kind::User, &caller.user), (Kind::Credential, &caller.key), (Kind::Session, &caller.session)];
         let team =
             named.into_iter().find_map(|(kind, name)| team::namespace_of(&self.state.by_name(kind, name)?.object));
@@ -155,7 +156,8 @@ impl World {
         if let Some(route) = self.routes.route(&url.host) {
             return Some(route);
         }
-        let route = self.route(&url.host).filter(|_| url.is_https.is_none() && self.routes.routed.get(&url.host).is_none())?;
+        let route =
+            self.route(&url.host).filter(|_| url.is_https.is_none() && self.routes.routed.get(&url.host).is_none())?;
         url.host = match name::hosts(&route.reference.name, domain) {
             _ if route.reference.name == API_SERVICE => format!("octelium-api.{domain}"),
             hosts if route.is_public => hosts.public_fqdn,
