@@ -8558,11 +8558,13 @@ pub mod service {
         /// Which requests at which listeners are this Service's.
         #[derive(Clone, PartialEq, ::prost::Message)]
         pub struct Route {
+            /// Where it is served.
             #[prost(message, repeated, tag = "1")]
             pub parents: ::prost::alloc::vec::Vec<route::Parent>,
             /// Names or `*.domain`. Default: all of its listeners' names.
             #[prost(string, repeated, tag = "2")]
             pub hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Its requests, and what answers them.
             #[prost(message, repeated, tag = "3")]
             pub rules: ::prost::alloc::vec::Vec<route::Rule>,
             /// When its Kubernetes object was made. Among equal matches the oldest wins.
@@ -8603,8 +8605,10 @@ pub mod service {
             /// A header or a query parameter.
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct Field {
+                /// Its name.
                 #[prost(string, tag = "1")]
                 pub name: ::prost::alloc::string::String,
+                /// The value that it must have.
                 #[prost(string, tag = "2")]
                 pub value: ::prost::alloc::string::String,
                 /// Whether `value` is a regular expression for the whole value.
@@ -8624,10 +8628,13 @@ pub mod service {
             /// All of it must hold.
             #[derive(Clone, PartialEq, ::prost::Message)]
             pub struct Match {
+                /// Default: any.
                 #[prost(string, tag = "4")]
                 pub method: ::prost::alloc::string::String,
+                /// Headers that the request must have.
                 #[prost(message, repeated, tag = "5")]
                 pub headers: ::prost::alloc::vec::Vec<Field>,
+                /// The same for its query.
                 #[prost(message, repeated, tag = "6")]
                 pub query_parameters: ::prost::alloc::vec::Vec<Field>,
                 /// Default: any path.
@@ -8639,6 +8646,7 @@ pub mod service {
                 /// Default: any path.
                 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
                 pub enum Path {
+                    /// The whole path.
                     #[prost(string, tag = "1")]
                     Exact(::prost::alloc::string::String),
                     /// Whole segments.
@@ -8685,6 +8693,7 @@ pub mod service {
                     "/octelium.api.main.core.v1.Service.Spec.Route.Backend".into()
                 }
             }
+            /// Some requests, and their backends.
             #[derive(Clone, PartialEq, ::prost::Message)]
             pub struct Rule {
                 /// Its place in the Kubernetes object, from 0.
