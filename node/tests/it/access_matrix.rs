@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use octelium_api::descriptor;
 use octelium_tokens::{Token, TokenKind};
 use serde_json::json;
-use tokio::task::JoinSet;
+use tokio::{sync::Mutex, task::JoinSet};
 use tonic::{Code, Status};
 
 use crate::{
@@ -127,10 +127,12 @@ async fn column(api: Api, methods: Vec<(String, String)>) -> Vec<&'static str> {
 }
 
 /// JSON has the same outcome for each unary method.
-async fn check_json(cluster: &Cluster, (caller, token): &(&str, Option<String>), expected: &[&str]) {
+async fn check_json(cluster: &Cluster, (caller, token): &(&str, Option<String>), expected: &[&str], turns: &Mutex<()>) {
     let mut api = JsonApi::connect(cluster).await;
     for ((service, method), expected) in methods().iter().zip(expected) {
         let call = request(&format!("/{service}/{method}"), "{}");
+        // Some reports take seconds of CPU in a debug build, and several at once would seem to hang.
+        let _turn = if service.ends_with(".ControlService") { Some(turns.lock().await) } else { None };
         let answer = api.send(&token.iter().fold(call, |call, token| call.token(token))).await;
         let outcome = match (answer.header("x-octelium-unauthorized"), answer.status) {
             (Some(_), 415) if answer.text().contains("streams") => continue,
@@ -209,9 +211,10 @@ async fn every_method_is_open_to_whom_the_table_says() {
         let api = token.as_ref().map_or_else(|| anonymous.clone(), |token| anonymous.with(token));
         columns.push((*caller, column(api, methods.clone()).await));
     }
+    let turns = Mutex::new(());
     // Side by side, since each failed log-in takes a second by now.
     join_all(callers.iter().zip(&columns).map(async |(caller, (_, outcomes))| {
-        check_json(&cluster, caller, outcomes).await;
+        check_json(&cluster, caller, outcomes, &turns).await;
         check_console(&cluster, caller, outcomes).await;
     }))
     .await;
