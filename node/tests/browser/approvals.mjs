@@ -1,5 +1,7 @@
 // A person approves an agent's call with a passkey. `it/approvals/portal.rs` runs this.
 
+/* global document, innerWidth, PublicKeyCredential -- in functions that the page runs */
+
 import assert from "node:assert/strict";
 
 import { AXE, DOMAIN, PORTAL, addAuthenticator, application, apply, ctl, fetchFromNode, launch, provider, resource } from "./setup.mjs";
