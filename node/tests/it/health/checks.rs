@@ -122,7 +122,8 @@ async fn checks_that_hang_or_flood_are_bounded() {
         let url = format!("http://{}", listener.local_addr().unwrap());
         cluster.api.apply(&[service(name, &url, json!({ "config": checked_once() }))]).await;
         let (mut stream, _) = listener.accept().await.unwrap();
-        stream.readable().await.unwrap();
+        // `readable` may return before there is anything, and a response before its request is another fault.
+        stream.peek(&mut [0]).await.unwrap();
         stream.write_all(head.as_bytes()).await.unwrap();
         let (piece, mut bytes) = (rest.repeat(10_000), 0);
         while stream.write_all(piece.as_bytes()).await.is_ok() {
