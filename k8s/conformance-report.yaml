@@ -1,5 +1,5 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2026-12-29T12:02:19Z"
+date: "2026-12-29T13:23:52Z"
 gatewayAPIChannel: standard
 gatewayAPIVersion: v1.7.0
 implementation:
