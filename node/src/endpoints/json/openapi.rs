@@ -67,6 +67,12 @@ fn headers(area: &str, method: &str) -> Value {
         (area != "user", "allow-lockout", "boolean", "Makes a change also if it locks its own caller out."),
         (is_conditional, "if-match", "string", "The `resourceVersion` that the resource must have."),
         (is_rotation, "overlap", "string", "How long a replaced API key still works, such as `24h`."),
+        (
+            is_rotation,
+            "if-rotations",
+            "integer",
+            "The Credential's `status.totalRotations`. It makes the call safe to repeat.",
+        ),
         (is_rotation, "end-sessions", "boolean", "Also ends the Sessions of the replaced token."),
     ];
     let header = |(applies, name, of, text): (bool, &str, &str, &str)| {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::digest;
 use octelium_api::{
     Kind, Object,
     core::{
@@ -13,8 +14,9 @@ use octelium_api::{
     name,
 };
 use octelium_tokens::{Token, TokenKeys, TokenKind};
+use prost_types::Timestamp;
 use tonic::{Code, Status};
-use uuid::Uuid;
+use uuid::{Builder, Uuid};
 
 use super::{LoginError, credential, session};
 use crate::{
@@ -29,16 +31,27 @@ use crate::{
 
 /// The most replaced tokens of one key that still work.
 const REPLACED_MAX: usize = 8;
+/// How long a Session that repeats its call with `if-rotations` gets the same token.
+const REPEAT_WITHIN_SECONDS: i64 = 120;
 /// The system label of a team's Credential with the uid of the User who has made its token. They don't approve its requests.
 pub const TOKEN_MAKER: &str = "token-maker";
 
-/// Replaces the Credential's token; the old one stops working at once. `end_sessions`: so do the Sessions that it made.
-/// `overlap`: how long the old token of an API key still works.
+/// What the call's metadata asks for.
+#[derive(Clone, Copy)]
+pub struct Options {
+    /// Whether the Sessions that the old token made end too.
+    pub end_sessions: bool,
+    /// How long the old token of an API key still works.
+    pub overlap: Option<Duration>,
+    /// The `totalRotations` that the Credential must have. It makes the call safe to repeat.
+    pub if_rotations: Option<u32>,
+}
+
+/// Replaces the Credential's token; the old one stops working at once.
 pub async fn credential_token(
     inner: &Inner,
     reference: &ObjectReference,
-    end_sessions: bool,
-    overlap: Option<Duration>,
+    Options { end_sessions, overlap, if_rotations }: Options,
     actor: &Actor,
 ) -> Result<CredentialToken, Status> {
     let keys = inner.token_keys();
@@ -70,7 +83,24 @@ pub async fn credential_token(
         if overlap.is_some() && (end_sessions || spec.r#type() != Type::ApiKey) {
             return Err(Rejection::at("overlap", "applies only to API keys, and not with end-sessions"));
         }
+        // That token is renewed within its Session, so it can't be told again.
+        if if_rotations.is_some() && spec.r#type() == Type::AccessToken {
+            return Err(Rejection::at("if-rotations", "doesn't apply to an ACCESS_TOKEN"));
+        }
+        let token_id = if_rotations.map(|rotations| repeatable_id(actor, stored.object.uid(), rotations));
+        if if_rotations.is_some_and(|rotations| rotations != status.total_rotations) {
+            let is_recent = |at: Timestamp| plan.now().unix() - at.seconds <= REPEAT_WITHIN_SECONDS;
+            if token_id.as_ref() != Some(&status.token_id) || !status.last_rotation_at.is_some_and(is_recent) {
+                let message = "the Credential has got a new token meanwhile, which can't be shown again";
+                return Err(Rejection::new(Code::Aborted, message));
+            }
+            let token = repeated(plan, &credential, &keys);
+            return Ok((credential, Made::Earlier(token)));
+        }
         renew(status, plan);
+        if let Some(id) = token_id {
+            status.token_id = id;
+        }
         if end_sessions {
             let state = plan.state().clone();
             state.owned_by(Kind::Session, stored.object.uid()).for_each(|session| plan.drop(session));
@@ -96,19 +126,44 @@ pub async fn credential_token(
             let is_known = !actor.user_uid.is_empty() && name::suffix(&actor.author.name).is_none();
             plan.set_system_label(&id, TOKEN_MAKER, is_known.then_some(&actor.user_uid));
         }
-        Ok((credential, made))
+        Ok((credential, made.map_or(Made::Token, Made::Session)))
     });
     let done = done.await?;
     let (credential, made) = &done.value;
     let token = match made {
-        Some(id) => {
+        Made::Session(id) => {
             let session = credential::session_of(done.object(id));
             session.and_then(|session| session::tokens(session, &keys)).map(|tokens| tokens.access)
         }
-        None => mint(credential, &keys),
+        Made::Token => mint(credential, &keys),
+        Made::Earlier(token) => token.clone(),
     };
     let token = token.ok_or_else(|| Status::unavailable("the token can't be made now"))?;
     Ok(answer(credential, token))
+}
+
+/// Where the answer's token comes from.
+enum Made {
+    Session(Id),
+    Token,
+    /// The call is a repetition, and changes nothing.
+    Earlier(Option<String>),
+}
+
+/// The ID by which a token is known to be this Session's. The count only grows, so the ID of a replaced token never comes back.
+fn repeatable_id(actor: &Actor, credential_uid: &str, rotations: u32) -> String {
+    let text = format!("token {} {credential_uid} {rotations}", actor.session_uid().unwrap_or_default());
+    let bytes = digest::digest(&digest::SHA256, text.as_bytes()).as_ref().first_chunk().copied();
+    Builder::from_random_bytes(bytes.unwrap_or_default()).into_uuid().to_string()
+}
+
+/// The token that the Credential has now.
+fn repeated(plan: &Plan, credential: &Credential, keys: &TokenKeys) -> Option<String> {
+    if !key::is_key(credential) {
+        return mint(credential, keys);
+    }
+    let session = credential::session_of(plan.get(Kind::Session, &credential.status.as_ref()?.token_id))?;
+    Some(session::tokens(session, keys)?.access)
 }
 
 /// A token for the Credential as it is.
