@@ -14,7 +14,7 @@ use octelium_api::{
         },
         user,
     },
-    long_form, name, route,
+    long_form, name, notifier, route,
     team::{Team, fields},
     validate::{self, Violation},
 };
@@ -70,10 +70,18 @@ impl Confinement {
         match object {
             Object::Service(service) => service.spec.iter().for_each(|spec| check.service(spec)),
             Object::Budget(budget) => budget.spec.iter().for_each(|spec| check.budget(spec)),
+            // A URL in a Secret is checked when it is dialled.
+            Object::Notifier(resource) => {
+                if let Some(url) = notifier::written_url(resource) {
+                    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+                    check.server("spec.webhook.url", host, url.port_or_known_default().unwrap_or_default());
+                }
+            }
             Object::User(user)
-                if user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Workload) =>
+                if !self.spec.allow_people
+                    && user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Workload) =>
             {
-                check.add("spec.type", "must be WORKLOAD; people belong to the cluster".to_owned());
+                check.not_permitted("spec.type", "people of its own", "allowPeople");
             }
             Object::Secret(_) if object.name().starts_with(name::CERTIFICATE_PREFIX) => {
                 check.add(
@@ -157,7 +165,9 @@ impl Check<'_> {
 
     fn references(&mut self, object: &Object) {
         for reference in validate::references(object).iter().filter(|reference| reference.path != "metadata.name") {
-            let is_lent = reference.kind == Kind::Secret && lent_secrets::find(self.team, &reference.name).is_some();
+            let is_lent = reference.kind == Kind::Secret
+                && object.kind() != Kind::Notifier
+                && lent_secrets::find(self.team, &reference.name).is_some();
             // The controller names the cluster's Policies only for a class, and a certificate only for its Gateway.
             let is_of_controller = match reference.kind {
                 Kind::Policy => route::of(object).is_some(),

@@ -75,7 +75,9 @@ impl Logins {
             let mut status =
                 credential::Status { scopes: services.iter().copied().map(scope_of).collect(), ..Default::default() };
             generate::renew(&mut status, plan);
-            let (name, uid) = (format!("personal-{}", random::alphanumeric(10)), Uuid::new_v4().to_string());
+            // That of a team's person is the team's, whose owners see it and whose quota counts it.
+            let team = name::suffix(&session.user.reference.name).map(|team| format!(".{team}")).unwrap_or_default();
+            let (name, uid) = (format!("personal-{}{team}", random::alphanumeric(10)), Uuid::new_v4().to_string());
             let mut credential = Credential {
                 metadata: Some(Metadata { name, uid, display_name: display_name(label), ..Metadata::default() }),
                 spec: Some(credential::Spec {

@@ -17,7 +17,8 @@ use crate::{
         scim::client::{Scim, account},
         support::{application, manifests, provider::Provider},
     },
-    support::{api::Api, llm::Gateway, manifest::resource},
+    support::{api::Api, http::get, llm::Gateway, manifest::resource},
+    teams::open_service,
 };
 
 const ACCEPT: &str = "/invite/accept";
@@ -53,6 +54,37 @@ async fn joined(office: &Office, user: &str) -> Key {
     let key = Key::new(&page);
     assert_eq!(key.register(&browser, &page, ACCEPT, "").await.url.path(), "/");
     key
+}
+
+#[tokio::test]
+async fn a_teams_person_stays_within_the_team_while_it_may_have_people() {
+    let office = Office::start().await;
+    let api = &office.cluster.api;
+    let keys = json!({ "personalKeyDuration": { "days": 1 } });
+    configure(api, json!({ "authenticator": { "enablePasskeyLogin": true }, "authentication": keys })).await;
+    let team = |allows: bool| {
+        let settings = json!({ "allowPeople": allows, "upstreams": [office.upstream.address] });
+        resource("Namespace", "payments", json!({ "team": settings }))
+    };
+    let orders = open_service("orders.payments", &office.upstream.url(), json!({}));
+    api.apply(&[team(true), orders, resource("User", "dana.payments", json!({ "type": "HUMAN" }))]).await;
+    let browser = office.browser();
+    let page = open(&browser, &invite(api, "dana.payments").await).await;
+    assert_eq!(Key::new(&page).register(&browser, &page, ACCEPT, "").await.url.path(), "/");
+    assert_eq!(browser.open(WIKI).await.status, 403);
+
+    let fields = [("label", "Laptop"), ("service", "orders.payments")];
+    let key = browser.submit(&portal(&browser, "/keys").await, "/keys", &fields).await.element("token");
+    assert_eq!(office.cluster.call(&get("orders.payments", "/").token(&key)).await.status, 200);
+    let stored = api.versions().await;
+    assert!(
+        stored.iter().any(|(_, name, _)| name.starts_with("personal-") && name.ends_with(".payments")),
+        "{stored:?}"
+    );
+
+    api.apply(&[team(false)]).await;
+    let refused = open(&office.browser(), &invite(api, "dana.payments").await).await;
+    assert!(office.cause_of(&refused).await.contains("allowPeople"), "{refused:?}");
 }
 
 #[tokio::test]
