@@ -1,0 +1,183 @@
+//! Sets a new Budget, or with the parameter `name` changes one.
+
+use octelium_api::{
+    Kind, Object,
+    budget::Subject,
+    core::{Budget, budget::Spec, service::spec::config::llm::plugin::token_rate_limit::calendar::Every},
+    portable,
+};
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::{
+    access,
+    done::Done,
+    field::Field,
+    page::{Form, Paths, Step},
+    place::Place,
+};
+use crate::{
+    console::{Console, Outcome, api::Failure, apply, owner::Owner, url},
+    page,
+};
+
+/// The percentage at which a new Budget warns.
+pub const WARN_AT: u32 = 80;
+const PATHS: Paths = &[
+    ("spec.total", "total"),
+    ("spec.perUser", "per-user"),
+    ("spec.every", "every"),
+    ("spec.warnAt", "warn-at"),
+    ("spec.services", "services"),
+    ("spec.for", "subject"),
+    ("metadata", "name"),
+];
+
+pub fn period() -> Field {
+    Field::select("every", "Period", [("MONTH", "Each month"), ("WEEK", "Each week"), ("DAY", "Each day")])
+}
+
+pub async fn answer(console: &Console) -> Outcome {
+    match console.parameter("name").as_str() {
+        "" => create(console).await,
+        name => change(console, name).await,
+    }
+}
+
+async fn create(console: &Console) -> Outcome {
+    let given = ["user", "key", "group", "team"].map(|member| (member, console.parameter(member)));
+    let (member, subject) = given.into_iter().find(|(_, name)| !name.is_empty()).unwrap_or_default();
+    let mut place = Place::of(console, Kind::Budget, &subject).await?;
+    // An administrator's Budget for a team must not be the team's own, which its owners could raise.
+    if place.all.outside_teams {
+        place.team.clear();
+        place.all.teams.clear();
+    }
+    let lead =
+        "A budget limits what calls to models may cost. Once it is spent, they are refused until the next period.";
+    let mut form = Form::new(console, "Set a budget", "Set the budget", lead).at(&place);
+    if !form.is_sent()
+        && let Some(name) = existing(console, &place, (member, &subject)).await
+    {
+        return Ok(page::redirect(&url("/console/budget", &[("name", &name)])));
+    }
+
+    let of_team = [("team", "The whole team"), ("user", "A person or program"), ("key", "A key")];
+    let of_cluster = [("everyone", "Everyone"), of_team[1], of_team[2], ("group", "A Group"), ("team", "A team")];
+    let choices = if place.is_team() { &of_team[..] } else { &of_cluster[..] };
+    let shown = if place.is_team() && member == "team" { "" } else { &subject };
+    let member = form.add(Field::select("for", "For", choices.iter().copied()).value(member));
+    let hint =
+        if place.is_team() { "Of the person, program or key." } else { "Of the person, program, key, Group or team." };
+    let typed = form.add(Field::text("subject", "Whose name is").conditional().value(shown).hint(hint));
+    let is_whole = member == choices[0].0;
+    if is_whole != typed.is_empty() {
+        form.refuse(
+            "subject",
+            if is_whole { "leave this empty, or choose above whose name it is" } else { "fill this in" },
+        );
+    }
+    let subject = if is_whole { place.team.clone() } else { place.name(&typed) };
+    let mut spec =
+        Spec { warn_at: vec![WARN_AT], services: access::list(&console.parameter("service")), ..Spec::default() };
+    add_amounts(&mut form, &mut spec);
+    let field = Field::text("name", "Name of the budget").suffix(&place.suffix()).rare();
+    let name =
+        match form.add(field.hint(
+            "By default, it is named after whom it limits. To raise a budget that exists, open it under Spending.",
+        )) {
+            name if !name.is_empty() => place.name(&name),
+            _ if !subject.is_empty() => place.derived(&subject, ""),
+            _ => place.derived(spec.services.first().map_or("everyone", |service| service), ""),
+        };
+
+    let mut manifest = octelium_api::manifest::message_to_json(&spec);
+    if member != "everyone" {
+        manifest["for"] = Value::from_iter([(member, subject)]);
+    }
+    form.create(Kind::Budget, &json!({ "metadata": { "name": name }, "spec": manifest }), PATHS);
+    finish(form, &name).await
+}
+
+/// The Budget that these forms have made for a subject, if the visitor may change it.
+async fn existing(console: &Console, place: &Place, subject: (&str, &str)) -> Option<String> {
+    if subject.1.is_empty() || !console.parameter("service").is_empty() {
+        return None;
+    }
+    for name in [place.derived(subject.1, ""), subject.1.to_owned()] {
+        if let Some(Object::Budget(Budget { spec: Some(spec), .. })) = console.find(Kind::Budget, &name).await
+            && Subject::of(&spec).member() == Some(subject)
+            && console.may_write("update", Kind::Budget, &name).await
+        {
+            return Some(name);
+        }
+    }
+    None
+}
+
+async fn change(console: &Console, name: &str) -> Outcome {
+    let stored = console.get(Kind::Budget, name).await?;
+    if !console.may_write("update", Kind::Budget, name).await {
+        return Err(Failure::new(
+            Code::PermissionDenied,
+            format!("you may see the budget `{name}`, but not change it"),
+        ));
+    }
+    let mut wanted = Budget::try_from(portable::object(&stored)).unwrap_or_default();
+    let spec = wanted.spec.get_or_insert_default();
+    let whom = match Subject::of(spec) {
+        Subject::Everyone => "everyone".to_owned(),
+        Subject::User(user) => format!("`{user}`"),
+        Subject::Key(key) => format!("the key `{key}`"),
+        Subject::Group(group) => format!("the Group `{group}`"),
+        Subject::Team(team) => format!("team `{team}`"),
+    };
+    let lead = format!(
+        "`{name}` limits {whom}. A new amount applies at once, and what was spent in this period still counts."
+    );
+    let verb = if Owner::of(&stored).is_some() { "" } else { "Save the budget" };
+    let mut form = Form::new(console, "Change a budget", verb, &lead);
+    add_amounts(&mut form, spec);
+    let version = form.add(Field::hidden("version", &apply::version(&stored)));
+    form.update(&stored, wanted.into(), &version, PATHS);
+    finish(form, name).await
+}
+
+/// Adds the fields for a part of `spec`, and puts their values there.
+fn add_amounts(form: &mut Form<'_>, spec: &mut Spec) {
+    spec.total = form.add_dollars(
+        Field::text("total", "Amount in US dollars")
+            .conditional()
+            .value(&spec.total)
+            .hint("For all its calls together."),
+    );
+    let every = if spec.every() == Every::Unset { "" } else { spec.every().as_str_name() };
+    spec.set_every(Every::from_str_name(&form.add(period().value(every))).unwrap_or_default());
+    let shown = spec.warn_at.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
+    let field = Field::text("warn-at", "Warn at").suffix("%").value(&shown);
+    let typed = form.add(field.hint("One or more percentages, such as `80, 95`. Notifiers send the warning."));
+    match access::list(&typed.replace('%', "")).iter().map(|item| item.parse()).collect::<Result<Vec<u32>, _>>() {
+        Ok(percentages) => spec.warn_at = percentages,
+        Err(_) => form.refuse("warn-at", "write whole numbers from 1 to 100, with commas between them"),
+    }
+    let field = Field::text("per-user", "Amount for each person or program").value(&spec.per_user);
+    spec.per_user = form.add_dollars(if spec.per_user.is_empty() { field.rare() } else { field });
+    let field = Field::text("services", "Only for these Services").value(&spec.services.join(", "));
+    let field = field.hint("Names with commas between them. By default, calls to all Services count.");
+    spec.services = access::list(&form.add(if spec.services.is_empty() { field.rare() } else { field }));
+    if spec.total.is_empty() && spec.per_user.is_empty() && spec.per_end_user.is_empty() {
+        form.refuse("total", "fill this in");
+    }
+}
+
+async fn finish(mut form: Form<'_>, name: &str) -> Outcome {
+    if let Step::Show(page) = form.submit().await? {
+        return Ok(page);
+    }
+    let next = vec![
+        ("All budgets", "/console/budgets".to_owned()),
+        ("Change it", url("/console/budget", &[("name", name)])),
+        ("Get its warnings", "/console/notifications".to_owned()),
+    ];
+    Ok(Done { next, ..Done::default() }.show(&form, "Budget", &format!("the budget `{name}` is in force")))
+}

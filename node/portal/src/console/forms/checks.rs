@@ -1,0 +1,165 @@
+//! Tries a provider's models or a Notifier. Both reach other servers, so only a POST does it, and only once.
+
+use askama::Template;
+use octelium_api::control::{
+    CheckModelsRequest, CheckModelsResponse, CheckNotifierRequest, CheckNotifierResponse, TargetCheck,
+};
+use tonic::Code;
+
+use super::done::Done;
+use crate::{
+    console::{
+        Console, Outcome,
+        api::{Failure, Method},
+        chart::Html,
+        text::{self, Prose},
+        url,
+    },
+    words,
+};
+
+const CHECK_MODELS: Method<CheckModelsRequest, CheckModelsResponse> =
+    Method::new("/octelium.control.v1.ControlService/CheckModels");
+const CHECK_NOTIFIER: Method<CheckNotifierRequest, CheckNotifierResponse> =
+    Method::new("/octelium.control.v1.ControlService/CheckNotifier");
+
+#[derive(Template)]
+#[template(path = "console/forms/check.html")]
+struct Panel {
+    title: &'static str,
+    about: &'static str,
+    findings: Vec<Finding>,
+    action: String,
+    hidden: Html,
+    /// What was typed as the model to try; `None` if there is no such field.
+    model: Option<String>,
+    verb: &'static str,
+}
+
+struct Finding {
+    tone: &'static str,
+    label: &'static str,
+    subject: String,
+    details: Vec<Prose>,
+}
+
+impl Finding {
+    fn of_target(check: &TargetCheck) -> Self {
+        let (failed, worked): (Vec<_>, Vec<_>) = check.probes.iter().partition(|probe| !probe.problem.is_empty());
+        let (tone, label) = match (worked.is_empty(), failed.is_empty()) {
+            (true, true) => ("warn", "Not checked"),
+            (true, false) => ("bad", "Failed"),
+            (false, false) => ("warn", "Partly works"),
+            (false, true) => ("good", "Works"),
+        };
+        let mut details = Vec::new();
+        if !worked.is_empty() {
+            let names: Vec<_> = worked.iter().map(|probe| probe.name.as_str()).collect();
+            let cost = check.micro_dollars.map(|cost| format!(", for {}", words::dollars(cost))).unwrap_or_default();
+            details.push(format!("worked: {}{cost}", names.join(", ")));
+        }
+        for probe in failed {
+            details.extend([format!("the {} failed: {}", probe.name, probe.problem), probe.remedy.clone()]);
+        }
+        details.extend(check.warnings.iter().map(|warning| warning.replace("with --model", "below")));
+        let subject = text::cut(&format!("{}/{}", check.config, check.model), 200);
+        Self { tone, label, subject, details: details.iter().map(|detail| text::sentence(detail)).collect() }
+    }
+
+    fn of_failure(failure: &Failure) -> Self {
+        Self {
+            tone: "warn",
+            label: "Not checked",
+            subject: String::new(),
+            details: vec![text::sentence(&failure.message)],
+        }
+    }
+}
+
+/// The page at `?service=`. With `provider`, only that one's models are checked.
+pub async fn models(console: &Console) -> Outcome {
+    require(console, CHECK_MODELS).await?;
+    let (service, is_sent) = (console.parameter("service"), !console.field("request").is_empty());
+    let check = Some(models_panel(console, &service, &console.parameter("provider"), is_sent).await);
+    let mut next = vec![("Show the Service", url("/console/services", &[("name", &service)]))];
+    if !console.surroundings.is_borrowed {
+        next.insert(0, ("Chat in the playground", url("/playground", &[("service", words::service(&service))])));
+    }
+    Ok(console.page_every(0, "Check models", &Done { check, next, ..Done::default() }))
+}
+
+pub(super) async fn models_panel(console: &Console, service: &str, provider: &str, runs: bool) -> Html {
+    let model = console.field("model");
+    let asked = match model.strip_prefix(&format!("{provider}/")).unwrap_or(&model) {
+        _ if provider.is_empty() => model.clone(),
+        "" => format!("{provider}/*"),
+        own => format!("{provider}/{own}"),
+    };
+    let request = CheckModelsRequest {
+        service: service.to_owned(),
+        models: Vec::from_iter((!asked.is_empty()).then_some(asked)),
+        skip: 0,
+    };
+    let checking = async {
+        console.once().await?;
+        console.call(CHECK_MODELS, request).await
+    };
+    let findings = match if runs { checking.await } else { Ok(CheckModelsResponse::default()) } {
+        Ok(checked) => {
+            if checked.has_more {
+                console.note("warn", "only the first models were checked; name another to check it");
+            }
+            checked.targets.iter().map(Finding::of_target).collect()
+        }
+        Err(failure) => vec![Finding::of_failure(&failure)],
+    };
+    Html::of(&Panel {
+        title: "Does it work?",
+        about: "The gateway sends the provider a few tiny requests, which may cost a fraction of a cent.",
+        findings,
+        action: url("/console/check-models", &[("service", service), ("provider", provider)]),
+        hidden: console.hidden_fields(),
+        model: Some(text::cut(&model, 256)),
+        verb: if runs { "Check again" } else { "Check" },
+    })
+}
+
+/// The page at `?name=`.
+pub async fn notifier(console: &Console) -> Outcome {
+    require(console, CHECK_NOTIFIER).await?;
+    let name = console.parameter("name");
+    let mut panel = test_of(console, &name);
+    if !console.field("request").is_empty() {
+        console.once().await?;
+        let CheckNotifierResponse { problem, .. } =
+            console.call(CHECK_NOTIFIER, CheckNotifierRequest { name: name.clone() }).await?;
+        let (tone, label, detail) = match problem.as_str() {
+            "" => ("good", "Delivered", "the receiver has accepted the message"),
+            problem => ("bad", "Failed", problem),
+        };
+        panel.findings.push(Finding { tone, label, subject: name, details: vec![text::sentence(detail)] });
+    }
+    let next = vec![("All notifications", "/console/notifications".to_owned())];
+    Ok(console.page_every(0, "Test a Notifier", &Done { check: Some(Html::of(&panel)), next, ..Done::default() }))
+}
+
+pub(super) fn notifier_panel(console: &Console, name: &str) -> Html {
+    Html::of(&test_of(console, name))
+}
+
+fn test_of(console: &Console, notifier: &str) -> Panel {
+    Panel {
+        title: "Do its messages arrive?",
+        about: "The gateway sends the receiver one message, which says that it is a test.",
+        findings: Vec::new(),
+        action: url("/console/check-notifier", &[("name", notifier)]),
+        hidden: console.hidden_fields(),
+        model: None,
+        verb: "Send a test",
+    }
+}
+
+async fn require<Q, A>(console: &Console, method: Method<Q, A>) -> Result<(), Failure> {
+    let refusal = || Failure::new(Code::PermissionDenied, "only an administrator or an owner of the team may do this");
+    console.may(method).await.then_some(()).ok_or_else(refusal)
+}

@@ -1,0 +1,148 @@
+//! Creates and rotates API keys.
+
+use octelium_api::{
+    Kind, Object,
+    core::{Credential, credential::spec::Type},
+    portable,
+};
+use serde_json::json;
+use tonic::Code;
+
+use super::{
+    access, budget,
+    done::{Done, Product},
+    field::Field,
+    page::{Form, Step},
+    place::Place,
+    token,
+};
+use crate::{
+    console::{Console, Outcome, api::Failure, apply, url},
+    words,
+};
+
+const LIVES: [(&str, &str); 4] = [("7", "In 7 days"), ("30", "In 30 days"), ("90", "In 90 days"), ("365", "In a year")];
+const SUGGESTIONS_MAX: u32 = 100;
+
+pub async fn create(console: &Console) -> Outcome {
+    let known = console.parameter("user");
+    let place = Place::of(console, Kind::Credential, &known).await?;
+    let (users, groups) = tokio::join!(console.first(Kind::User, SUGGESTIONS_MAX), access::groups(console, &place));
+    let lead = "A key lets a program call Services and models. It can do whatever the person or program behind it may.";
+    let mut form = Form::new(console, "Create a key", "Create the key", lead).at(&place);
+    let name = place.name(&form.add(place.name_field("Name of the key", "nightly-report")));
+    let field = Field::text("user", "Whose key it is").value(&known);
+    let field = field.suggest(users.iter().map(Object::name).filter(|user| place.has(user)));
+    let user = place.name(
+        &form.add(field.hint("A person or program that exists. Leave it empty for a new program with the key's name.")),
+    );
+    let chosen =
+        if known.is_empty() { access::add_groups(&mut form, &groups, "Groups of a new program") } else { Vec::new() };
+    let days = form.add(Field::select("days", "Expires", LIVES).value("90"));
+    let total = form.add_dollars(
+        Field::text("total", "Budget in US dollars").hint("What the key may spend on models in each period."),
+    );
+    let every = form.add(budget::period());
+    let payer = match place.is_team() {
+        true => String::new(),
+        false => {
+            let field = Field::text("payer", "Paying Group").suggest(groups.iter().map(Object::name)).rare();
+            form.add(field.hint("Which of its holder's Groups pays for its calls to models."))
+        }
+    };
+
+    if user.is_empty() {
+        let program = json!({ "metadata": { "name": name }, "spec": { "type": "WORKLOAD", "groups": chosen } });
+        form.create(Kind::User, &program, &[("spec.groups", "groups"), ("", "name")]);
+    } else if !chosen.is_empty() {
+        form.refuse("groups", "somebody who exists keeps their Groups, so choose none");
+    }
+    let (user, end) = (if user.is_empty() { name.clone() } else { user }, form.in_days(&days));
+    let spec = json!({ "type": "API_KEY", "user": user, "payer": payer, "expiresAt": end.to_string() });
+    let paths = &[("spec.user", "user"), ("spec.payer", "payer"), ("expiresAt", "days"), ("", "name")];
+    form.create(Kind::Credential, &json!({ "metadata": { "name": name }, "spec": spec }), paths);
+    if !total.is_empty() {
+        let spec = json!({ "for": { "key": name }, "every": every, "total": total, "warnAt": [budget::WARN_AT], "autoDelete": true });
+        form.create(
+            Kind::Budget,
+            &json!({ "metadata": { "name": name }, "spec": spec }),
+            &[("spec.total", "total"), ("", "name")],
+        );
+    }
+    let applied = match form.submit().await? {
+        Step::Show(page) => return Ok(page),
+        Step::Applied(applied) => applied,
+    };
+    let (_, token) = token::first(console, &applied).await?;
+    let sentence = format!(
+        "the key `{name}` acts as `{user}`, and expires {}",
+        words::when(Some(end.seconds), console.now_unix())
+    );
+    Ok(shown(&name, token).show(&form, "New key", &sentence))
+}
+
+pub async fn rotate(console: &Console) -> Outcome {
+    let name = console.parameter("name");
+    let stored = console.get(Kind::Credential, &name).await?;
+    if !console.may_write("update", Kind::Credential, &name).await {
+        return Err(Failure::new(Code::PermissionDenied, format!("you may not rotate the key `{name}`")));
+    }
+    let Credential { spec, status, .. } = Credential::try_from(stored.clone()).unwrap_or_default();
+    let (spec, rotations) = (spec.unwrap_or_default(), status.unwrap_or_default().total_rotations.to_string());
+    if spec.r#type() != Type::ApiKey {
+        return Err(Failure::new(Code::InvalidArgument, format!("`{name}` isn't an API key")));
+    }
+    let lead = format!("`{name}` gets a new secret value. It still acts as `{}`, and keeps its budget.", spec.user);
+    let mut form = Form::new(console, "Rotate a key", "Rotate the key", &lead);
+    let overlaps = [("", "At once"), ("1h", "In an hour"), ("24h", "In a day"), ("7d", "In 7 days")];
+    let field = Field::select("overlap", "The old key stops working", overlaps);
+    let overlap = form.add(field.hint("Leave time to deploy the new one, unless the old one has leaked."));
+    let unchanged = format!("As before ({})", words::when(spec.expires_at.map(|at| at.seconds), console.now_unix()));
+    let days =
+        form.add(Field::select("days", "The new key expires", [("", unchanged.as_str())].into_iter().chain(LIVES)));
+    let version = form.add(Field::hidden("version", &apply::version(&stored)));
+    let seen = form.add(Field::hidden("rotations", &rotations));
+    // With another count, this form has acted already, or is about to be refused.
+    if let Object::Credential(mut wanted) = portable::object(&stored)
+        && !days.is_empty()
+        && seen == rotations
+    {
+        wanted.spec.get_or_insert_default().expires_at = Some(form.in_days(&days));
+        form.update(&stored, wanted.into(), &version, &[("expiresAt", "days")]);
+    } else {
+        form.mention(stored.clone());
+    }
+    if let Step::Show(page) = form.submit().await? {
+        return Ok(page);
+    }
+    let token = match token::generate(console, &stored, &seen, &overlap).await {
+        Ok(token) => token,
+        Err(failure) if failure.code == Code::Aborted => {
+            let message = "the key has been rotated since you opened this form, so nothing was changed";
+            return form.refused(Failure::new(Code::Aborted, message).into());
+        }
+        Err(failure) => return form.refused(failure.into()),
+    };
+    // A repetition doesn't change the overlap, so the stored one counts.
+    let now = console.find(Kind::Credential, &name).await.and_then(|key| Credential::try_from(key).ok());
+    let sentence = match now.and_then(|key| key.status?.replaced_token_expires_at) {
+        Some(end) => format!(
+            "`{name}` is rotated, and the old key stops working {}",
+            words::when(Some(end.seconds), console.now_unix())
+        ),
+        None => format!("`{name}` is rotated, and the old key has stopped working"),
+    };
+    Ok(shown(&name, token).show(&form, "New key", &sentence))
+}
+
+fn shown(name: &str, token: String) -> Done {
+    let hint = "You won't see it again. Give it to an SDK as its API key, or send it in the header `Authorization: Bearer KEY`.";
+    Done {
+        product: Product::new("Copy the key now", token, hint),
+        next: vec![
+            ("Show this key", url("/console/key", &[("name", name)])),
+            ("All keys", "/console/people?tab=keys".to_owned()),
+        ],
+        ..Done::default()
+    }
+}

@@ -1,0 +1,60 @@
+//! Adds a Notifier, whose URL is kept in a Secret.
+
+use octelium_api::Kind;
+use serde_json::json;
+use url::Url;
+
+use super::{
+    checks,
+    done::Done,
+    field::{Control, Field},
+    page::{Form, Step},
+    place::Place,
+};
+use crate::console::{Console, Outcome};
+
+pub async fn answer(console: &Console) -> Outcome {
+    let place = Place::of(console, Kind::Notifier, "").await?;
+    let lead = "A Notifier sends a message when something needs you, such as a budget near its end or a failing provider, and another when it is over.";
+    let mut form = Form::new(console, "Add a Notifier", "Add the Notifier", lead).at(&place);
+    let name = place.name(&form.add(place.name_field("Name", "alerts")));
+    let field = Field::new(Control::Secret, "url", "Webhook URL").required();
+    let address =
+        form.add(field.hint("Such as an incoming webhook of Slack. It is stored as a Secret, and never shown again."));
+    let formats = [
+        ("", "Slack's for Slack, and otherwise JSON"),
+        ("SLACK", "Slack's"),
+        ("STANDARD", "JSON, as Standard Webhooks"),
+    ];
+    let format = form.add(Field::select("format", "Format", formats));
+    let field = Field::new(Control::Secret, "signing", "Signing secret").rare();
+    let signing = form.add(field.hint("With it, the receiver can verify the header `webhook-signature`."));
+    if !Url::parse(&address).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) {
+        form.refuse("url", "this must be a URL that begins with `https://` or `http://`");
+    }
+
+    let secret = place.derived(&name, "-webhook");
+    let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": address } });
+    form.create(Kind::Secret, &manifest, &[("data", "url"), ("", "name")]);
+    let mut webhook = json!({ "fromSecret": secret });
+    if !format.is_empty() {
+        webhook["format"] = json!(format);
+    }
+    if !signing.is_empty() {
+        let secret = place.derived(&name, "-signing");
+        let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": signing } });
+        form.create(Kind::Secret, &manifest, &[("data", "signing"), ("", "name")]);
+        webhook["signingSecret"] = json!({ "fromSecret": secret });
+    }
+    let paths = &[("signingSecret", "signing"), ("spec.webhook", "url"), ("", "name")];
+    form.create(Kind::Notifier, &json!({ "metadata": { "name": name }, "spec": { "webhook": webhook } }), paths);
+    if let Step::Show(page) = form.submit().await? {
+        return Ok(page);
+    }
+    let done = Done {
+        check: Some(checks::notifier_panel(console, &name)),
+        next: vec![("All notifications", "/console/notifications".to_owned())],
+        ..Done::default()
+    };
+    Ok(done.show(&form, "Notifier", &format!("the Notifier `{name}` is added")))
+}

@@ -1,0 +1,309 @@
+//! A form: its fields, the changes that follow from them, and the page that shows both.
+
+use askama::Template;
+use http::StatusCode;
+use octelium_api::{
+    Kind, Object, amount,
+    control::{Change, Result as Applied},
+    manifest,
+};
+use serde_json::Value;
+use tonic::Code;
+
+use super::{
+    field::{Control, Field},
+    place::{Link, Place},
+};
+use crate::{
+    Response,
+    console::{
+        Console,
+        api::Failure,
+        apply::{self, Refused},
+        chart::Html,
+        form::DOCUMENT_BYTES_MAX,
+        frame,
+        owner::Owned,
+        text::{self, Prose},
+        yaml::Yaml,
+    },
+};
+
+pub const DAY: i64 = 86_400;
+/// It holds the key file of a service account.
+const TEXT_BYTES_MAX: usize = 8 << 10;
+
+/// Which field an error is shown at: the first whose text is in the error's path.
+pub type Paths = &'static [(&'static str, &'static str)];
+
+pub struct Form<'c> {
+    pub console: &'c Console,
+    title: &'static str,
+    /// The text of the button that applies it; empty if it can only be shown.
+    verb: &'static str,
+    lead: Prose,
+    places: Vec<Link>,
+    fields: Vec<Field>,
+    /// Whether the visitor has set one of the options that are folded away.
+    shows_rare: bool,
+    /// The resources as they will be.
+    objects: Vec<Object>,
+    changes: Vec<(Change, Paths)>,
+    owned: Vec<Owned>,
+    is_refused: bool,
+}
+
+pub enum Step {
+    /// The form is new, wrong or only previewed, and this is its page.
+    Show(Response),
+    /// One for each change.
+    Applied(Vec<Applied>),
+}
+
+#[derive(Template)]
+#[template(path = "console/forms/form.html")]
+struct Page<'a> {
+    places: &'a [Link],
+    action: String,
+    back: &'a str,
+    hidden: Html,
+    lead: &'a Prose,
+    fields: Vec<&'a Field>,
+    rare: Vec<&'a Field>,
+    shows_rare: bool,
+    verb: &'a str,
+    is_outdated: bool,
+    owned: &'a [Owned],
+    yaml: Option<Yaml>,
+}
+
+impl<'c> Form<'c> {
+    pub fn new(console: &'c Console, title: &'static str, verb: &'static str, lead: &str) -> Self {
+        let (places, fields, objects, changes, owned) = Default::default();
+        let lead = text::prose(lead);
+        Self {
+            console,
+            title,
+            verb,
+            lead,
+            places,
+            fields,
+            shows_rare: false,
+            objects,
+            changes,
+            owned,
+            is_refused: false,
+        }
+    }
+
+    /// Lets the visitor choose among their teams.
+    pub fn at(self, place: &Place) -> Self {
+        Self { places: place.links(self.console), ..self }
+    }
+
+    pub fn is_sent(&self) -> bool {
+        self.console.fields("csrf").next().is_some()
+    }
+
+    /// A time that is the same whenever this form is sent, as it must be for the changes to be recognized.
+    pub fn in_days(&self, days: &str) -> prost_types::Timestamp {
+        let now = self.console.now_unix();
+        let made = self.console.request_id().map_or(now, |(_, made)| made.clamp(now - 30 * DAY, now + DAY));
+        prost_types::Timestamp { seconds: made + i64::from(days.parse::<u16>().unwrap_or_default()) * DAY, nanos: 0 }
+    }
+
+    /// Returns what was entered, or else the default.
+    pub fn add(&mut self, mut field: Field) -> String {
+        let is_document = field.control == Control::Document;
+        if let Some(sent) = self.console.fields(&field.name).next() {
+            let sent = if is_document && !sent.trim().is_empty() { sent } else { sent.trim() };
+            self.shows_rare |= field.is_rare && sent != field.value;
+            sent.clone_into(&mut field.value);
+        }
+        let mut value = field.value.clone();
+        if field.control == Control::Secret {
+            (value, field.value) = self.keep_secret(&field.name, value);
+        }
+        field.choices.iter_mut().for_each(|choice| choice.is_chosen = choice.value == value);
+        let problem = match () {
+            () if value.len() > if is_document { DOCUMENT_BYTES_MAX } else { TEXT_BYTES_MAX } => "this is too long",
+            () if field.is_required && value.is_empty() => "fill this in",
+            () if field.control == Control::Select && !field.choices.iter().any(|it| it.is_chosen) => {
+                "choose one of these"
+            }
+            () => "",
+        };
+        let name = field.name.clone();
+        self.fields.push(field);
+        if !problem.is_empty() {
+            self.refuse(&name, problem);
+        }
+        value
+    }
+
+    /// The secret, and a form of it that only this Session can send back, so that it needn't be typed again after an error.
+    fn keep_secret(&self, name: &str, typed: String) -> (String, String) {
+        let (sealer, binding) =
+            (self.console.logins.sealer(), format!("console field {:x} {name}", self.console.caller.session));
+        let earlier = || sealer.unpack::<String>(&binding, &self.console.field(&format!("{name}-sealed")));
+        match Some(typed).filter(|typed| !typed.is_empty()).or_else(earlier) {
+            Some(secret) => {
+                let sealed = sealer.pack(&binding, &secret, self.console.now_unix());
+                (secret, sealed)
+            }
+            None => Default::default(),
+        }
+    }
+
+    /// Returns the values of the boxes that are ticked.
+    pub fn add_boxes(&mut self, mut field: Field) -> Vec<String> {
+        for choice in &mut field.choices {
+            choice.is_chosen = self.console.fields(&field.name).any(|sent| sent == choice.value);
+        }
+        let chosen =
+            field.choices.iter().filter(|choice| choice.is_chosen).map(|choice| choice.value.clone()).collect();
+        self.fields.push(field);
+        chosen
+    }
+
+    /// Returns US dollars as the API takes them; empty if nothing was entered.
+    pub fn add_dollars(&mut self, field: Field) -> String {
+        let name = field.name.clone();
+        let text = self.add(field);
+        amount::dollars(&text).unwrap_or_else(|| {
+            if !text.is_empty() {
+                self.refuse(&name, "write US dollars as a number, such as `20` or `0.50`");
+            }
+            String::new()
+        })
+    }
+
+    /// For a resource to which the form only adds. Returns the version that the visitor has seen, and offers the present one for a second try.
+    pub fn add_version(&mut self, stored: &Object) -> String {
+        let name = format!("version-{}", stored.name());
+        self.fields.push(Field::hidden(&name, &apply::version(stored)));
+        self.console.field(&name)
+    }
+
+    /// Shows a sentence at a field, or above the form if it has no such field. A form that isn't sent yet has no errors.
+    pub fn refuse(&mut self, name: &str, message: &str) {
+        if !self.is_sent() {
+            return;
+        }
+        self.is_refused = true;
+        match self.fields.iter_mut().find(|field| field.name == name) {
+            Some(field) if field.error.is_empty() => field.error = text::sentence(message),
+            Some(_) => {}
+            None => self.console.note("bad", message),
+        }
+    }
+
+    fn refuse_at(&mut self, paths: Paths, path: &str, message: &str) {
+        self.refuse(paths.iter().find(|(part, _)| path.contains(part)).map_or("", |(_, field)| field), message);
+    }
+
+    /// Reads a manifest, unless a field is wrong already.
+    pub fn read(&mut self, kind: Kind, manifest: &Value, paths: Paths) -> Option<Object> {
+        if self.is_refused || !self.is_sent() {
+            return None;
+        }
+        let read = manifest::from_json(kind, manifest);
+        read.map_err(|errors| errors.iter().for_each(|error| self.refuse_at(paths, &error.path, &error.message))).ok()
+    }
+
+    /// Adds a resource whose name must be free.
+    pub fn create(&mut self, kind: Kind, manifest: &Value, paths: Paths) {
+        if let Some(object) = self.read(kind, manifest, paths) {
+            self.changes.push((apply::create(&object), paths));
+            self.objects.push(object);
+        }
+    }
+
+    /// Adds the change of a resource that must still have `version`.
+    pub fn update(&mut self, stored: &Object, wanted: Object, version: &str, paths: Paths) {
+        self.owned.extend(Owned::of(stored, &wanted));
+        self.changes.push((apply::update(&wanted, version), paths));
+        self.objects.push(wanted);
+    }
+
+    /// Adds a resource only to the YAML.
+    pub fn mention(&mut self, object: Object) {
+        self.objects.push(object);
+    }
+
+    pub fn yaml(&self, label: &'static str) -> Yaml {
+        Yaml::of(label, &self.objects)
+    }
+
+    /// Applies the changes if the visitor has asked for that, and nothing is wrong.
+    pub async fn submit(&mut self) -> Result<Step, Failure> {
+        let is_preview = self.console.field("step") == "yaml";
+        if !self.is_sent() || self.is_refused || !self.owned.is_empty() {
+            let has_more = !self.is_refused && self.objects.len() > self.owned.len() && !self.owned.is_empty();
+            let mut response = self.page(false, has_more.then(|| self.yaml("All resources that this needs")));
+            if self.is_refused {
+                *response.status_mut() = StatusCode::BAD_REQUEST;
+            } else if self.is_sent() && !is_preview {
+                *response.status_mut() = StatusCode::CONFLICT;
+            }
+            return Ok(Step::Show(response));
+        }
+        let changes: Vec<_> = self.changes.iter().map(|(change, _)| change.clone()).collect();
+        let outcome = match is_preview {
+            _ if changes.is_empty() => Ok(Vec::new()),
+            true => self.console.dry_run(changes).await,
+            false => self.console.apply(changes).await,
+        };
+        let results = match outcome {
+            Ok(results) => results,
+            Err(refused) => return self.refused(refused).map(Step::Show),
+        };
+        for warning in results.iter().flat_map(|result| &result.warnings) {
+            // The path of a field means nothing to somebody who has filled in a form.
+            let sentence = warning.split_once(": ").filter(|(path, _)| !path.contains(' ')).map(|(_, rest)| rest);
+            self.console.note("warn", sentence.unwrap_or(warning));
+        }
+        Ok(match is_preview {
+            true => Step::Show(self.page(false, Some(self.yaml("What this will apply")))),
+            false => Step::Applied(results),
+        })
+    }
+
+    /// The form again, with each problem at its field.
+    pub fn refused(&mut self, Refused { failure, problems }: Refused) -> Result<Response, Failure> {
+        if !failure.decision.is_empty() {
+            return Err(failure);
+        }
+        for problem in problems {
+            let paths = problem.index.and_then(|index| self.changes.get(index)).map_or(&[][..], |(_, paths)| *paths);
+            self.refuse_at(paths, &problem.path, &problem.message);
+        }
+        let is_outdated = matches!(failure.code, Code::Aborted | Code::OutOfRange)
+            && self.fields.iter().all(|field| field.error.is_empty());
+        Ok(frame::with_status(&failure, self.page(is_outdated, None)))
+    }
+
+    fn page(&mut self, is_outdated: bool, yaml: Option<Yaml>) -> Response {
+        let console = self.console;
+        if let Some(first) = self.fields.iter_mut().find(|field| !field.error.is_empty()) {
+            first.has_focus = true;
+            console.note("bad", "nothing was changed; correct the marked fields");
+        }
+        let (rare, fields): (Vec<_>, Vec<_>) = self.fields.iter().partition(|field| field.is_rare);
+        let page = Page {
+            places: &self.places,
+            action: console.link(&[]),
+            back: console.section,
+            hidden: console.hidden_fields(),
+            lead: &self.lead,
+            shows_rare: self.shows_rare || rare.iter().any(|field| !field.error.is_empty()),
+            fields,
+            rare,
+            verb: self.verb,
+            is_outdated,
+            owned: &self.owned,
+            yaml,
+        };
+        console.page_every(0, self.title, &page)
+    }
+}
