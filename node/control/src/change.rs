@@ -18,3 +18,4 @@ pub(crate) mod rights;
 pub(crate) mod store;
 pub(crate) mod upgrade;
 pub(crate) mod upstreams;
+pub(crate) mod version;

@@ -111,6 +111,11 @@ pub fn paginate(total: usize, options: &CommonListOptions) -> Result<(Range<usiz
     Ok((from..to, meta))
 }
 
+/// In any case of their letters.
+pub fn contains(text: &str, part: &str) -> bool {
+    part.is_empty() || text.as_bytes().windows(part.len()).any(|window| window.eq_ignore_ascii_case(part.as_bytes()))
+}
+
 /// Whether nobody but the cluster sees it.
 pub fn is_hidden(object: &Object) -> bool {
     object.metadata().is_some_and(|metadata| metadata.is_system_hidden)

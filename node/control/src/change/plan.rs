@@ -51,6 +51,7 @@ use crate::change::{
     draft::Draft,
     rejection::{Rejection, Violation},
     rights::FORBIDDEN,
+    version::manifest_version,
 };
 
 /// What may be stored before a put.
@@ -65,7 +66,7 @@ pub enum Mode {
 }
 
 /// What a caller expects to be stored, so that it doesn't overwrite what it never saw: empty for anything (`None`), `-` for nothing, else a
-/// `resourceVersion`.
+/// `resourceVersion` or a [`manifest_version`].
 pub fn parse_expected(text: &str) -> Option<Expected> {
     match text {
         "" => None,
@@ -81,6 +82,7 @@ fn mismatch(expected: Option<&Expected>, kind: Kind, name: &str, stored: Option<
         (Expected::Absent, Some(_)) => Some(format!("{kind} `{name}` exists already")),
         (Expected::Version(_), None) => Some(format!("{kind} `{name}` was deleted meanwhile")),
         (Expected::Version(version), Some(stored)) if stored.resource_version() == version => None,
+        (Expected::Version(version), Some(stored)) if manifest_version(stored) == *version => None,
         (Expected::Version(version), Some(stored)) => Some(format!(
             "{kind} `{name}` was changed meanwhile: its version is {}, not {version}; read it again",
             stored.resource_version()

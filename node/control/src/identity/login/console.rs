@@ -137,6 +137,14 @@ impl Logins {
         Ok(is_open.ok().and_then(|()| self.lender(pass.token)))
     }
 
+    /// Whether this is the first use of a form's ID, which is remembered until it expires.
+    pub async fn spend_form(&self, id: &str, expires_unix: i64) -> Result<bool, Refusal> {
+        match self.change(|plan| Once { secret: id, expires_unix }.spend(&self.0, plan)).await {
+            Err(refusal) if refusal.reason == Reason::Expired => Ok(false),
+            done => done.map(|_| true),
+        }
+    }
+
     /// Ends that cookie, and leaves the Session to its owner.
     pub async fn close_console(&self, cookie: &[u8]) -> Result<(), Refusal> {
         let Some(pass) = Pass::open(&self.sealer(), COOKIE, cookie) else { return Ok(()) };

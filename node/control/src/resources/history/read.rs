@@ -13,6 +13,7 @@ use tonic::Code;
 use crate::{
     Inner,
     change::{
+        list::contains,
         plan::Actor,
         rejection::Rejection,
         revision::{Subject, describe, rings},
@@ -137,6 +138,9 @@ pub async fn list(
                 continue;
             }
             let Some(mut revision) = kept.open(&store.sealing).and_then(|all| selection.apply(all)) else { continue };
+            if !mentions(&revision, &request.search) {
+                continue;
+            }
             if page.revisions.len() == limit || bytes >= PAGE_BYTES_ENOUGH {
                 last.clone_into(&mut page.next_page_token);
                 break;
@@ -151,6 +155,12 @@ pub async fn list(
         Ok(page)
     })
     .await
+}
+
+fn mentions(revision: &Revision, text: &str) -> bool {
+    contains(&revision.id, text)
+        || contains(&revision.who(), text)
+        || revision.changes.iter().any(|change| contains(&change.name, text))
 }
 
 pub async fn get(inner: &Arc<Inner>, actor: &Actor, id: String) -> Result<Revision, Rejection> {
