@@ -1,4 +1,4 @@
-// Keeps a page of the console up to date. Everything else works without this script.
+// Keeps a page of the console up to date, and adds small comforts to forms. Everything else works without this script.
 "use strict";
 
 /** How long rows hold still under a pointer that has moved, so that a click meets what it was aimed at. */
@@ -70,6 +70,59 @@ async function update() {
 
 // Otherwise a reload would send a form again.
 history.replaceState(null, "", location.href);
+
+// A second request would change nothing, but its page would replace the first one's, which may show a new key.
+document.addEventListener("submit", (event) => {
+  const form = event.target;
+  if (event.defaultPrevented || !(form instanceof HTMLFormElement) || form.getAttribute("method") !== "post") return;
+  if (form.hasAttribute("data-sent")) return event.preventDefault();
+  form.toggleAttribute("data-sent", true);
+  const allow = () => form.removeAttribute("data-sent");
+  setTimeout(allow, WAIT_MILLISECONDS_MAX);
+  addEventListener("pageshow", allow, { once: true });
+});
+
+for (const button of document.querySelectorAll("button[data-copy]")) {
+  const around = button.closest(":has(pre, code)");
+  const [source, label] = [around?.querySelector("pre") ?? around?.querySelector("code"), button.textContent];
+  if (!source) continue;
+  button.removeAttribute("hidden");
+  button.addEventListener("click", async () => {
+    try {
+      await navigator.clipboard.writeText(source.textContent ?? "");
+      button.textContent = "Copied";
+      setTimeout(() => (button.textContent = label), 2000);
+    } catch {
+      // The person can then copy it with the keyboard.
+      getSelection()?.selectAllChildren(source);
+    }
+  });
+}
+
+const manifest = document.querySelector(".numbered textarea");
+if (manifest instanceof HTMLTextAreaElement) {
+  const numbers = document.querySelector(".numbered pre");
+  let lines = manifest.value.split("\n").length;
+  // The marks of mistakes go once they may be at other lines.
+  manifest.addEventListener("input", () => {
+    const before = lines;
+    lines = manifest.value.split("\n").length;
+    if (!numbers || lines === before) return;
+    manifest.rows = Math.max(12, lines + 2);
+    manifest.scrollTop = 0;
+    numbers.textContent = Array.from({ length: manifest.rows }, (_, index) => index + 1).join("\n");
+  });
+  for (const link of document.querySelectorAll("a[data-line]")) {
+    link.addEventListener("click", (event) => {
+      event.preventDefault();
+      const [line, all] = [Number(link.getAttribute("data-line")), manifest.value.split("\n")];
+      const end = all.slice(0, line).join("\n").length;
+      manifest.focus({ preventScroll: true });
+      manifest.setSelectionRange(end - (all[line - 1] ?? "").trimStart().length, end);
+      [...(numbers?.querySelectorAll("mark") ?? [])].find((mark) => Number(mark.textContent) === line)?.scrollIntoView({ block: "center" });
+    });
+  }
+}
 
 if (live) {
   show("Live");

@@ -4,22 +4,39 @@
 //! like that Session's own.
 
 pub mod api;
+mod apply;
+mod call;
+mod budgets;
 mod changes;
 mod chart;
 mod cluster;
+mod difference;
+mod editor;
 pub mod entrance;
+mod form;
+mod forms;
 mod frame;
+mod kinds;
 mod lists;
 mod models;
+mod notifications;
 mod overview;
+mod owner;
 mod people;
+mod profile;
+mod resources;
+mod rollback;
+mod routes;
 mod sections;
 mod services;
+mod spending;
 mod text;
 mod traffic;
 mod why;
+mod yaml;
 
-use octelium_control::login::CallingToken;
+use http::HeaderMap;
+use octelium_control::login::{CallingToken, Logins};
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::Code;
@@ -27,6 +44,7 @@ use url::form_urlencoded;
 
 use self::{
     api::{Api, Failure, Method, Need},
+    form::Form,
     frame::{Note, Surroundings},
 };
 use crate::Response;
@@ -37,8 +55,13 @@ type Outcome = Result<Response, Failure>;
 pub(crate) struct Console {
     api: Api,
     caller: CallingToken,
+    /// Only for [`Self::once`], sealed fields and what the log-in page shows anybody.
+    logins: Logins,
     path: String,
+    /// The path of the page's section.
+    section: &'static str,
     query: String,
+    form: Form,
     now_unix: i64,
     surroundings: Surroundings,
     notes: Mutex<Vec<Note>>,
@@ -48,6 +71,17 @@ impl Console {
     /// A call without which there is no page.
     async fn call<Q: Message, A: Message + Default>(&self, method: Method<Q, A>, request: Q) -> Result<A, Failure> {
         self.send(method, request, Need::Answer).await
+    }
+
+    /// The same with gRPC metadata.
+    async fn call_with<Q: Message, A: Message + Default>(
+        &self,
+        method: Method<Q, A>,
+        request: Q,
+        metadata: HeaderMap,
+    ) -> Result<A, Failure> {
+        let answer = self.api.send_with(self.caller, method.path, request.encode_to_vec(), Need::Answer, metadata).await?;
+        A::decode(answer).map_err(|error| Failure::new(Code::Internal, error))
     }
 
     /// A call for one panel. `None` if the Session may not make it, or if it fails, which the page then says.

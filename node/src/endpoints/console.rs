@@ -1,10 +1,10 @@
 //! Makes the console's calls of the control API. Each is admitted and recorded like one that came over gRPC.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, rc::Rc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use octelium_http::Response;
 use octelium_policy::BoundedMap;
 use octelium_portal::console::api::{Call as Asked, Failure, Need};
@@ -29,7 +29,7 @@ thread_local! {
 /// The calls of one request for a page.
 pub struct Calls<'a> {
     pub endpoints: &'a ControlEndpoints,
-    pub proxy: &'a Proxy,
+    pub proxy: &'a Rc<Proxy>,
     pub page: &'a Request,
     /// Whether the page's script has asked, and no person.
     pub is_update: bool,
@@ -54,8 +54,8 @@ impl Calls<'_> {
                 return Ok(Bytes::new());
             }
             Ok(admitted) => {
-                call.exchange().outcome.is_unrecorded = !self.needs_record(asked);
-                call.unary(admitted, HeaderMap::new(), &asked.message).await
+                call.exchange().outcome.is_unrecorded = !call.is_audited() && !self.needs_record(asked);
+                call.unary(admitted, asked.metadata.clone(), &asked.message).await
             }
             Err(refusal) => return Err(refuse(call, refusal, asked)),
         };
@@ -70,7 +70,7 @@ impl Calls<'_> {
                 Err(status)
             }
         };
-        answer.map_err(|status| Failure::new(status.code(), status.message()))
+        answer.map_err(Failure::from)
     }
 
     fn needs_record(&self, asked: &Asked) -> bool {
@@ -97,6 +97,9 @@ fn refuse(mut call: Call<'_>, refusal: Refusal, asked: &Asked) -> Failure {
         respond::Code::Unauthenticated => Failure::new(Code::Unauthenticated, "your Session has ended; log in again"),
         _ => Failure::new(Code::Unavailable, "this node can't decide calls now; see `octeliumctl cluster status`"),
     };
+    if call.is_audited() {
+        call.note_denied(&asked.message);
+    }
     match asked.need {
         Need::Answer => failure.decision = call.exchange().request.id.to_string(),
         Need::AnswerIfAllowed | Need::Right => call.exchange().outcome.is_unrecorded = true,

@@ -3,10 +3,14 @@
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use octelium_api::{control, core, meta};
+use http::HeaderMap;
+use octelium_api::{
+    control, core, meta,
+    status::{self, BadRequest, FieldViolation},
+};
 use octelium_control::login::CallingToken;
 use tokio::sync::{mpsc, oneshot};
-use tonic::Code;
+use tonic::{Code, Status};
 
 /// The calls of one page that may wait for the worker.
 const WAITING_MAX: usize = 32;
@@ -42,12 +46,17 @@ methods! {
         DELETE_CREDENTIAL = "DeleteCredential"(meta::DeleteOptions) -> meta::OperationResult;
     }
     "octelium.control.v1.ControlService" {
+        APPLY = "Apply"(control::ApplyRequest) -> control::ApplyResponse;
+        REPLAY_ACCESS_LOG = "ReplayAccessLog"(control::ReplayAccessLogRequest) -> control::ReplayAccessLogResponse;
+        LIST_PERMISSIONS = "ListPermissions"(control::ListPermissionsRequest) -> control::ListPermissionsResponse;
+        ROLLBACK = "Rollback"(control::RollbackRequest) -> control::RollbackResponse;
         SET_LOCK = "SetLock"(control::SetLockRequest) -> control::SetLockResponse;
         GET_CLUSTER = "GetCluster"(control::GetClusterRequest) -> control::Cluster;
         LIST_CERTIFICATES = "ListCertificates"(control::ListCertificatesRequest) -> control::ListCertificatesResponse;
         LIST_SERVICE_HEALTH = "ListServiceHealth"(control::ListServiceHealthRequest) -> control::ListServiceHealthResponse;
         READ_ACCESS_LOG = "ReadAccessLog"(control::ReadAccessLogRequest) -> control::ReadAccessLogResponse;
         EXPLAIN_DECISION = "ExplainDecision"(control::ExplainDecisionRequest) -> control::Explanation;
+        READ_CALL_CONTENT = "ReadCallContent"(control::ReadCallContentRequest) -> control::CallContent;
         LIST_REVISIONS = "ListRevisions"(control::ListRevisionsRequest) -> control::ListRevisionsResponse;
         GET_REVISION = "GetRevision"(control::GetRevisionRequest) -> control::Revision;
     }
@@ -68,6 +77,7 @@ pub struct Call {
     pub path: &'static str,
     /// In protobuf form, as is the answer.
     pub message: Vec<u8>,
+    pub metadata: HeaderMap,
     pub need: Need,
     pub reply: oneshot::Sender<Result<Bytes, Failure>>,
 }
@@ -77,11 +87,20 @@ pub struct Failure {
     pub message: String,
     /// The ID of the record, if the call wasn't admitted.
     pub decision: String,
+    /// The fields that are wrong, if the input was bad.
+    pub violations: Vec<FieldViolation>,
 }
 
 impl Failure {
     pub fn new(code: Code, message: impl ToString) -> Self {
-        Self { code, message: message.to_string(), decision: String::new() }
+        Self { code, message: message.to_string(), decision: String::new(), violations: Vec::new() }
+    }
+}
+
+impl From<Status> for Failure {
+    fn from(status: Status) -> Self {
+        let violations = status::details::<BadRequest>(&status).into_iter().flat_map(|bad| bad.field_violations);
+        Self { violations: violations.collect(), ..Self::new(status.code(), status.message()) }
     }
 }
 
@@ -106,8 +125,19 @@ impl Api {
         message: Vec<u8>,
         need: Need,
     ) -> Result<Bytes, Failure> {
+        self.send_with(caller, path, message, need, HeaderMap::new()).await
+    }
+
+    pub(super) async fn send_with(
+        &self,
+        caller: CallingToken,
+        path: &'static str,
+        message: Vec<u8>,
+        need: Need,
+        metadata: HeaderMap,
+    ) -> Result<Bytes, Failure> {
         let (reply, answer) = oneshot::channel();
-        self.0.send(Call { caller, path, message, need, reply }).await.ok(); // the answer fails too
+        self.0.send(Call { caller, path, message, metadata, need, reply }).await.ok(); // the answer fails too
         answer.await.unwrap_or_else(|_| Err(Failure::new(Code::Unavailable, "the browser has left")))
     }
 }

@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use askama::Template;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use octelium_actors::sessions::SessionEntry;
 use octelium_api::login::is_owed;
-use octelium_control::login::{Borrowed, CallingToken, Reason, Refusal};
-use octelium_tokens::browser::set_cookie;
+use octelium_control::login::{Borrowed, CallingToken, Logins, Reason, Refusal};
+use octelium_tokens::browser::{LOGIN_COOKIE, find_cookie, set_cookie};
 
 use super::{
     Console,
     api::{Api, Need},
-    changes, cluster,
+    form::{DOCUMENT_BYTES_MAX, Form},
+    forms,
     frame::Surroundings,
-    models, overview, people, sections, services, traffic, why,
+    routes, sections,
 };
 use crate::{
     Outcome, Response,
@@ -26,7 +27,9 @@ use crate::{
 
 const COOKIE: &str = "__Host-octelium-console";
 /// Links repeat the query, so it bounds the size of a page.
-const QUERY_BYTES_MAX: usize = 600;
+pub(super) const QUERY_BYTES_MAX: usize = 600;
+/// A form with a document, each byte of which may take three, or six for a line break.
+pub const LARGE_FORM_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
 
 pub fn is_path(path: &str) -> bool {
     path.strip_prefix("/console").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -35,6 +38,18 @@ pub fn is_path(path: &str) -> bool {
 /// Whether a page's script asks, and no person.
 pub fn is_update(method: &Method, headers: &HeaderMap) -> bool {
     method == Method::GET && headers.contains_key("x-console-update")
+}
+
+/// Whether the form that is posted to this path may hold a document.
+pub fn takes_large_form(path: &str) -> bool {
+    routes::find(&Method::POST, path).is_some_and(|route| route.is_large)
+}
+
+/// Whether these headers show a Session. Nobody else can make the node hold a large form.
+pub async fn is_logged_in(logins: Logins, headers: HeaderMap) -> bool {
+    let cookie = |name| find_cookie(headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes), name);
+    let (borrowed, own) = (cookie(COOKIE).unwrap_or_default(), cookie(LOGIN_COOKIE).unwrap_or_default());
+    matches!(logins.borrowed_session(borrowed).await, Ok(Some(_))) || matches!(logins.idle_session(own).await, Ok(Some(_)))
 }
 
 /// Whether any page of the console is for this Session.
@@ -65,7 +80,7 @@ fn door(visit: &Visit, status: StatusCode, takes_link: bool) -> Response {
 
 fn return_here(visit: &Visit) -> Flow {
     let crate::Request { path, query, .. } = &visit.request;
-    match sections::ALL.iter().any(|section| section.path == path) {
+    match routes::find(&Method::GET, path).is_some() {
         true if !query.is_empty() => Flow::to(&format!("{path}?{query}")),
         true => Flow::to(path),
         false => Flow::to("/console"),
@@ -103,7 +118,6 @@ async fn route(visit: &mut Visit) -> Outcome {
             visit.set_cookie(set_cookie(COOKIE, "", Some(0)));
             Ok(page::redirect("/console/open"))
         }
-        (true, other) if other != "/console/people" => Err(not_found()),
         _ => Box::pin(show(visit)).await,
     }
 }
@@ -126,7 +140,7 @@ async fn visitor(visit: &Visit) -> Result<Option<(Arc<SessionEntry>, u128, bool)
 }
 
 async fn show(visit: &mut Visit) -> Outcome {
-    let wanted = sections::ALL.iter().find(|section| section.path == visit.request.path).ok_or_else(not_found)?;
+    let wanted = routes::find(&visit.request.method, &visit.request.path).ok_or_else(not_found)?;
     if visit.request.query.len() > QUERY_BYTES_MAX {
         return Err(Reason::Invalid.because("the query is too long"));
     }
@@ -153,31 +167,27 @@ async fn show(visit: &mut Visit) -> Outcome {
         origin: visit.logins.origin(),
         csrf: visit.csrf.clone(),
         person: words::person(&session),
+        user: session.user.reference.name.clone(),
+        tasks: Default::default(),
         is_borrowed,
         sections: open,
     };
     visit.browser.session = Some(session);
     let (path, query, now_unix) = (visit.request.path.clone(), visit.request.query.clone(), visit.logins.now_unix());
-    let console = Console { api, caller, path, query, now_unix, surroundings, notes: Default::default() };
+    let (logins, section, form) = (visit.logins.clone(), wanted.section, Form::parse(&visit.request.body));
+    let notes = Default::default();
+    let mut console = Console { api, caller, logins, path, section, query, form, now_unix, surroundings, notes };
     // The call gives the denial a record, by whose ID it can be explained.
     if !is_open
-        && let Some(path) = wanted.methods.first()
+        && let Some(section) = sections::ALL.iter().find(|section| section.path == wanted.path)
+        && let Some(path) = section.methods.first()
         && let Err(failure) = console.api.send(caller, path, Vec::new(), Need::Answer).await
     {
         return Ok(console.failure(&failure));
     }
-    let shown = match wanted.path {
-        "/console/services" => Box::pin(services::show(&console)).await,
-        "/console/traffic" => Box::pin(traffic::show(&console)).await,
-        "/console/why" => Box::pin(why::show(&console)).await,
-        "/console/models" => Box::pin(models::show(&console)).await,
-        "/console/people" if visit.request.method == Method::POST => {
-            Box::pin(people::act(&console, &visit.field("action"), &visit.field("name"))).await
-        }
-        "/console/people" => Box::pin(people::show(&console)).await,
-        "/console/cluster" => Box::pin(cluster::show(&console)).await,
-        "/console/changes" => Box::pin(changes::show(&console)).await,
-        _ => Box::pin(overview::show(&console)).await,
-    };
-    Ok(shown.unwrap_or_else(|failure| console.failure(&failure)))
+    // An update replaces only the page's content.
+    if !is_update {
+        console.surroundings.tasks = forms::buttons(&console).await;
+    }
+    Ok((wanted.page)(&console).await.unwrap_or_else(|failure| console.failure(&failure)))
 }

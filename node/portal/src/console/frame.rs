@@ -20,6 +20,10 @@ pub struct Surroundings {
     pub origin: String,
     pub csrf: String,
     pub person: String,
+    /// The name of the visitor's User.
+    pub user: String,
+    /// The buttons that lead to forms.
+    pub tasks: Html,
     /// Whether a link has let the browser in, which then has no portal.
     pub is_borrowed: bool,
     pub sections: Vec<&'static Section>,
@@ -72,9 +76,9 @@ impl Console {
         let frame = Frame {
             around: &self.surroundings,
             version: &assets::VERSION,
-            path: &self.path,
+            path: self.section,
             title,
-            parent: sections.find(|section| section.path == self.path && section.label != title),
+            parent: sections.find(|section| section.path == self.section && section.label != title),
             update_seconds,
             notes: std::mem::take(&mut *self.notes.lock()),
             content: Html::of(content),
@@ -98,8 +102,10 @@ pub fn with_status(failure: &Failure, mut response: Response) -> Response {
         Code::PermissionDenied => StatusCode::FORBIDDEN,
         Code::Unauthenticated => StatusCode::UNAUTHORIZED,
         Code::NotFound => StatusCode::NOT_FOUND,
-        Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
-        Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
+        Code::InvalidArgument => StatusCode::BAD_REQUEST,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        // The API answers OUT_OF_RANGE if another change came first.
+        Code::FailedPrecondition | Code::Aborted | Code::AlreadyExists | Code::OutOfRange => StatusCode::CONFLICT,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     response

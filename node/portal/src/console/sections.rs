@@ -17,7 +17,7 @@ pub struct Section {
     pub methods: &'static [&'static str],
 }
 
-pub static ALL: [Section; 8] = [
+pub static ALL: &[Section] = &[
     Section {
         path: "/console",
         label: "Overview",
@@ -53,10 +53,41 @@ pub static ALL: [Section; 8] = [
         ],
     },
     Section {
+        path: "/console/spending",
+        label: "Spending",
+        icon: "M12 3v18M16.5 7.5c-.6-1.3-2.2-2-4.5-2-2.6 0-4.5 1.2-4.5 3.2 0 4.6 9 2 9 6.6 0 2-1.9 3.2-4.5 3.2-2.3 0-3.9-.7-4.5-2",
+        methods: &[super::spending::SUMMARIZE_USAGE.path],
+    },
+    Section {
         path: "/console/people",
         label: "People and keys",
         icon: "M5.5 8a3.5 3.5 0 1 0 7 0a3.5 3.5 0 1 0-7 0M2.5 20a6.5 5.5 0 0 1 13 0M16 4.7a3.5 3.5 0 0 1 0 6.6M18 15a6 5.5 0 0 1 3.5 5",
         methods: &[api::LIST_USER.path, api::LIST_SESSION.path, api::LIST_CREDENTIAL.path],
+    },
+    Section {
+        path: "/console/teams",
+        label: "Teams",
+        icon: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4",
+        methods: &[super::profile::team::LIST_NAMESPACE.path],
+    },
+    Section {
+        path: "/console/notifications",
+        label: "Notifications",
+        icon: "M6 17v-6a6 6 0 0 1 12 0v6l1.5 1.5h-15zM10 21h4",
+        // Every Session may call `ListEvents`, so these are for whoever has the Overview, or Notifiers.
+        methods: &[super::notifications::LIST_NOTIFIER.path, GET_TRAFFIC.path, api::LIST_SERVICE_HEALTH.path],
+    },
+    Section {
+        path: "/console/resources",
+        label: "Resources",
+        icon: "M6 3h8l5 5v13H6zM14 3v5h5M9.5 13h6M9.5 17h4",
+        methods: &[
+            api::LIST_SERVICE.path,
+            api::LIST_USER.path,
+            api::LIST_CREDENTIAL.path,
+            "/octelium.api.main.core.v1.MainService/ListPolicy",
+            api::APPLY.path,
+        ],
     },
     Section {
         path: "/console/cluster",
@@ -74,7 +105,7 @@ pub static ALL: [Section; 8] = [
 
 pub async fn open_to(api: &Api, caller: CallingToken) -> Vec<&'static Section> {
     let mut asking = Vec::new();
-    for section in &ALL {
+    for section in ALL {
         asking.push(if_open(api, caller, section));
     }
     join_all(asking).await.into_iter().flatten().collect()

@@ -1,0 +1,79 @@
+//! Every page of the console.
+
+use futures_util::future::BoxFuture;
+use http::Method;
+
+use super::{Console, Outcome};
+
+pub struct Route {
+    pub method: Method,
+    pub path: &'static str,
+    /// The path of the section in which the navigation shows it.
+    pub section: &'static str,
+    pub page: for<'a> fn(&'a Console) -> BoxFuture<'a, Outcome>,
+    /// Whether its form may hold a document.
+    pub is_large: bool,
+}
+
+macro_rules! routes {
+    (@large) => { false };
+    (@large large) => { true };
+    ($($method:ident $path:literal in $section:literal => $($page:ident)::+ $(($size:ident))?,)*) => {
+        static ALL: &[Route] = &[$(Route {
+            method: Method::$method,
+            path: $path,
+            section: $section,
+            page: |console| Box::pin(super::$($page)::+(console)),
+            is_large: routes!(@large $($size)?),
+        }),*];
+    };
+}
+
+routes! {
+    GET "/console" in "/console" => overview::show,
+    GET "/console/services" in "/console/services" => services::show,
+    GET "/console/traffic" in "/console/traffic" => traffic::show,
+    GET "/console/call" in "/console/traffic" => call::show,
+    GET "/console/why" in "/console/why" => why::show,
+    GET "/console/models" in "/console/models" => models::show,
+    GET "/console/spending" in "/console/spending" => spending::show,
+    GET "/console/spending.csv" in "/console/spending" => spending::download,
+    GET "/console/budgets" in "/console/spending" => budgets::show,
+    GET "/console/teams" in "/console/teams" => profile::team::list,
+    GET "/console/team" in "/console/teams" => profile::team::show,
+    GET "/console/person" in "/console/people" => profile::person::show,
+    GET "/console/key" in "/console/people" => profile::key::show,
+    GET "/console/people" in "/console/people" => people::show,
+    POST "/console/people" in "/console/people" => people::act,
+    GET "/console/resources" in "/console/resources" => resources::show,
+    GET "/console/edit" in "/console/resources" => editor::show,
+    POST "/console/edit" in "/console/resources" => editor::act (large),
+    GET "/console/notifications" in "/console/notifications" => notifications::show,
+    POST "/console/notifications" in "/console/notifications" => notifications::act,
+    GET "/console/invite" in "/console/people" => forms::invite::answer,
+    POST "/console/invite" in "/console/people" => forms::invite::answer,
+    GET "/console/new-key" in "/console/people" => forms::key::create,
+    POST "/console/new-key" in "/console/people" => forms::key::create,
+    GET "/console/rotate-key" in "/console/people" => forms::key::rotate,
+    POST "/console/rotate-key" in "/console/people" => forms::key::rotate,
+    GET "/console/budget" in "/console/spending" => forms::budget::answer,
+    POST "/console/budget" in "/console/spending" => forms::budget::answer,
+    GET "/console/provider" in "/console/models" => forms::provider::answer,
+    POST "/console/provider" in "/console/models" => forms::provider::answer,
+    GET "/console/check-models" in "/console/models" => forms::checks::models,
+    POST "/console/check-models" in "/console/models" => forms::checks::models,
+    GET "/console/publish" in "/console/services" => forms::publish::answer,
+    POST "/console/publish" in "/console/services" => forms::publish::answer (large),
+    GET "/console/notifier" in "/console/notifications" => forms::notifier::answer,
+    POST "/console/notifier" in "/console/notifications" => forms::notifier::answer,
+    GET "/console/check-notifier" in "/console/notifications" => forms::checks::notifier,
+    POST "/console/check-notifier" in "/console/notifications" => forms::checks::notifier,
+    GET "/console/cluster" in "/console/cluster" => cluster::show,
+    GET "/console/changes" in "/console/changes" => changes::show,
+    GET "/console/rollback" in "/console/changes" => rollback::show,
+    POST "/console/rollback" in "/console/changes" => rollback::act,
+}
+
+pub fn find(method: &Method, path: &str) -> Option<&'static Route> {
+    ALL.iter().find(|route| route.method == *method && route.path == path)
+}
