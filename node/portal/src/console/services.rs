@@ -4,7 +4,7 @@ mod rules;
 
 use askama::Template;
 use octelium_api::{
-    Object, config,
+    Kind, Object, config,
     control::{GetTrafficRequest, ListServiceHealthRequest, ServiceFigures, ServiceHealth, service_health},
     core::{
         ListServiceOptions, Service,
@@ -22,8 +22,10 @@ use self::rules::Rules;
 use super::{
     Console, Outcome, api,
     chart::{self, Html},
+    editor,
     lists::{self, Pager},
     overview,
+    owner::Owner,
     text::{self, Prose, State, state},
     url,
 };
@@ -83,6 +85,10 @@ struct Detail {
     charts: Html,
     rules: Rules,
     manifest: String,
+    /// Empty unless the visitor may edit it.
+    edit: String,
+    /// Why nobody can edit it here.
+    owned: Prose,
 }
 
 pub async fn show(console: &Console) -> Outcome {
@@ -122,7 +128,8 @@ async fn list(console: &Console) -> Outcome {
 async fn detail(console: &Console, name: String) -> Outcome {
     let service = console.call(api::GET_SERVICE, GetOptions { name, ..Default::default() }).await?;
     let (name, spec) = (name_of(&service), service.spec.clone().unwrap_or_default());
-    let (healths, charts, rules) = tokio::join!(
+    let (may_update, healths, charts, rules) = tokio::join!(
+        console.may_write("update", Kind::Service, name),
         console.read(api::LIST_SERVICE_HEALTH, ListServiceHealthRequest { services: vec![name.to_owned()] }),
         overview::of_service(console, name),
         Rules::read(console, name, &spec),
@@ -133,6 +140,8 @@ async fn detail(console: &Console, name: String) -> Outcome {
         ("Changes", "/console/changes", vec![("kind", "Service"), ("name", name)]),
     ];
     links.retain(|(_, path, _)| console.surroundings.has(path));
+    let object = Object::from(service.clone());
+    let owner = Owner::of(&object);
     let page = Detail {
         about: About::of(console, &service, 2000),
         health: health.map(|health| health_of(&service, Some(health))),
@@ -142,7 +151,9 @@ async fn detail(console: &Console, name: String) -> Outcome {
         links: links.into_iter().map(|(label, path, parameters)| (label, url(path, &parameters))).collect(),
         charts,
         rules,
-        manifest: text::cut(&portable::yaml(&Object::from(service.clone())), MANIFEST_BYTES_MAX),
+        manifest: text::cut(&portable::yaml(&object), MANIFEST_BYTES_MAX),
+        edit: if may_update && owner.is_none() { editor::link(Kind::Service, name) } else { String::new() },
+        owned: owner.map(|owner| text::sentence(&owner.sentence(&object))).unwrap_or_default(),
     };
     Ok(console.page(words::service(name), &page))
 }

@@ -1,0 +1,116 @@
+//! Undoes a revision, after showing what that would do.
+
+use askama::Template;
+use futures_util::future::join_all;
+use octelium_api::{
+    Kind,
+    control::{GetRevisionRequest, Revision, RollbackRequest, RollbackResponse},
+};
+use tonic::Code;
+
+use super::{
+    Console, Outcome,
+    api::{self, Failure},
+    changes::Entry,
+    chart::Html,
+    difference::PAGE_BYTES_MAX,
+    frame,
+    owner::Owner,
+    text::Room,
+    url,
+};
+
+/// The resources whose owners are looked up, or that are offered one by one.
+const RESOURCES_MAX: usize = 20;
+
+#[derive(Template)]
+#[template(path = "console/rollback.html")]
+struct Rollback {
+    entry: Entry,
+    /// `None` once it is done.
+    fields: Option<Html>,
+    back: String,
+}
+
+#[derive(Template)]
+#[template(path = "console/rollback_refused.html")]
+struct Refusal {
+    /// Labels and links of the changes that can be undone alone.
+    parts: Vec<(String, String)>,
+    back: String,
+}
+
+fn request(console: &Console, dry_run: bool) -> RollbackRequest {
+    let [id, kind, name] = ["id", "kind", "name"].map(|name| console.parameter(name));
+    RollbackRequest { id, dry_run, kind, name }
+}
+
+fn back(console: &Console) -> String {
+    url("/console/changes", &[("id", &console.parameter("id"))])
+}
+
+pub async fn show(console: &Console) -> Outcome {
+    let planned = match console.call(api::ROLLBACK, request(console, true)).await {
+        Ok(planned) => planned,
+        Err(failure) => return refused(console, failure).await,
+    };
+    if let Some(revision) = &planned.revision {
+        warn_of_owners(console, revision).await;
+    }
+    Ok(page(console, "Roll back", planned, Some(console.hidden_fields())))
+}
+
+/// The API refuses if a resource has changed since the revision, so this does just what was shown.
+pub async fn act(console: &Console) -> Outcome {
+    let acting = async {
+        console.call(api::ROLLBACK, request(console, true)).await?;
+        console.once().await?;
+        console.call(api::ROLLBACK, request(console, false)).await
+    };
+    match acting.await {
+        Ok(done) => {
+            console.note("good", &format!("revision `{}` is rolled back", console.parameter("id")));
+            Ok(page(console, "Rolled back", done, None))
+        }
+        Err(failure) => refused(console, failure).await,
+    }
+}
+
+fn page(console: &Console, title: &str, response: RollbackResponse, fields: Option<Html>) -> crate::Response {
+    response.warnings.into_iter().take(RESOURCES_MAX).for_each(|warning| console.warn(warning));
+    let revision = Revision { rollback_of: String::new(), ..response.revision.unwrap_or_default() };
+    let entry = Entry::of(&revision, (usize::MAX, usize::MAX), &mut Room(PAGE_BYTES_MAX), console.now_unix());
+    console.page_every(0, title, &Rollback { entry, fields, back: back(console) })
+}
+
+/// A rollback may be urgent, so what came from Git isn't refused.
+async fn warn_of_owners(console: &Console, revision: &Revision) {
+    let mut finding = Vec::new();
+    for change in revision.changes.iter().take(RESOURCES_MAX) {
+        if let Ok(kind) = change.kind.parse::<Kind>() {
+            finding.push(console.find(kind, &change.name));
+        }
+    }
+    for stored in join_all(finding).await.into_iter().flatten() {
+        if let Some(owner) = Owner::of(&stored) {
+            console.warn(format!("{} too", owner.sentence(&stored)));
+        }
+    }
+}
+
+async fn refused(console: &Console, failure: Failure) -> Outcome {
+    if failure.code != Code::FailedPrecondition {
+        return Err(failure);
+    }
+    // What follows is advice for the command line.
+    console.note("bad", failure.message.split("; add KIND").next().unwrap_or_default());
+    let id = console.parameter("id");
+    let revision = console.read(api::GET_REVISION, GetRevisionRequest { id: id.clone() }).await.unwrap_or_default();
+    let has_parts = revision.changes.len() > 1 && !revision.is_abridged;
+    let parts = revision.changes.iter().filter(|change| has_parts && change.obstacle.is_empty());
+    let parts = parts.take(RESOURCES_MAX).map(|change| {
+        (change.summary(), url("/console/rollback", &[("id", &id), ("kind", &change.kind), ("name", &change.name)]))
+    });
+    let page = Refusal { parts: parts.collect(), back: back(console) };
+    Ok(frame::with_status(&failure, console.page_every(0, "Roll back", &page)))
+}
