@@ -169,6 +169,7 @@ kinds! {
     Region = 14,
     Gateway = 15,
     Budget = 16,
+    Notifier = 17,
 }
 
 impl Object {
@@ -232,6 +233,7 @@ impl Object {
             | Self::IdentityProvider(_)
             | Self::Authenticator(_)
             | Self::Budget(_)
+            | Self::Notifier(_)
             | Self::Region(_)
             | Self::Gateway(_) => (&[], &[]),
         }
@@ -282,7 +284,7 @@ impl Object {
 
 impl Kind {
     /// What administrators write, in an order in which nothing refers to a later kind (Policies refer to each other).
-    pub const WRITTEN: [Self; 11] = [
+    pub const WRITTEN: [Self; 12] = [
         Self::Secret,
         Self::Config,
         Self::Policy,
@@ -291,6 +293,7 @@ impl Kind {
         Self::Group,
         Self::User,
         Self::Budget,
+        Self::Notifier,
         Self::Service,
         Self::Credential,
         Self::ClusterConfig,

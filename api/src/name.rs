@@ -87,7 +87,9 @@ pub fn violation(kind: Kind, name: &str) -> Option<&'static str> {
         Kind::Region | Kind::Gateway => {
             (is_loose(name), "not a name: 2 to 64 lower-case letters, digits and hyphens, no hyphen first or last")
         }
-        Kind::User | Kind::Budget | Kind::Credential | Kind::Secret | Kind::Config => (is_dotted(name, 1), NOT_OWNED),
+        Kind::User | Kind::Budget | Kind::Notifier | Kind::Credential | Kind::Secret | Kind::Config => {
+            (is_dotted(name, 1), NOT_OWNED)
+        }
         Kind::Namespace | Kind::Group | Kind::IdentityProvider | Kind::Device | Kind::Authenticator => {
             (is_plain(name), NOT_PLAIN)
         }

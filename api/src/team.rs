@@ -10,8 +10,16 @@ use crate::{
 };
 
 /// The kinds that a team's owners write.
-pub const KINDS: [Kind; 7] =
-    [Kind::Secret, Kind::Config, Kind::Policy, Kind::User, Kind::Budget, Kind::Service, Kind::Credential];
+pub const KINDS: [Kind; 8] = [
+    Kind::Secret,
+    Kind::Config,
+    Kind::Policy,
+    Kind::User,
+    Kind::Budget,
+    Kind::Notifier,
+    Kind::Service,
+    Kind::Credential,
+];
 /// What its Users get by logging in. It belongs to the team too.
 pub const KINDS_OF_USERS: [Kind; 3] = [Kind::Session, Kind::Device, Kind::Authenticator];
 

@@ -25,6 +25,7 @@ mod llm;
 mod login;
 mod mcp;
 pub(crate) mod metadata;
+mod notifier;
 mod plugins;
 pub mod policy_test;
 mod provider;
@@ -179,6 +180,11 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
         Object::Budget(resource) => {
             if let Some(spec) = &resource.spec {
                 budget::check(spec, &mut report);
+            }
+        }
+        Object::Notifier(resource) => {
+            if let Some(spec) = &resource.spec {
+                notifier::check(spec, &mut report);
             }
         }
         Object::Region(_) | Object::Gateway(_) => {}

@@ -29,7 +29,12 @@ pub fn references(object: &Object) -> Vec<Reference> {
                 add(&mut list, "metadata.name", Kind::Policy, parent);
             }
         }
-        Object::Secret(_) | Object::Config(_) | Object::User(_) | Object::Credential(_) | Object::Budget(_) => {
+        Object::Secret(_)
+        | Object::Config(_)
+        | Object::User(_)
+        | Object::Credential(_)
+        | Object::Budget(_)
+        | Object::Notifier(_) => {
             add(&mut list, "metadata.name", Kind::Namespace, name::suffix(object.name()).unwrap_or_default());
         }
         _ => {}

@@ -72,6 +72,18 @@ pub fn token_endpoint(text: &str) -> Result<Url, String> {
     }
 }
 
+/// The URL of a Notifier's receiver: http or https, with path and query.
+///
+/// # Errors
+/// What is wrong with it, in a sentence that has neither its path nor its query.
+pub fn webhook(text: &str) -> Result<Url, String> {
+    if Url::parse(text).is_ok_and(|url| url.authority().contains('@')) {
+        return Err("a user or password can't stand in the URL; let the receiver verify `signingSecret`".to_owned());
+    }
+    let (url, _) = strict(text)?;
+    if matches!(url.scheme(), "http" | "https") { Ok(url) } else { Err("expected an http or https URL".to_owned()) }
+}
+
 /// A URL to which a person's or the node's own token may be sent: https, or http within this machine.
 ///
 /// # Errors

@@ -35,6 +35,7 @@ fn smallest(kind: Kind) -> Value {
             (json!({"rules": rule("ALLOW"), "enforcementRules": rule("ENFORCE")}), Value::Null)
         }
         Kind::Budget => (json!({"every": "DAY", "perUser": "1"}), Value::Null),
+        Kind::Notifier => (json!({"webhook": {"url": "https://host"}}), Value::Null),
         Kind::Secret | Kind::Config => (json!({}), json!({"value": "x"})),
         _ => (json!({}), Value::Null),
     };

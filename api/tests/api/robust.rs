@@ -245,6 +245,7 @@ fn object() -> impl Strategy<Value = Object> {
             Kind::Session => serde_json::json!({"state": "ACTIVE", "expiresAt": "0001-01-01T00:00:00Z"}),
             Kind::Secret => serde_json::json!({"data": {"value": a}}),
             Kind::Budget => serde_json::json!({"for": {"key": a}, "total": "0.25", "models": [a, b], "exceptions": [{"user": a, "until": b}]}),
+            Kind::Notifier => serde_json::json!({"webhook": {"url": a, "signingSecret": {"fromSecret": b}}, "events": ["NODE_LOST"]}),
             Kind::Config | Kind::Region | Kind::Gateway => serde_json::json!({}),
             Kind::IdentityProvider => serde_json::json!({"displayName": a, "oidc": {"clientID": b, "scopes": [a, b]}}),
             Kind::Device => serde_json::json!({"state": "PENDING", "authorization": authorization}),
