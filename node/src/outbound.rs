@@ -69,8 +69,10 @@ async fn serve(client: Outbound, mut jobs: mpsc::Receiver<Job>) {
     {
         let client = client.clone();
         tokio::task::spawn_local(async move {
+            // The slow names of one team must not take the lookups of those with other destinations.
+            let owner = limits.destinations.as_ref().map_or("", |destinations| destinations.key());
             tokio::select! {
-                fetched = Box::pin(client.fetch(fetch, &limits, "", None)) => drop(reply.send(fetched)),
+                fetched = Box::pin(client.fetch(fetch, &limits, owner, None)) => drop(reply.send(fetched)),
                 () = reply.closed() => {}
             }
             drop(permit);

@@ -92,6 +92,12 @@ keyspace! {
         bound: "20 open ones and 2 MiB for each User, 8 MiB for each team, and 64 MiB in all",
         expiry: "by the sweeper, or by the User's next one, within 48 hours",
     };
+    /// What each Notifier has been told, and its outbox.
+    NOTIFIERS = "notifier/", Cluster, Added {
+        level: Level::NOTIFIERS,
+        bound: "for each Notifier 200 messages, and of each type of event 8 MiB, or 512 KiB for one of a team's 8",
+        expiry: "by the leader: when the message is delivered, the event is over, or the Notifier is deleted",
+    };
     /// Keys by which concurrent SCIM changes conflict.
     SCIM_TURNS = "scim/turn/", Cluster;
     /// Responses to changes, by request ID.

@@ -47,6 +47,8 @@ pub struct Sources {
     pub raft_times: RaftTimes,
     /// Records of the access log that were lost.
     pub lost_records: Arc<AtomicU64>,
+    /// Attempts to deliver the messages of Notifiers.
+    pub notifications: Arc<octelium_control::notify::Counts>,
     /// The operator's own certificates.
     pub certificates: Arc<ConfiguredCertificates>,
     /// See [`crate::operator::Operator::objects_not_ready`].

@@ -6,7 +6,7 @@ mod money;
 use octelium_api::{
     Object,
     core::{Service, secret},
-    manifest, name, validate,
+    manifest, name, notifier, validate,
 };
 use octelium_policy::Language;
 use serde_json::Value as Json;
@@ -39,6 +39,10 @@ pub fn warnings(object: &Object) -> Vec<String> {
             let of_money = service.spec.as_ref().map(money::warnings).unwrap_or_default();
             let of_headers = service.spec.as_ref().map(headers::warnings).unwrap_or_default();
             [reachable(object, service), expressions(service), of_headers, of_money].concat()
+        }
+        Object::Notifier(resource) if notifier::written_url(resource).is_some_and(|url| notifier::is_slack(&url)) => {
+            let advice = "whoever reads this URL can post to the channel; put it into a Secret, and use `fromSecret`";
+            vec![format!("spec.webhook.url: {advice}")]
         }
         Object::Secret(secret) => {
             let data = secret.spec.as_ref().and_then(|spec| spec.data.as_ref()).and_then(|data| data.r#type.as_ref());

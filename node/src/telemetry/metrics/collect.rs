@@ -30,7 +30,17 @@ impl Sources {
         self.raft(&mut out);
         self.gossip(&mut out);
         self.rate_limits(&mut out);
+        self.notifications(&mut out);
         out.0
+    }
+
+    fn notifications(&self, out: &mut Out) {
+        let (sent, failed) = (&self.notifications.sent, &self.notifications.failed);
+        out.counter("octelium.notifications_sent", "Messages that receivers accepted", sent.load(Ordering::Relaxed));
+        out.counter("octelium.notifications_failed", "Failed attempts to deliver one", failed.load(Ordering::Relaxed));
+        let waiting =
+            if self.replica.is_leader() { octelium_control::notify::waiting(&self.replica.state()) } else { 0 };
+        out.gauge("octelium.notifications_waiting", "Messages that wait; counted by the leader", whole(waiting));
     }
 
     fn requests(&self, out: &mut Out) {

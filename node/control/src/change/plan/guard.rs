@@ -153,6 +153,14 @@ impl Plan {
                 }
             }
             Object::User(resource) => {
+                // Its keys were checked against the cluster's rules for this type. A deletion takes them along.
+                let type_of = |user: &User| user.spec.as_ref().map(|spec| spec.r#type);
+                if matches!(before, Some(Object::User(old)) if type_of(old) != type_of(resource))
+                    && self.team_of(object).is_some()
+                    && !self.is_restore
+                {
+                    bad("spec.type", "can't be changed for a team's User; delete it and create it again".to_owned());
+                }
                 let disabled = resource.spec.as_ref().is_some_and(|spec| spec.is_disabled);
                 if disabled && object.uid() == self.actor.user_uid {
                     let message = "you can't disable your own User";
@@ -341,6 +349,7 @@ impl ReferrerSearch {
             Kind::User => wants(Kind::Policy) || wants(Kind::IdentityProvider),
             Kind::Credential => wants(Kind::User) || wants(Kind::Policy),
             Kind::Budget => wants(Kind::Namespace),
+            Kind::Notifier => wants(Kind::Namespace) || wants(Kind::Secret),
             Kind::Namespace => wants(Kind::Policy) || wants(Kind::Secret),
             _ => wants(Kind::Policy),
         }

@@ -17,6 +17,8 @@ use crate::change::rejection::Violation;
 
 /// A warning names at most this many Services that stop.
 const STOPPED_SHOWN: usize = 20;
+/// Of one team. Each has an outbox, and a request under way.
+const NOTIFIERS_MAX: usize = 8;
 
 impl Plan {
     /// The team of a Namespace, as it will be.
@@ -72,6 +74,10 @@ impl Plan {
                         confinements.entry(team.name).or_insert_with(|| Confinement::new(team, &self.domain, &[]));
                     let violations = known.iter().flat_map(|confinement| confinement.violations(object));
                     violations.for_each(|violation| add(&violation.path, violation.message));
+                    let notifiers = || self.list(Kind::Notifier).filter(|it| team.owns(it.name())).count();
+                    if object.kind() == Kind::Notifier && before.is_none() && notifiers() > NOTIFIERS_MAX {
+                        add("metadata.name", format!("a team has at most {NOTIFIERS_MAX} Notifiers; delete one first"));
+                    }
                 }
                 None => self.check_outside_teams(object, &mut add),
             }
