@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use octelium_api::{Kind, Object, config::upstream_urls, container, core, login, meta, name};
+use octelium_api::{Kind, Object, config::upstream_urls, container, core, login, meta, name, notifier};
 use prost_types::Timestamp;
 
 use crate::{
@@ -36,6 +36,7 @@ pub fn of(kind: Kind, wide: bool) -> Vec<&'static str> {
         }
         Kind::IdentityProvider => &["Name", "Type", "Age", "Disabled", "Locked", "Issuer"],
         Kind::Budget => &budgets::COLUMNS,
+        Kind::Notifier => &["Name", "Receiver", "Events", "Waiting", "Last Delivery", "Age", "Problem"],
         Kind::Region => &["Name", "Ingress Addresses", "Age"],
         Kind::Gateway => &["Name", "Region", "Node", "Age"],
         Kind::Namespace | Kind::Group | Kind::Secret | Kind::Config | Kind::ClusterConfig => &["Name", "Age"],
@@ -216,6 +217,15 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             vec![name, r#type, age, yes(spec.is_disabled), yes(status.is_locked), login::issuer(&spec).to_owned()]
         }
         Object::Budget(budget) => budgets::cells(name, budget),
+        Object::Notifier(resource) => {
+            let status = resource.status.clone().unwrap_or_default();
+            let receiver = notifier::url_secret(resource).map_or(status.host, |secret| format!("secret/{secret}"));
+            let types = resource.spec.iter().flat_map(|spec| spec.events()).map(|kind| kind.as_str_name());
+            let events = Some(types.collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty());
+            let events = events.unwrap_or_else(|| "all".to_owned());
+            let delivery = status.last_delivery_at.map_or_else(|| "never".to_owned(), |at| ago(at, now));
+            vec![name, receiver, events, status.waiting.to_string(), delivery, age, status.last_error]
+        }
         Object::Region(region) => {
             let addresses = region.status.as_ref().map(|status| status.ingress_addresses.join(","));
             vec![name, addresses.unwrap_or_default(), age]

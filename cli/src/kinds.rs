@@ -18,6 +18,7 @@ const NAMES: &[(Kind, &[&str])] = &[
     (Kind::Namespace, &["namespace", "ns", "namespaces"]),
     (Kind::Group, &["group", "grp", "groups"]),
     (Kind::Budget, &["budget", "budgets"]),
+    (Kind::Notifier, &["notifier", "notifiers"]),
     (Kind::Session, &["session", "sess", "sessions"]),
     (Kind::Credential, &["credential", "cred", "creds", "credentials"]),
     (Kind::Policy, &["policy", "pol", "policies"]),
@@ -144,6 +145,7 @@ calls! {
     User get_user delete_user list_user ListUserOptions;
     Group get_group delete_group list_group ListGroupOptions;
     Budget get_budget delete_budget list_budget ListBudgetOptions;
+    Notifier get_notifier delete_notifier list_notifier ListNotifierOptions;
     Policy get_policy delete_policy list_policy ListPolicyOptions;
     Credential get_credential delete_credential list_credential ListCredentialOptions user_ref;
     Session get_session delete_session list_session ListSessionOptions user_ref;

@@ -116,13 +116,17 @@ async fn every_at_once(
     Ok(Some(found))
 }
 
-/// Whether a list of several kinds goes on without this one, with a warning. Policies that name their methods may be older than Budgets.
+/// Whether a list of several kinds goes on without this one, with a warning. Policies that name their methods may be older than the kind.
 pub fn skips(kind: Kind, error: &anyhow::Error) -> bool {
-    let skips = kind == Kind::Budget && code(error) == Some(Code::PermissionDenied);
-    if skips {
-        output::warning("Budgets are left out, because you may not call ListBudget");
+    match (kind, code(error)) {
+        (Kind::Budget | Kind::Notifier, Some(Code::PermissionDenied)) => {
+            output::warning(&format!("{kind}s are left out, because you may not call List{kind}"));
+            true
+        }
+        // An older cluster has none.
+        (Kind::Notifier, Some(Code::Unimplemented)) => true,
+        _ => false,
     }
-    skips
 }
 
 /// Fetches all pages; `None` if they aren't consistent.

@@ -6,10 +6,11 @@ use octelium_api::{Kind, name};
 use crate::{UsageError, keys, kinds, names};
 
 /// The kinds that manifests create: those of `all`, and those that `--prune` deletes.
-pub const ALL: [Kind; 10] = [
+pub const ALL: [Kind; 11] = [
     Kind::Service,
     Kind::Credential,
     Kind::Budget,
+    Kind::Notifier,
     Kind::User,
     Kind::Group,
     Kind::Policy,

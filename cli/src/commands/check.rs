@@ -2,6 +2,7 @@
 
 pub mod ingress;
 mod models;
+mod notifier;
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
@@ -44,6 +45,12 @@ enum Command {
     /// Send each target of a Service a tiny chat, a stream and a tool call. Providers bill these requests
     #[command(visible_alias = "model")]
     Models(models::Arguments),
+    /// Send a test message to a Notifier's receiver
+    Notifier {
+        /// The name of the Notifier
+        #[arg(add = ArgValueCompleter::new(names::complete))]
+        name: String,
+    },
     /// Say which Kubernetes Ingresses would be served, and what to change in the others. Needs no cluster
     #[command(visible_alias = "ingresses")]
     Ingress(ingress::Arguments),
@@ -67,6 +74,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     let (name, login) = match &arguments.command {
         Command::IdentityProvider { name, login } => (name, login),
         Command::Models(arguments) => return Box::pin(models::run(cluster, arguments)).await,
+        Command::Notifier { name } => return Box::pin(notifier::run(cluster, name)).await,
         Command::Ingress(arguments) => return ingress::run(arguments),
     };
     let callback = if *login && browser::is_at_hand() { Some(Callback::listen().await?) } else { None };

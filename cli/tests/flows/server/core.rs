@@ -82,6 +82,7 @@ service! {
     Service ServiceList ListServiceOptions: get_service list_service update_service delete_service;
     User UserList ListUserOptions: get_user list_user update_user delete_user, create_user;
     Budget BudgetList ListBudgetOptions: get_budget list_budget update_budget delete_budget, create_budget;
+    Notifier NotifierList ListNotifierOptions: get_notifier list_notifier update_notifier delete_notifier;
     Group GroupList ListGroupOptions: get_group list_group update_group delete_group, create_group;
     Policy PolicyList ListPolicyOptions: get_policy list_policy update_policy delete_policy;
     Credential CredentialList ListCredentialOptions: get_credential list_credential update_credential delete_credential, create_credential;
