@@ -69,6 +69,7 @@ rules:
   - groups.octelium.com
   - identityproviders.octelium.com
   - namespaces.octelium.com
+  - notifiers.octelium.com
   - policies.octelium.com
   - secrets.octelium.com
   - services.octelium.com
@@ -115,7 +116,7 @@ rules:
 # Custom resources.
 - {apiGroups: [""], resources: [events], verbs: [create]}
 - apiGroups: [octelium.com]
-  resources: [budgets, clusterconfigs, configs, credentials, groups, identityproviders, namespaces, policies, secrets, services, users]
+  resources: [budgets, clusterconfigs, configs, credentials, groups, identityproviders, namespaces, notifiers, policies, secrets, services, users]
   verbs: [list, watch]
 - apiGroups: [octelium.com]
   resources:
@@ -126,6 +127,7 @@ rules:
   - groups/status
   - identityproviders/status
   - namespaces/status
+  - notifiers/status
   - policies/status
   - secrets/status
   - services/status
@@ -143,7 +145,7 @@ metadata:
     app.kubernetes.io/name: octelium
 rules:
 - apiGroups: [octelium.com]
-  resources: [budgets, clusterconfigs, configs, credentials, groups, identityproviders, namespaces, policies, secrets, services, users]
+  resources: [budgets, clusterconfigs, configs, credentials, groups, identityproviders, namespaces, notifiers, policies, secrets, services, users]
   verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -1,5 +1,5 @@
 {{- $name := include "octelium.name" . -}}
-{{- $plurals := list "budgets" "clusterconfigs" "configs" "credentials" "groups" "identityproviders" "namespaces" "policies" "secrets" "services" "users" -}}
+{{- $plurals := list "budgets" "clusterconfigs" "configs" "credentials" "groups" "identityproviders" "namespaces" "notifiers" "policies" "secrets" "services" "users" -}}
 {{- $filters := include "octelium.servesRoutes" . | empty | ternary "" ", routefilters" -}}
 apiVersion: v1
 kind: ServiceAccount
@@ -123,7 +123,7 @@ rules:
 # `kubectl get octelium` lists every kind.
 - {apiGroups: [octelium.com], resources: [{{ join ", " $plurals }}{{ $filters }}], verbs: [get, list, watch]}
 - apiGroups: [octelium.com]
-  resources: [budgets, configs, credentials, policies, secrets, services, users{{ $filters }}]
+  resources: [budgets, configs, credentials, notifiers, policies, secrets, services, users{{ $filters }}]
   verbs: [create, update, patch, delete, deletecollection]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
