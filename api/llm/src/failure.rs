@@ -7,6 +7,7 @@ use crate::json::Json;
 /// Of an error's text, only the beginning is searched.
 const SEARCHED_BYTES_MAX: usize = 4096;
 const MESSAGE_BYTES_MAX: usize = 512;
+const ERROR_BYTES_MAX: usize = 16 << 10;
 
 /// Words of errors that say more than their status, from the providers' own codes and messages.
 const WORDS: [(Cause, &[&str]); 3] = [
@@ -136,9 +137,18 @@ pub struct Failure {
     pub cause: Cause,
     /// The provider's own words.
     pub message: String,
+    /// Its `error` as JSON; empty if that is too large, or if the gateway has found the fault.
+    pub error: Box<[u8]>,
+    /// The type of a Bedrock exception, or empty.
+    pub kind: Box<[u8]>,
 }
 
 impl Failure {
+    /// A fault that the gateway has found in a response.
+    pub fn of_response(message: String) -> Self {
+        Self { cause: Cause::ServerError, message, error: Box::default(), kind: Box::default() }
+    }
+
     /// Reads an `error` object. `kind` is the type of a Bedrock exception, which stands beside it.
     pub fn of(error: Json<'_>, kind: &[u8]) -> Self {
         let [code, error_type, status, message] = error.pick(["code", "type", "status", "message"]);
@@ -150,7 +160,9 @@ impl Failure {
             named => named,
         };
         let message = message.text().or_else(|| error.text()).unwrap_or_default();
-        Self { cause, message: message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned() }
+        let message = message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
+        let kept = Some(error.raw()).filter(|raw| raw.len() <= ERROR_BYTES_MAX).unwrap_or_default();
+        Self { cause, message, error: kept.into(), kind: kind.into() }
     }
 }
 

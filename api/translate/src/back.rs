@@ -40,7 +40,7 @@ pub struct Back {
 }
 
 pub(crate) fn senseless(fault: Fault) -> Failure {
-    Failure { cause: Cause::ServerError, message: fault.into() }
+    Failure::of_response(fault.into())
 }
 
 /// The response to a request that counts tokens.
@@ -217,10 +217,7 @@ impl Back {
             _ if response.stop == Stop::Filter || is_filter || name == "CONTENT_FILTER" => Stop::Filter,
             "LENGTH" => Stop::Length,
             "ERROR" | "OTHER" if !is_ordinary => {
-                return Err(Failure {
-                    cause: Cause::ServerError,
-                    message: format!("the model has stopped with {raw}"),
-                });
+                return Err(Failure::of_response(format!("the model has stopped with {raw}")));
             }
             _ if response.has_calls() => Stop::Calls,
             _ => Stop::End,

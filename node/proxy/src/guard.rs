@@ -116,7 +116,12 @@ impl Record {
 
     /// Whether the request as it was sent may hold something that records must not.
     pub fn has_objected(&self) -> bool {
-        self.0.borrow().iter().any(|(_, leg, outcome)| *leg == Leg::Request && *outcome != Outcome::Pass)
+        self.has_objected_to(Leg::Request)
+    }
+
+    /// The same for either leg.
+    pub fn has_objected_to(&self, to: Leg) -> bool {
+        self.0.borrow().iter().any(|(_, leg, outcome)| *leg == to && *outcome != Outcome::Pass)
     }
 }
 

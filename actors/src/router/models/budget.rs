@@ -96,7 +96,8 @@ impl Amounts {
         let limit = |amount: &str, member: &str, part| -> Result<_, Vec<Violation>> {
             prices::dollars(amount, format!("spec.{member}")).map_err(|error| vec![error])?;
             let limit = TokenLimit::compile(&plugin, &as_plugin(name, spec, amount), "spec")?;
-            Ok(Arc::new(TokenLimit { part, revision, ..limit }))
+            let team = name::suffix(name).or(Subject::of(spec).team()).map(Into::into);
+            Ok(Arc::new(TokenLimit { part, revision, team, ..limit }))
         };
         let optional =
             |amount: &str, member, part| (!amount.is_empty()).then(|| limit(amount, member, part)).transpose();

@@ -20,11 +20,14 @@ use octelium_api::{
 };
 use octelium_consensus::state::budgets::Series;
 use octelium_http::FixedResponse;
-use octelium_plugins::{rate_limit::Key, shadow::counter_name};
-use octelium_policy::{Condition, Reads, zones};
+use octelium_plugins::{Caller, RequestView, rate_limit::Key, shadow::counter_name};
+use octelium_policy::{Condition, Context, Reads, zones};
 
 use super::{compile::violations, prices};
-use crate::budgets::{Budget, Every, Period, Unit};
+use crate::{
+    budgets::{Budget, Every, Period, Unit},
+    sessions::SessionEntry,
+};
 
 /// The output that is reserved for a request that names no maximum, where some must be.
 pub const OUTPUT_DEFAULT: u64 = 4096;
@@ -37,6 +40,8 @@ pub struct TokenLimit {
     pub part: &'static str,
     /// The log index at which its Budget was compiled; 0 for a plugin.
     pub revision: u64,
+    /// The team that may read its Budget; `None` for a plugin.
+    pub team: Option<Box<str>>,
     /// Whether it only records what it would do.
     pub is_shadow: bool,
     /// For which requests.
@@ -91,6 +96,7 @@ impl TokenLimit {
                 0 if unit == Unit::MicroDollars || is_ceiling || is_capped => OUTPUT_DEFAULT,
                 tokens => tokens,
             },
+            team: None,
             is_capped,
             is_fitted: block.output_cap() == OutputCap::Fit,
             deny_message: block.deny_message.as_str().into(),
@@ -107,6 +113,18 @@ impl TokenLimit {
     /// Whether it counts money.
     pub fn is_money(&self) -> bool {
         self.budget.unit == Unit::MicroDollars
+    }
+
+    /// The key under which a caller's requests count; `None` if only a request can tell.
+    pub fn key_before_request(&self, context: &Context<'_>, session: Option<&SessionEntry>) -> Option<String> {
+        let caller = session.map(|session| Caller {
+            session: session.uid,
+            counted_session: session.credential.counted_session.unwrap_or(session.uid),
+            claims: 0,
+            user: &session.user.reference.uid,
+        });
+        let mut view = RequestView { context, caller, budget: octelium_policy::Budget::default() };
+        self.key.of(&self.budget.plugin, &mut view).ok().filter(|key| !key.starts_with("address:"))
     }
 
     /// What its expressions read.

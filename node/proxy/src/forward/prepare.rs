@@ -27,6 +27,11 @@ pub struct Prepared<'a> {
 }
 
 impl Prepared<'_> {
+    /// The secret that it carries, which the upstream might repeat.
+    pub(crate) fn credential(&self) -> Option<&HeaderValue> {
+        self.credential.as_ref()?.sent()
+    }
+
     /// For headers that only the gateway may set.
     pub(crate) fn headers(&mut self) -> &mut Headers {
         &mut self.request.headers

@@ -170,6 +170,14 @@ async fn payload(exchange: &mut Exchange, route: &Route) -> Result<String, Rejec
 }
 
 impl Credential<'_> {
+    /// The value of the header with its secret. Of a signature, only a session token is sent.
+    pub fn sent(&self) -> Option<&HeaderValue> {
+        match self {
+            Self::Header(_, value) => Some(value),
+            Self::Signature(signature) => signature.key.session.as_ref(),
+        }
+    }
+
     /// Sets the credential's header, or removes `Authorization` where [`Self::sign`] sets it later. The caller's header
     /// is removed in every spelling.
     pub fn set(&self, headers: &mut Headers) {

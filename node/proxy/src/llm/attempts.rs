@@ -29,6 +29,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     Call,
     budgets::{self, Admission},
+    diagnosis,
     events::Events,
     failed::{Failed, Verdict},
     meter::{Account, Attempt, Ending, UPDATE_INTERVAL},
@@ -143,6 +144,9 @@ impl Attempts {
             prompt: self.plan.prompt.clone(),
             model: self.plan.model.clone(),
         });
+        for cooling in self.plan.candidates.iter().filter(|candidate| candidate.is_cooling) {
+            call.meter.borrow_mut().skip(cooling, None);
+        }
         let (mut attempts_left, mut shortest_pause, mut ready) = (self.plan.model.attempts_max, None, None);
         if self.exchange.request.approvals.is_some() {
             // A provider that has failed may have run its hosted tools all the same.
@@ -196,8 +200,8 @@ impl Attempts {
             let is_sent = slot.is_ok();
             let running = is_sent.then(|| call.meter.borrow().begin(&candidate, endpoint, &self.incoming.body, began));
             self.await_journal().await?;
-            let attempt =
-                Attempt { candidate, began, first_step, status: None, cause: None, took: None, queued, is_sent };
+            let (status, cause, took, diagnosis) = Default::default();
+            let attempt = Attempt { candidate, began, first_step, status, cause, took, queued, is_sent, diagnosis };
             call.meter.borrow_mut().open(attempt, running.flatten(), endpoint, dropped);
             // Without a stream, the first token comes with the last.
             let first_token_timeout = self.plan.model.first_token_timeout.filter(|_| self.plan.prompt.is_stream);
@@ -256,6 +260,8 @@ impl Attempts {
             if failed.cause == Cause::Credential {
                 warn(&self.route, &target.config.name, &failed.rejection.cause);
             }
+            let sent = (&self.incoming, &self.exchange.request);
+            Box::pin(diagnosis::note(&call, &mut failed, sent, (&self.plan, recognized))).await;
             shortest_pause = shortest_pause.into_iter().chain(failed.asked).min();
             if is_last {
                 failed.set_pause(shortest_pause, &call);
@@ -313,8 +319,8 @@ impl Attempts {
                 }
             }
             let Err(refused) = made else { return Ok(made) };
+            self.call.meter.borrow_mut().skip(&self.plan.candidates.remove(0), Some(refused.param.clone()));
             let refused = first.take().unwrap_or(refused);
-            self.plan.candidates.remove(0);
             if self.plan.candidates.is_empty() {
                 return Ok(Err(refused));
             }
@@ -405,7 +411,9 @@ impl Attempts {
         }
         let prepared =
             proxy.forwarder.prepare(exchange, route, &config, routes, may_fall_back || self.reads.headers).await?;
+        call.meter.borrow_mut().evidence.credential = prepared.credential().cloned();
         let mut response = proxy.forwarder.deliver(exchange, route, routes, prepared).await?;
+        call.meter.borrow_mut().evidence.note_response(&response.headers);
         if let Some(attempt) = call.meter.borrow_mut().attempts.last_mut() {
             attempt.status = Some(response.status.as_u16());
         }
@@ -415,7 +423,7 @@ impl Attempts {
             sealing.apply(&mut response, &self.incoming.reserver);
         }
         if !response.status.is_success() {
-            return Err(Box::pin(Failed::of_response(response, call, back)).await);
+            return Err(Box::pin(Failed::of_response(response, call, back, Some(&self.incoming.reserver))).await);
         }
         let reserver = &self.incoming.reserver;
         let events = Events {

@@ -65,6 +65,11 @@ impl Held {
         Self { limit: limit.clone(), key: key.clone(), hold: None, reserved: 0, charged: 0, is_refused: true, standing }
     }
 
+    /// What is neither spent nor reserved, as far as this node knew when it admitted the request, with the request's own charge.
+    pub(super) fn left(&self) -> u64 {
+        self.standing.0
+    }
+
     /// What a request with this usage and cost counts in this budget.
     pub(super) fn share(&self, usage: &Usage, cost: u64) -> u64 {
         if self.limit.is_money() { cost } else { tokens(self.limit.scope, usage.input, usage.output) }

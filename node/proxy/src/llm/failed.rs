@@ -7,15 +7,18 @@ use http::header;
 use octelium_actors::router::models::{ModelRoute, Outage};
 use octelium_http::{Body, Response};
 use octelium_llm::{Cause, json::Json};
+use octelium_plugins::compression::{Coding, decode};
 use octelium_translate::Back;
 
 use super::{
     Call,
+    diagnosis::RawError,
     meter::{Attempt, Ending, Meter},
     plan::Candidate,
     receive::set_type,
 };
 use crate::{
+    body::Reserver,
     forward::retry::retry_after,
     respond::{Code, Rejection},
 };
@@ -33,6 +36,8 @@ pub(super) struct Failed {
     pub asked: Option<Duration>,
     /// The body of its error, also if the caller may not see that.
     pub body: Bytes,
+    /// What that says, for the record.
+    pub error: Option<Box<RawError>>,
 }
 
 /// What follows from a failed attempt.
@@ -55,29 +60,54 @@ pub(super) fn code_of(cause: Cause) -> Code {
     }
 }
 
+/// The beginning of an error's body, and whether that is all of it.
+async fn beginning(mut body: Body) -> (Bytes, bool) {
+    let mut all = Vec::new();
+    while let Some(piece) = body.next().await {
+        let Ok(piece) = piece else { return (all.into(), false) };
+        let room = ERROR_BYTES_MAX - all.len();
+        all.extend_from_slice(&piece[..piece.len().min(room)]);
+        if piece.len() > room {
+            return (all.into(), false);
+        }
+    }
+    (all.into(), true)
+}
+
 impl Failed {
     pub fn new(cause: Cause, rejection: Rejection) -> Self {
-        Self { cause, rejection, response: None, asked: None, body: Bytes::new() }
+        Self { cause, rejection, response: None, asked: None, body: Bytes::new(), error: None }
     }
 
     pub fn of_cause(cause: Cause, how: &str) -> Self {
         Self::new(cause, Rejection::new(code_of(cause), format!("{}: {how}", cause.name())))
     }
 
-    /// Reads a provider's error.
-    pub async fn of_response(mut response: Response, call: &Call, back: Option<Back>) -> Self {
-        let body = std::mem::take(&mut response.body).collect(ERROR_BYTES_MAX).await;
+    /// Reads a provider's error. With a `reserver`, it may be compressed.
+    pub async fn of_response(
+        mut response: Response,
+        call: &Call,
+        back: Option<Back>,
+        reserver: Option<&Reserver>,
+    ) -> Self {
+        let (sent, is_whole) = beginning(std::mem::take(&mut response.body)).await;
+        let decoded = match Coding::of_body(&response.headers).ok().flatten().zip(reserver).filter(|_| is_whole) {
+            Some((coding, reserver)) => decode(coding, sent.clone(), ERROR_BYTES_MAX, reserver.reserve()).await.ok(),
+            None => None,
+        };
+        let plain = decoded.unwrap_or_else(|| sent.clone());
+        let error = RawError::of_response(&response.headers, &plain);
+        let body = is_whole.then_some(plain);
         let cause = Cause::of(response.status.as_u16(), body.as_deref().unwrap_or_default());
         let milliseconds = response.headers.get("retry-after-ms").and_then(|value| Json::new(value).number());
         let milliseconds = milliseconds.and_then(|count| Duration::try_from_secs_f64(count.min(1e12) / 1000.0).ok());
         let asked = milliseconds.or_else(|| response.headers.get(header::RETRY_AFTER).and_then(retry_after));
         let mut failed = Self::of_cause(cause, &format!("status {}", response.status.as_u16()));
         failed.asked = asked.filter(|_| matches!(cause, Cause::RateLimited | Cause::Overloaded));
-        failed.body = body.as_ref().ok().cloned().unwrap_or_default();
+        (failed.body, failed.error) = (body.clone().unwrap_or_default(), Some(Box::new(error)));
         // SDKs would take a 401 for their own, and follow a redirect with the caller's token.
-        if let Some(body) = body
-            .ok()
-            .filter(|_| !matches!(cause, Cause::Credential | Cause::Overloaded) && !response.status.is_redirection())
+        if let Some(body) =
+            body.filter(|_| !matches!(cause, Cause::Credential | Cause::Overloaded) && !response.status.is_redirection())
         {
             let [error, message] = Json::new(&body).pick(["error", "message"]);
             call.meter.borrow_mut().message =
@@ -85,9 +115,10 @@ impl Failed {
             let body = match back {
                 Some(back) => {
                     set_type(&mut response.headers, "application/json");
+                    response.headers.remove(header::CONTENT_ENCODING);
                     back.error(response.status.as_u16(), &body).into()
                 }
-                None => body,
+                None => sent,
             };
             failed.response = Some(Box::new(Response { body: Body::full(body), ..response }));
         }

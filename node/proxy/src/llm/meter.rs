@@ -19,7 +19,13 @@ use tokio::time::Instant;
 
 pub(super) use self::estimate::TOKENS_PER_SECOND;
 use self::estimate::{Charge, Estimator, Silence};
-use super::{budgets::Held, cache, plan::Candidate, stream::Stream};
+use super::{
+    budgets::Held,
+    cache,
+    diagnosis::{Diagnosis, Evidence, Skipped},
+    plan::Candidate,
+    stream::Stream,
+};
 use crate::{Proxy, respond::Rejection};
 
 /// How often a silent attempt is [updated](Meter::update).
@@ -59,6 +65,7 @@ pub(crate) struct Attempt {
     pub queued: Option<Duration>,
     /// False if it got none.
     pub is_sent: bool,
+    pub diagnosis: Option<Box<Diagnosis>>,
 }
 
 /// Whom a request is accounted to.
@@ -90,7 +97,9 @@ pub(super) struct Running {
 pub(crate) struct Meter {
     pub account: Option<Account>,
     pub attempts: Vec<Attempt>,
-    /// Whether the last of them is under way.
+    pub skipped: Vec<Skipped>,
+    pub evidence: Evidence,
+    /// Whether the last attempt is under way.
     is_open: bool,
     running: Option<Running>,
     /// Its response, if that is a stream.
@@ -166,7 +175,14 @@ impl Meter {
         (self.is_open, self.stream, self.whole) = (true, None, Reading::default());
         (self.running, self.translated, self.dropped) = (running, translated, dropped);
         self.message.clear();
+        self.evidence = Evidence::default();
         self.attempts.push(attempt);
+    }
+
+    /// Notes a target that isn't tried in its turn, and the parameter that it can't carry if that is why.
+    pub(super) fn skip(&mut self, Candidate { target, model, .. }: &Candidate, param: Option<String>) {
+        self.skipped.retain(|other| !Arc::ptr_eq(&other.target, target));
+        self.skipped.push(Skipped { target: target.clone(), model: model.clone(), after: self.attempts.len(), param });
     }
 
     /// The last attempt has content, and no other follows.

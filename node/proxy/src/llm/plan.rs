@@ -69,6 +69,8 @@ pub(crate) struct Candidate {
     /// Whether the target or the Service has a maximum of its own.
     pub is_output_limited: bool,
     pub way: Way,
+    /// Whether it has failed recently, and so comes after the others.
+    pub is_cooling: bool,
 }
 
 impl Candidate {
@@ -96,7 +98,7 @@ impl Candidate {
         let output_max = prompt.output_max.map(|max| max.max(least)).or(target.output_default);
         let is_output_limited =
             target.output_max.or(route.llm.as_ref().and_then(|service| service.output_max())).is_some();
-        Ok(Self { target: target.clone(), model, provider, price, output_max, is_output_limited, way })
+        Ok(Self { target: target.clone(), model, provider, price, output_max, is_output_limited, way, is_cooling: false })
     }
 
     pub fn label(&self) -> String {
@@ -164,7 +166,8 @@ impl Plan {
             }
             // Cooling targets are the last resort.
             let caller = super::caller_key(request);
-            candidates.sort_by_cached_key(|candidate| candidate.target.health.is_cooling(&candidate.model, caller));
+            candidates.iter_mut().for_each(|one| one.is_cooling = one.target.health.is_cooling(&one.model, caller));
+            candidates.sort_by_key(|candidate| candidate.is_cooling);
         }
         let may_wait = models.queue.caller_max > 0 || candidates.iter().any(|one| one.target.max_concurrent > 0);
         let place = match may_wait {

@@ -9,7 +9,7 @@ use octelium_llm::{Endpoint, Failure, Framing, Prompt, Protocol, Reading, Recogn
 use octelium_plugins::{BufferError, buffer};
 use octelium_translate::Back;
 
-use super::{Call, events::Events, failed::Failed, stream::Stream};
+use super::{Call, diagnosis::RawError, events::Events, failed::Failed, stream::Stream};
 use crate::{
     body,
     respond::{Code, Rejection},
@@ -114,8 +114,9 @@ fn framing(route: &Recognized, headers: &Headers) -> Option<Framing> {
 }
 
 fn within_success(call: &Call, failure: Failure) -> Failed {
+    let error = Some(Box::new(RawError::of_failure(&failure)));
     call.meter.borrow_mut().message = failure.message;
-    Failed::of_cause(failure.cause, "an error within status 200")
+    Failed { error, ..Failed::of_cause(failure.cause, "an error within status 200") }
 }
 
 /// Reads a stream until it has content or is complete, and returns the bytes so far.

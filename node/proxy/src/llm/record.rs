@@ -1,6 +1,6 @@
 //! `entry.info.llm` of a record. It holds no text of a prompt or an answer.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use octelium_llm::{Prompt, Reasoning};
 use octelium_translate::reasoning::{Setting, resolve};
@@ -8,14 +8,21 @@ use octelium_translate::reasoning::{Setting, resolve};
 use super::{
     Call,
     amend::Amended,
+    budgets::Held,
     cache::Outcome,
-    meter::{Meter, State},
+    diagnosis::Skipped,
+    meter::{Attempt, Meter, State},
     view,
 };
-use crate::access_log::{members::Members, record::Record};
+use crate::{
+    access_log::{members::Members, record::Record},
+    guard::Leg,
+};
 
 /// The most names of tools that are written.
 const TOOLS_MAX: usize = 64;
+/// The start of a first attempt is written only if something has held it up for so long.
+const START_MIN: Duration = Duration::from_millis(10);
 
 pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     let meter = call.meter.borrow();
@@ -45,6 +52,7 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     if !meter.attempts.is_empty() {
         response(out, call, &meter);
     }
+    skipped(out, &meter);
     if let Some((cache, outcome)) = &meter.cache {
         out.object("semanticCache", |out| {
             let result = match outcome {
@@ -62,11 +70,40 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
             out.plain("result", if first.is_refused { b"DENIED" } else { b"ALLOWED" });
             out.text("plugin", &first.limit.budget.plugin);
         });
-        out.objects("budgets", &meter.budgets, |out, held| {
-            out.text("plugin", &held.limit.budget.plugin);
-            out.text("key", &held.key);
-            out.size("reserved", held.reserved);
-            out.size("charged", held.charged);
+        out.objects("budgets", &meter.budgets, budget);
+    }
+}
+
+fn budget(out: &mut impl Members, held: &Held) {
+    let limit = &held.limit;
+    out.text("plugin", &limit.budget.plugin);
+    out.text("key", &held.key);
+    out.size("reserved", held.reserved);
+    out.size("charged", held.charged);
+    out.size("limit", limit.budget.limit);
+    out.size("left", held.left());
+    if let Some(team) = &limit.team {
+        out.text("team", team);
+    }
+    // A Budget always counts money.
+    if limit.budget.shared_as.as_deref().and_then(octelium_api::budget::name_of).is_none() {
+        out.plain("unit", if limit.is_money() { b"MICRODOLLARS" } else { b"TOKENS" });
+    }
+}
+
+/// A target that is cooling down may have been tried in the end.
+fn skipped(out: &mut impl Members, meter: &Meter) {
+    let is_untried = |one: &&Skipped| !meter.attempts.iter().any(|it| Arc::ptr_eq(&it.candidate.target, &one.target));
+    let all: Vec<_> = meter.skipped.iter().filter(is_untried).collect();
+    if !all.is_empty() {
+        out.objects("skipped", &all, |out, Skipped { target, model, after, param }| {
+            out.text("config", &target.config.name);
+            out.text("model", model);
+            out.size("after", *after as u64);
+            out.plain("cause", if param.is_some() { b"UNSUPPORTED" } else { b"COOLING" });
+            if let Some(param) = param {
+                out.text("param", param);
+            }
         });
     }
 }
@@ -177,6 +214,8 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
     if !meter.dropped.is_empty() {
         out.json("dropped", &meter.dropped.as_slice().into());
     }
+    let has_output = call.route.as_ref().is_some_and(|route| route.endpoint.has_output());
+    let asked = call.prompt.get().and_then(|prompt| prompt.output_max).unwrap_or(u64::MAX);
     out.objects("attempts", &meter.attempts, |out, attempt| {
         out.text("config", &attempt.candidate.target.config.name);
         out.text("model", &attempt.candidate.model);
@@ -186,6 +225,15 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
         }
         duration(out, "duration", attempt.took);
         duration(out, "queued", attempt.queued);
+        let is_at = |end: Option<&Attempt>| end.is_some_and(|end| std::ptr::eq(end, attempt));
+        let start = attempt.began - call.started;
+        duration(out, "start", (start >= START_MIN || !is_at(meter.attempts.first())).then_some(start));
+        if let Some(max) = attempt.candidate.output_max.filter(|max| has_output && *max < asked) {
+            out.size("maxOutputTokens", max);
+        }
+        if let Some(diagnosis) = &attempt.diagnosis {
+            diagnosis.write(out, is_at(meter.attempts.last()) && call.guards.has_objected_to(Leg::Response));
+        }
     });
 }
 

@@ -16,6 +16,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::{
     Call,
     attempts::Answer,
+    diagnosis,
     events::Events,
     failed::{Failed, code_of},
     meter::{Ending, UPDATE_INTERVAL},
@@ -93,6 +94,7 @@ impl Relay {
                 code_of(failure.cause),
                 format!("{}: an error within the answer", failure.cause.name()),
             ));
+            diagnosis::note_within_answer(&mut meter);
             meter.close(Ending::BrokenOff);
             self.state = State::Ended;
         } else if has_ended {

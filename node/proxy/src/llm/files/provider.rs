@@ -71,7 +71,7 @@ impl Files {
         }
         let error = std::mem::take(&mut response.body).collect(ERROR_BYTES_MAX).await.unwrap_or_default();
         response.body = Body::full(stored::hide(&error, &|word| (word == raw_id).then(|| self.seal(target, word))));
-        Err(Failed::of_response(response, &self.call, None).await)
+        Err(Failed::of_response(response, &self.call, None, None).await)
     }
 
     /// The same where the response is a file's or a batch's object.

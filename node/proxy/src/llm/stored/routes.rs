@@ -137,7 +137,7 @@ pub(super) async fn send(
         if response.status.is_success() {
             return Ok(response);
         }
-        let failed = Failed::of_response(response, call, None).await;
+        let failed = Failed::of_response(response, call, None, None).await;
         failed.response.map(|response| *response).ok_or(failed.rejection)
     };
     in_flight::until_revoked(guard, watched, pin!(sending)).await?
