@@ -12,6 +12,7 @@ mod buffers;
 mod cache;
 mod check;
 mod choosing;
+mod content;
 mod costs;
 mod counts;
 mod expressions;

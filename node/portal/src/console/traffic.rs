@@ -8,10 +8,9 @@ use octelium_api::control::{AccessLogFilter, ReadAccessLogRequest};
 use serde_json::Value;
 
 use super::{
-    Console, Outcome, api, chart,
+    Console, Outcome, api, call, chart,
     lists::{Pager, ROWS},
     text::cut,
-    url,
 };
 use crate::words;
 
@@ -42,7 +41,7 @@ struct Row {
     status: String,
     method: String,
     path: String,
-    /// The error code, whether it was approved, and the operation, model or tool.
+    /// The error code, a provider's message, whether it was approved, the operation, model or tool, and a model's tokens and cost.
     detail: String,
     shadow: &'static str,
     service: String,
@@ -101,23 +100,32 @@ impl Row {
         let tone = match status.unwrap_or_default() {
             500.. => "bad",
             _ if common["status"] == "DENIED" || !code.is_empty() => "warn",
+            400.. if info["llm"].is_object() => "warn",
             1..400 if record["grpcStatus"].is_null() => "good",
             _ => "",
         };
         let approved = if common["reason"]["type"] == "APPROVED" { "approved" } else { "" };
+        let tokens =
+            info["llm"]["usage"]["totalTokens"].as_u64().map(|count| format!("{} tokens", words::number(count)));
+        let cost = info["llm"]["cost"].as_u64().map(words::dollars);
+        // A call that a later attempt has answered shows no error.
+        let attempts = info["llm"]["attempts"].as_array().filter(|_| tone != "good").into_iter().flatten();
         let asked = [
             code,
+            attempts.rev().find_map(|attempt| attempt["error"]["message"].as_str()).unwrap_or_default(),
             approved,
             text(&http["operation"]),
             text(&info["llm"]["model"]["requested"]),
             text(&info["mcp"]["method"]),
             text(&info["mcp"]["name"]),
+            tokens.as_deref().unwrap_or_default(),
+            cost.as_deref().unwrap_or_default(),
         ];
         let agent = text(&http["request"]["userAgent"]);
         let program = if agent.is_empty() { String::new() } else { words::program(agent) };
         let service = Some(text(&common["serviceRef"]["name"])).filter(|name| !name.is_empty());
         Some(Self {
-            link: if may_ask { url("/console/why", &[("id", id)]) } else { String::new() },
+            link: if may_ask { call::link(id) } else { String::new() },
             id: id.to_owned(),
             time: ended.format("%H:%M:%S").to_string(),
             ended,

@@ -7,7 +7,7 @@ use octelium_api::{
 };
 
 use super::{
-    Console, Outcome, api, frame,
+    Console, Outcome, api, call, frame,
     overview::service_link,
     text::{self, Prose, Room},
     url,
@@ -73,25 +73,36 @@ pub async fn show(console: &Console) -> Outcome {
     }
 }
 
+/// Its tone and its name.
+pub fn verdict(verdict: Verdict) -> (&'static str, &'static str) {
+    match verdict {
+        Verdict::Allowed => ("good", "Allowed"),
+        Verdict::NeedsApproval => ("warn", "Needs approval"),
+        Verdict::Denied => ("warn", "Denied"),
+        Verdict::Refused => ("warn", "Refused"),
+        Verdict::Failed => ("bad", "Failed"),
+        Verdict::Unknown => ("", "Unknown"),
+    }
+}
+
+/// The pages about a request's Service and caller that the visitor may open.
+pub fn links(console: &Console, of: &Explanation) -> Vec<(&'static str, String)> {
+    let links = [
+        ("The Service", "/console/services", &of.service, service_link(&of.service)),
+        ("This User's traffic", "/console/traffic", &of.user, url("/console/traffic", &[("user", &of.user)])),
+    ];
+    let links = links.into_iter().filter(|(_, path, name, _)| !name.is_empty() && console.surroundings.has(path));
+    let hides_service = of.withheld.iter().any(|method| method == "GetService");
+    let links = links.filter(|(_, path, ..)| !hides_service || *path != "/console/services");
+    links.map(|(label, .., link)| (label, link)).collect()
+}
+
 impl Answer {
     fn of(console: &Console, of: &Explanation) -> Self {
-        let (tone, verdict) = match of.verdict() {
-            Verdict::Allowed => ("good", "Allowed"),
-            Verdict::NeedsApproval => ("warn", "Needs approval"),
-            Verdict::Denied => ("warn", "Denied"),
-            Verdict::Refused => ("warn", "Refused"),
-            Verdict::Failed => ("bad", "Failed"),
-            Verdict::Unknown => ("", "Unknown"),
-        };
+        let (tone, verdict) = verdict(of.verdict());
         let facts = why::facts(of).into_iter().filter(|(_, text)| !text.is_empty());
         let caveats = why::caveats(of).into_iter().chain(of.notes.iter().take(10).map(|note| ("Note", note.clone())));
-        let links = [
-            ("The Service", "/console/services", &of.service, service_link(&of.service)),
-            ("This User's traffic", "/console/traffic", &of.user, url("/console/traffic", &[("user", &of.user)])),
-        ];
-        let links = links.into_iter().filter(|(_, path, name, _)| !name.is_empty() && console.surroundings.has(path));
-        let hides_service = of.withheld.iter().any(|method| method == "GetService");
-        let links = links.filter(|(_, path, ..)| !hides_service || *path != "/console/services");
+        let own = ("This call's page", call::link(&of.decision_id));
         let mut room = Room(RULES_BYTES_MAX);
         // The last rule decides, so it must not be the one that finds no room.
         let mut rules: Vec<_> = of.rules.iter().rev().map(|rule| Rule::of(rule, &mut room)).collect();
@@ -107,7 +118,7 @@ impl Answer {
                 .filter(|(_, text)| !text.is_empty())
                 .map(|(label, it)| (label, text::sentence(&it)))
                 .collect(),
-            links: links.map(|(label, .., link)| (label, link)).collect(),
+            links: [own].into_iter().chain(links(console, of)).collect(),
             rules,
             is_cut: room.0 == 0,
         }
