@@ -1,4 +1,7 @@
-//! An [`Explanation`] as text for a terminal: the verdict and what decided first, then the facts, then the rules.
+//! An [`Explanation`] as text for a terminal: the verdict and what decided first, then the facts, the call and the rules.
+
+pub mod call;
+pub mod content;
 
 use crate::control::{ExplainedPart, ExplainedRule, Explanation, explained_rule::Outcome, explanation::Verdict};
 
@@ -16,7 +19,8 @@ pub fn text(explanation: &Explanation) -> String {
     ]);
     let rules = rules.iter().flat_map(rule).collect();
     let notes = explanation.notes.iter().map(|note| ("Note", note.clone()));
-    let blocks = [head, rows(facts(explanation)), rules, rows(caveats(explanation).into_iter().chain(notes))];
+    let course = rows(explanation.call.iter().flat_map(call::rows));
+    let blocks = [head, rows(facts(explanation)), course, rules, rows(caveats(explanation).into_iter().chain(notes))];
     let block = |lines: &Vec<String>| lines.iter().map(|line| printable(line) + "\n").collect::<String>();
     blocks.iter().filter(|lines| !lines.is_empty()).map(block).collect::<Vec<_>>().join("\n")
 }

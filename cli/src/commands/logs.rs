@@ -66,7 +66,7 @@ pub struct Filter {
     /// Only requests that were not authenticated or not allowed
     #[arg(long, conflicts_with = "failed")]
     denied: bool,
-    /// Only allowed requests that a limit or plugin rejected, or whose upstream failed
+    /// Only allowed requests that a limit or plugin rejected, or whose upstream failed. Includes a provider's 4xx and retried calls
     #[arg(long)]
     failed: bool,
     /// Only requests that a shadow rule, limit, budget, guard or OpenAPI document would have changed
@@ -226,6 +226,7 @@ fn line(record: &Value) -> String {
     cells.extend(llm["cost"].as_u64().map(|cost| format!("${}", usage::dollars(cost))));
     cells.extend(record.get("grpcStatus").map(|status| format!("grpc-status {status}")));
     cells.extend(record.get("error").map(|error| format!("{}: {}", text(&error["code"]), text(&error["cause"]))));
+    cells.extend(llm["attempts"].as_array().into_iter().flatten().filter_map(failed_attempt));
     if common["reason"]["type"] == "APPROVED" {
         cells.push(format!("approved by {}", text(&record["approval"]["approvers"])));
     }
@@ -237,6 +238,15 @@ fn line(record: &Value) -> String {
     }
     cells.extend(record["shadow"].as_array().into_iter().flatten().map(shadow));
     output::line(&cells)
+}
+
+/// How a provider has failed, as in `[openai 400: Unknown parameter: 'quality'.]`.
+fn failed_attempt(attempt: &Value) -> Option<String> {
+    let error = &attempt["error"];
+    let words = [&error["message"], &error["code"], &error["type"], &attempt["detail"], &attempt["cause"]];
+    let words = words.into_iter().find_map(Value::as_str)?;
+    let status = attempt["status"].as_u64().filter(|status| *status > 0).map(|status| format!(" {status}"));
+    Some(format!("[{}{}: {words}]", attempt["config"].as_str().unwrap_or("-"), status.unwrap_or_default()))
 }
 
 /// What a shadow would have done, as in `[shadow RULE no-deletes: DENIED]`.

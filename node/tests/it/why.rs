@@ -2,6 +2,7 @@
 
 mod alike;
 mod apis;
+mod calls;
 mod samples;
 
 use octelium_api::control::{ExplainDecisionRequest, Explanation, explanation::Verdict};

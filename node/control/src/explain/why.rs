@@ -2,9 +2,10 @@
 //!
 //! A [`World`] makes a [`Case`] of a [sample](sample) or a [record](recorded). A case is decided by the request path's own
 //! code, and [explained](explanation) with its [rules], in [words], as far as the caller's [`Rights`] reach. The call of a
-//! [tool] from an API is two cases.
+//! [tool] from an API is two cases. A record also tells the course of its [call].
 
 mod approval;
+mod call;
 mod case;
 mod changes;
 mod explanation;

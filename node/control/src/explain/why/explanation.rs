@@ -18,6 +18,7 @@ use serde_json::Value as Json;
 use super::{
     Case, Decided, Recorded, Rights,
     approval::{APPROVED, REQUIRED},
+    call,
     recorded::text,
     rights::Censor,
     rules::{self, Rules},
@@ -51,6 +52,7 @@ impl Case {
             all.set_present(Verdict::Unknown);
         }
         words::conclude(&mut all, rule.as_ref(), self.record.as_ref());
+        call::quote_provider(&mut all);
         if rights.scope != Scope::All && self.record.as_ref().and_then(Recorded::refused_request).is_none() {
             let has_service = censor.shows("Service");
             let foreign = rule.as_ref().filter(|rule| rule.effect != "ALLOW" && !rights.scope.has(&rule.resource));
@@ -185,6 +187,7 @@ impl Case {
             record.text(pointer).clone_into(field);
         }
         all.kubernetes_object = record.kubernetes_object();
+        all.call = Some(call::of(record));
         // The cause of a denial only repeats its reason.
         all.detail =
             Some(record.text("/error/cause")).filter(|cause| *cause != all.reason).unwrap_or_default().to_owned();
@@ -232,7 +235,7 @@ impl Case {
     }
 }
 
-fn items(list: &Json) -> impl Iterator<Item = &Json> {
+pub(super) fn items(list: &Json) -> impl Iterator<Item = &Json> {
     list.as_array().into_iter().flatten()
 }
 

@@ -1,9 +1,14 @@
 //! What a team sees of its own User's request to a Service of others: what the caller has sent and was told, and what decided.
 //! A member that isn't listed here is left out, so a new one can't show by accident.
 
+use std::borrow::Cow;
+
 use serde_json::{Map, Value};
 
 use super::refused_request;
+use crate::reports::scope::Scope;
+
+const BUDGETS: &str = "/entry/info/llm/budgets";
 
 /// Where HTTP's members stand, by protocol.
 const HTTP: [&str; 4] = ["/entry/info/http", "/entry/info/grpc/http", "/entry/info/llm/http", "/entry/info/mcp/http"];
@@ -39,7 +44,28 @@ const OF_RECORD: [Kept; 9] = [
     ),
 ];
 
-pub fn abridged(line: &[u8]) -> Vec<u8> {
+fn is_of_team(budget: &Value, scope: &Scope) -> bool {
+    matches!((scope, budget["team"].as_str()), (Scope::Teams(teams), Some(team)) if teams.contains(team))
+}
+
+/// The record of a request to the team's own Service, without the amounts of Budgets that the team may not read.
+pub fn without_foreign_budgets<'l>(line: &'l [u8], scope: &Scope) -> Cow<'l, [u8]> {
+    if *scope == Scope::All || memchr::memmem::find(line, b"\"budgets\":").is_none() {
+        return line.into();
+    }
+    let mut record = serde_json::from_slice::<Value>(line).unwrap_or_default();
+    let budgets = record.pointer_mut(BUDGETS).and_then(Value::as_array_mut).into_iter().flatten();
+    // One with a unit is a plugin of that Service.
+    let foreign = budgets.filter(|budget| budget["unit"].is_null() && !is_of_team(budget, scope));
+    let mut has_changed = false;
+    for budget in foreign.filter_map(Value::as_object_mut) {
+        budget.retain(|name, _| matches!(name.as_str(), "plugin" | "key" | "reserved" | "charged"));
+        has_changed = true;
+    }
+    if has_changed { record.to_string().into_bytes().into() } else { line.into() }
+}
+
+pub fn abridged(line: &[u8], scope: &Scope) -> Vec<u8> {
     let (whole, mut kept) = (serde_json::from_slice::<Value>(line).unwrap_or_default(), Value::Object(Map::new()));
     let mut keep = |pointer: &str, members: &str| {
         let Some(from) = whole.pointer(pointer).and_then(Value::as_object) else { return };
@@ -61,6 +87,11 @@ pub fn abridged(line: &[u8]) -> Vec<u8> {
     if operation.is_string() && (common["status"] == "ALLOWED" || whole["approval"].is_object()) {
         kept["entry"]["info"]["http"]["operation"] = operation.clone();
     }
+    let budgets = whole.pointer(BUDGETS).and_then(Value::as_array).into_iter().flatten();
+    let own: Vec<_> = budgets.filter(|budget| is_of_team(budget, scope)).cloned().collect();
+    if !own.is_empty() {
+        kept["entry"]["info"]["llm"]["budgets"] = own.into();
+    }
     // That request is the same User's, so the team can read its record too.
     if let Some((service, id)) = refused_request(&whole) {
         kept["error"]["cause"] = format!("Service `{service}` has refused its request {id}").into();
@@ -75,7 +106,7 @@ mod tests {
     use super::*;
 
     fn shown(record: Value) -> Value {
-        serde_json::from_slice(&abridged(record.to_string().as_bytes())).unwrap()
+        serde_json::from_slice(&abridged(record.to_string().as_bytes(), &Scope::All)).unwrap()
     }
 
     #[test]

@@ -12,7 +12,7 @@ use octelium_api::{
 };
 use serde::Deserialize;
 
-use super::abridge::abridged;
+use super::abridge::{abridged, without_foreign_budgets};
 use crate::reports::scope::Scope;
 
 /// `metadata.id` ends within so many bytes of a record.
@@ -25,6 +25,8 @@ pub struct Record<'a> {
     pub code: &'a str,
     pub is_denied: bool,
     pub has_failed: bool,
+    /// Whether a provider has failed an attempt, even if another has answered.
+    pub has_failed_attempt: bool,
     pub has_shadow: bool,
     pub ended: SystemTime,
     /// `None` for a WebSocket or an event stream.
@@ -55,7 +57,10 @@ impl Selection {
 
     /// The line of a record that matches, as far as it may be seen.
     pub fn shown<'l>(&self, record: &Record<'_>, line: &'l [u8]) -> Cow<'l, [u8]> {
-        if self.scope.has(record.service) { line.into() } else { abridged(line).into() }
+        match self.scope.has(record.service) {
+            true => without_foreign_budgets(line, &self.scope),
+            false => abridged(line, &self.scope).into(),
+        }
     }
 
     /// How old a record may be.
@@ -85,7 +90,7 @@ impl Selection {
             && (is_whole || self.scope.has(record.user))
             && (user.is_empty() || record.user == user)
             && (!denied || record.is_denied)
-            && (!failed || record.has_failed)
+            && (!failed || record.has_failed || record.has_failed_attempt && is_whole)
             && (!shadow || record.has_shadow && is_whole)
             && self.now.duration_since(record.ended).unwrap_or_default() <= self.window()
     }
@@ -96,7 +101,9 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
     let Line { entry: Entry { common, info }, error, grpc_status, shadow } = serde_json::from_slice(line).ok()?;
     let time = |text| DateTime::parse_from_rfc3339(text).ok().map(SystemTime::from);
     let (started, ended) = (time(common.started_at)?, time(common.ended_at)?);
-    let Llm { http, usage, cost, time_to_first_token } = info.llm;
+    let Llm { http, usage, cost, time_to_first_token, attempts } = info.llm;
+    // An API's 4xx is one of its answers, but a model's means that the call has failed.
+    let failures_from = if http.is_some() { 400 } else { 500 };
     let http = info.http.or(http).or(info.mcp.http);
     let is_open_ended = common.sequence.is_some() && http.is_some();
     let status = http.and_then(|http| http.response).map_or(0, |response| response.code);
@@ -104,7 +111,8 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
     Some(Record {
         service: common.service_ref.map_or("", |service| service.name),
         user: common.user_ref.map_or("", |user| user.name),
-        has_failed: !is_denied && (error.is_some() || grpc_status.is_some() || status >= 500),
+        has_failed: !is_denied && (error.is_some() || grpc_status.is_some() || status >= failures_from),
+        has_failed_attempt: attempts.iter().any(|attempt| attempt.cause == Some(Cause::Other)),
         has_shadow: shadow.is_some(),
         code: error.map_or("", |error| error.code),
         is_denied,
@@ -173,6 +181,21 @@ struct Llm {
     usage: Usage,
     cost: u64,
     time_to_first_token: Option<Time>,
+    attempts: Vec<Attempt>,
+}
+
+#[derive(Deserialize)]
+struct Attempt {
+    cause: Option<Cause>,
+}
+
+#[derive(Deserialize, PartialEq)]
+enum Cause {
+    /// It wasn't sent.
+    #[serde(rename = "QUEUE_FULL")]
+    QueueFull,
+    #[serde(other)]
+    Other,
 }
 
 #[derive(Deserialize, Default)]
