@@ -130,6 +130,8 @@ pub struct Config {
     /// `None`: likewise.
     pub conversation_bytes_max: Option<usize>,
     pub conversation_retention: Duration,
+    /// `None`: it depends on the memory.
+    pub recorded_content_bytes_max: Option<usize>,
     pub proxy_protocol_from: Networks,
     pub trusted_hops: Networks,
     pub workload: Workload,
@@ -236,6 +238,8 @@ impl Settings {
         )?;
         let mut conversation_retention = Duration::from_secs(30 * 86_400);
         set_duration(&mut conversation_retention, "conversationRetention", self.conversation_retention)?;
+        let content_bytes_max = self.recorded_content_bytes_max.filter(|bytes| *bytes > 0);
+        set_number(&mut 0, "recordedContentBytesMax", content_bytes_max, 1 << 20..=1 << 40)?;
         let proxy_protocol_from = parse_networks("proxyProtocolFrom", self.proxy_protocol_from)?;
         if proxy_protocol_from.is_empty() && listen.iter().any(|listen| listen.is_proxied) {
             bail!("proxyProtocolFrom: name the load balancers of the listeners with proxyProtocol=true");
@@ -296,6 +300,7 @@ impl Settings {
             cache_bytes_max: self.cache_bytes_max,
             conversation_bytes_max,
             conversation_retention,
+            recorded_content_bytes_max: self.recorded_content_bytes_max,
             proxy_protocol_from,
             trusted_hops,
             workload,

@@ -11,6 +11,7 @@ mod prefixes;
 mod prices;
 mod provider;
 mod queue;
+mod streak;
 pub mod tables;
 mod token_limit;
 
@@ -55,6 +56,8 @@ pub struct LlmService {
     pub end_user_header: Option<http::HeaderName>,
     /// Whether providers' own IDs are refused.
     pub refuses_raw_ids: bool,
+    /// Whether prompts and answers are kept.
+    pub records_content: bool,
     /// Whether any configuration has `models`. Otherwise the Service's upstream is the provider.
     pub has_models: bool,
     /// The operator's tables of prices.

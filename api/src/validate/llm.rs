@@ -106,6 +106,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
                 (".passThrough", !block.pass_through.is_empty()),
                 (".endUserHeader", !block.end_user_header.is_empty()),
                 (".ownedIDsOnly", block.owned_i_ds_only),
+                (".recordContent", block.record_content),
             ];
             refuse(&early, "only `spec.config` can set this: requests are read before a configuration is chosen");
         }

@@ -4,7 +4,10 @@ use std::path::Path;
 
 use clap::ArgGroup;
 use octelium_api::{
-    control::{ExplainDecisionRequest, ExplainRequestRequest, SampleCaller, SampleRequest, explanation::Verdict},
+    control::{
+        ExplainDecisionRequest, ExplainRequestRequest, ReadCallContentRequest, SampleCaller, SampleRequest,
+        explanation::Verdict,
+    },
     manifest, why,
 };
 
@@ -19,6 +22,7 @@ const BODY_BYTES_MAX: u64 = 1 << 20;
 const EXAMPLES: &str = "\
 Examples:
   octeliumctl why a00a0349f5914a8e0000000000000004
+  octeliumctl why a00a0349f5914a8e0000000000000004 --content
   octeliumctl why --as alice DELETE orders/v1/items/7
   octeliumctl why --key ci POST https://orders.example.com/v1/items -H 'X-Team: a' -d @item.json
   octeliumctl why --as alice ai --model gpt-5
@@ -31,6 +35,9 @@ pub struct Arguments {
     /// A decision ID. Or, with a caller, [METHOD] URL, where URL may be SERVICE/PATH
     #[arg(value_name = "ID | [METHOD] URL", required = true, num_args = 1..=2)]
     words: Vec<String>,
+    /// Print the recorded prompt and answer of a call to a model, in place of the explanation
+    #[arg(long, conflicts_with = "caller")]
+    content: bool,
     /// Ask about a request of this User, with a new Session
     #[arg(long = "as", value_name = "USER", group = "caller")]
     user: Option<String>,
@@ -117,6 +124,15 @@ pub fn decision_id(text: &str) -> Result<String, String> {
     }
 }
 
+async fn print_content(cluster: &mut Cluster, id: &str, out: Option<Format>) -> anyhow::Result<()> {
+    let request = ReadCallContentRequest { id: id.to_owned() };
+    let content = cluster.control(async |control| control.read_call_content(request.clone()).await).await?;
+    Ok(output::result(&match out {
+        Some(format) => output::document(&manifest::message_to_json(&content), format)?,
+        None => why::content::text(&content),
+    })?)
+}
+
 /// Runs the subcommand. It succeeds whatever the verdict is.
 ///
 /// # Errors
@@ -129,6 +145,9 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     } else {
         let hint = "; to ask about a request, give --as USER, --key NAME, --session NAME or --anonymous";
         let id = decision_id(&words.join(" ")).map_err(|message| UsageError(message + hint))?;
+        if arguments.content {
+            return print_content(cluster, &id, arguments.out).await;
+        }
         cluster
             .control(async |control| control.explain_decision(ExplainDecisionRequest { id: id.clone() }).await)
             .await?

@@ -150,6 +150,8 @@ pub struct Request {
     pub operation: Option<usize>,
     /// Set if a tool makes it.
     pub(crate) tool: Option<Rc<Tool>>,
+    /// The person for whom the portal sends it, until they are identified.
+    pub(crate) portal_caller: Option<Box<Caller>>,
     /// The rules whose approval it needs. Nothing is sent before it has that.
     pub approvals: Option<Arc<[Arc<RuleId>]>>,
     /// The Service that is asked.
@@ -217,6 +219,8 @@ pub struct Outcome {
     pub capture: Option<Box<Capture>>,
     /// What shadows would have done, if there are any.
     pub(crate) shadows: Option<Rc<Shadows>>,
+    /// For a call of the control API: the call to a model whose content it asks for.
+    pub content_of: Option<Box<Id>>,
     /// Set if it is a step of a person's log-in.
     pub login: Option<Box<LoginStep>>,
     /// Whether it is a WebSocket, an event stream or a forwarded gRPC call. These have an opening record.
@@ -429,6 +433,7 @@ impl Request {
             route: self.route.clone(),
             routed: self.routed.clone(),
             tool: self.tool.clone(),
+            portal_caller: None,
             approvals: self.approvals.clone(),
             protocol: self.protocol.clone(),
             upstream_session: None,

@@ -43,6 +43,7 @@ pub mod oauth;
 mod openapi;
 pub mod outbound;
 mod pipeline;
+pub mod playground;
 mod plugins;
 pub mod protocol;
 pub mod random;
@@ -120,6 +121,8 @@ pub struct Proxy {
     pub mcp: Arc<mcp::Memory>,
     /// The stored responses of translated models.
     pub conversations: Arc<llm::conversations::Conversations>,
+    /// The prompts and answers that the node has recorded.
+    pub content: Arc<llm::content::Store>,
     /// Makes the ids of spans and traces.
     pub random: Random,
     /// The high half of this worker's ids.

@@ -6,7 +6,9 @@
 //! [`cache`] may answer, and [`budgets`] reserves. [`attempts`] tries one target after the other: [`outgoing`] makes its request,
 //! translated if need be, [`queue`] waits for a slot, and [`receive`] waits for content. [`relay`] passes a stream on, and [`meter`] settles.
 //! [`stored`] binds what providers store to its User and account, and [`conversations`] stores for translated models.
-//! [`files`] serves files and batches, and [`background`] starts responses that are charged like batches.
+//! [`files`] serves files and batches, and [`background`] starts responses that are charged like batches. [`content`] records prompts and
+//! answers.
+//! [`diagnosis`] prepares a failed attempt for the [`record`].
 
 pub(crate) mod admit;
 pub(crate) mod amend;
@@ -15,7 +17,9 @@ mod background;
 mod budgets;
 pub(crate) mod cache;
 pub mod check;
+pub mod content;
 pub mod conversations;
+mod diagnosis;
 mod events;
 mod failed;
 mod files;
@@ -104,6 +108,8 @@ pub struct Call {
     pub(crate) started: Instant,
     pub(crate) meter: RefCell<Meter>,
     pub(crate) guards: guard::Record,
+    /// Set if its prompt and its answer are kept.
+    pub(crate) content: OnceCell<Rc<content::Recording>>,
 }
 
 impl Call {
@@ -125,6 +131,7 @@ impl Call {
             started: Instant::now(),
             meter,
             guards,
+            content: OnceCell::new(),
         }
     }
 
@@ -169,6 +176,7 @@ pub(crate) async fn send(
     }
     let read = admit::after_plugins(&call, recognized, exchange, route).await?;
     let recorder = Recorder::new(&call, proxy, exchange, route, &read.0).await?;
+    content::begin(&call, proxy, exchange, route);
     let trials = guard::shadow::select(proxy, exchange, (route, routes), &models.shadow_guards);
     let answer = async |exchange: &mut Exchange, read: (Bytes, Rc<Prompt>)| {
         guard::models::try_request(&trials, &read.0);
@@ -183,7 +191,12 @@ pub(crate) async fn send(
     };
     let mut response = match Guards::select(proxy, exchange, (route, routes), &models.guards)? {
         Some(guards) => Box::pin(guard::models::around(guards, (&call, recognized), exchange, read, answer)).await?,
-        None => answer(exchange, read).await?,
+        None => {
+            if let Some(recording) = call.content.get() {
+                Box::pin(recording.request(&read.0)).await;
+            }
+            answer(exchange, read).await?
+        }
     };
     guard::models::try_response(&trials, recognized, &mut response);
     match recorder {
@@ -305,6 +318,9 @@ pub(crate) fn respond(
 
 /// Settles a request that has ended, before its record is written.
 pub(crate) fn finish(call: &Call, rejection: &mut Option<Rejection>) {
+    if let Some(recording) = call.content.get() {
+        recording.finish(call);
+    }
     background::charge_if_ended(call);
     let mut meter = call.meter.borrow_mut();
     meter.close(meter::Ending::BrokenOff);

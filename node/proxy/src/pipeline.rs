@@ -29,7 +29,7 @@ use super::{
     exchange::Exchange,
     forward,
     header_rules::{self, EvaluatedHeaders},
-    in_flight, oauth, openapi, plugins, protocol,
+    in_flight, oauth, openapi, playground, plugins, protocol,
     respond::{self, Code, Rejection},
     response_guard::{self, ResponseGuard},
     routed, shadow, strip_credentials,
@@ -68,10 +68,15 @@ impl Handler for Connection {
         if self.proxy.access_log.is_on() {
             capture::response(exchange, &mut response);
         }
+        if let Some(recording) = protocol::recording(exchange, &mut response) {
+            recording.await;
+        }
         // After the plugins, which read and store plain bodies.
         compress::response(exchange, &mut response);
         // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
-        let is_own = exchange.outcome.rejection.is_some() || exchange.request.route.is_none();
+        // The playground's streams last as long as their calls.
+        let is_own =
+            exchange.outcome.rejection.is_some() || exchange.request.route.is_none() && !response.headers.is_live();
         let deadline = if is_own { Some(Instant::now() + BUILT_IN_TIMEOUT) } else { deadline };
         strip_credentials::from_response(&mut response.headers);
         // A Gateway's hosts are its routes' own, and these say whether they have `Server` and HSTS.
@@ -132,6 +137,35 @@ pub(crate) async fn of_tool(
     }
     let response = response_guard::observe(pending, response, deadline);
     (refusal.map_or(Ok(response), Err), approval)
+}
+
+/// Takes a request that the portal sends for a person through the same stages, with a record of its own.
+pub(crate) async fn of_portal(
+    proxy: &Rc<Proxy>,
+    routes: &Arc<Routes>,
+    exchange: Exchange,
+) -> (Response, playground::Ending) {
+    let mut pending = ResponseGuard::new(&proxy.access_log, || exchange);
+    let (deadline, exchange) = (Deadline::new(proxy.request_timeout, None), pending.exchange());
+    let result = deadline.watch(pin!(run(proxy, exchange, routes, None, Now::read(), &deadline))).await;
+    let mut response = result.unwrap_or_else(|rejection| refuse(proxy, exchange, routes, rejection));
+    let (deadline, time_limit) = deadline.get();
+    exchange.outcome.time_limit = time_limit;
+    protocol::adapt(exchange, &mut response);
+    plugins::on_response(proxy, exchange, &mut response, deadline).await;
+    if proxy.access_log.is_on() {
+        capture::response(exchange, &mut response);
+    }
+    if let Some(recording) = protocol::recording(exchange, &mut response) {
+        recording.await;
+    }
+    let ending = playground::Ending {
+        id: exchange.request.id,
+        protocol: exchange.request.protocol.clone(),
+        config: exchange.outcome.config.clone(),
+        rejection: exchange.outcome.rejection.clone(),
+    };
+    (protocol::respond(pending, response, deadline), ending)
 }
 
 fn refuse(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, mut rejection: Rejection) -> Response {
@@ -258,6 +292,8 @@ async fn admit<'r>(
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
     if let Some(tool) = &exchange.request.tool {
         exchange.caller = tool.caller_at(proxy, &exchange.request, route)?;
+    } else if let Some(caller) = exchange.request.portal_caller.take() {
+        playground::identify(proxy, exchange, route, &caller, now)?;
     } else {
         match authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
             Err(rejection) if authorize::may_ask_again(exchange, routes, &rejection) => {

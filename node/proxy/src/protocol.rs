@@ -2,6 +2,7 @@
 
 use std::{rc::Rc, sync::Arc};
 
+use futures_util::future::LocalBoxFuture;
 use octelium_actors::router::{EffectiveConfig, Route, Routes};
 use octelium_api::core::service::spec::Mode;
 use octelium_http::Response;
@@ -200,6 +201,13 @@ pub(crate) fn adapt(exchange: &Exchange, response: &mut Response) {
     if let Protocol::Mcp(call) = &exchange.request.protocol {
         mcp::refusal::adapt(call, exchange, response);
     }
+}
+
+/// What records the response as its caller will read it, if anything does.
+#[inline]
+pub(crate) fn recording<'a>(exchange: &'a Exchange, response: &'a mut Response) -> Option<LocalBoxFuture<'a, ()>> {
+    let call = exchange.request.protocol.llm()?;
+    Some(Box::pin(call.content.get()?.clone().response(call.route.as_ref(), response)))
 }
 
 /// Gives the response or refusal its final form, and ties the guard to it.

@@ -165,6 +165,10 @@ pub struct Settings {
     #[arg(long, env = "OCTELIUM_NODE_CONVERSATION_RETENTION", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub conversation_retention: Option<String>,
+    /// Memory for the prompts and answers of Services with recordContent; 0 records none [default: 64MiB, at most a sixteenth of a container's memory]
+    #[arg(long, env = "OCTELIUM_NODE_RECORDED_CONTENT_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<usize>)]
+    #[serde(default, deserialize_with = "size")]
+    pub recorded_content_bytes_max: Option<usize>,
     /// Load balancers that may send PROXY headers: addresses or prefixes, comma-separated
     #[arg(long, env = "OCTELIUM_NODE_PROXY_PROTOCOL_FROM", value_delimiter = ',', value_name = "CIDR")]
     pub proxy_protocol_from: Option<Vec<String>>,

@@ -2,6 +2,7 @@
 //! authenticated and authorized by the same means as callers of any Service. A protocol only supplies the caller and the
 //! message, and writes the response.
 
+mod audit;
 mod bodies;
 mod capacity;
 mod dispatch;
@@ -62,11 +63,11 @@ pub(super) enum Entrance<'a> {
     /// A request that shows its own token.
     Api(&'a Api),
     /// A page, which has capacity already, and acts with a token that was lent to its browser.
-    Console { control: &'a ControlEndpoints, proxy: &'a Proxy, token: CallingToken },
+    Console { control: &'a ControlEndpoints, proxy: &'a Rc<Proxy>, token: CallingToken },
 }
 
 impl<'a> Entrance<'a> {
-    fn proxy(self) -> &'a Proxy {
+    fn proxy(self) -> &'a Rc<Proxy> {
         match self {
             Self::Api(api) => &api.connection.proxy,
             Self::Console { proxy, .. } => proxy,
@@ -136,6 +137,10 @@ impl<'a> Call<'a> {
         let Entrance::Api(api) = self.entrance else { return Ok(Admitted { caller: decided?, turns: Vec::new() }) };
         let caller = match decided {
             Ok(caller) => caller,
+            Err(refusal) if self.is_audited() && refusal.rejection.code == Code::Denied => {
+                Box::pin(self.read_denied()).await;
+                return Err(refusal);
+            }
             Err(refusal) => Box::pin(self.decide_again(refusal)).await?,
         };
         let turns = Box::pin(capacity::take(api, self.guard.exchange(), &self.path)).await.map_err(|rejection| {

@@ -93,6 +93,8 @@ pub struct Parts {
     pub mcp: Arc<octelium_proxy::mcp::Memory>,
     /// The stored responses of translated models.
     pub conversations: Arc<octelium_proxy::llm::conversations::Conversations>,
+    /// The prompts and answers that the node has recorded.
+    pub content: Arc<octelium_proxy::llm::content::Store>,
     /// The pods of Kubernetes Services.
     pub kubernetes: Arc<octelium_proxy::forward::kubernetes::KubernetesServices>,
     /// Opens Secrets and token keys.
@@ -223,6 +225,7 @@ async fn run(
         public_url: parts.control.public_url().into(),
         mcp: parts.mcp.clone(),
         conversations: parts.conversations.clone(),
+        content: parts.content.clone(),
         random: Random::default(),
         id_high: uuid::Uuid::new_v4().as_u64_pair().0,
         id_low: Cell::new(0),

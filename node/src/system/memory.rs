@@ -36,6 +36,11 @@ pub fn for_conversations() -> usize {
     limit().and_then(|limit| usize::try_from(limit / 16).ok()).unwrap_or(usize::MAX).min(256 << 20)
 }
 
+/// The default limit for recorded prompts and answers: at most a sixteenth of the memory.
+pub fn for_recorded_content() -> usize {
+    for_conversations().min(64 << 20)
+}
+
 /// The default limit for the buffers of connections inside tunnels: at most a quarter of the memory.
 pub fn for_tunnels() -> usize {
     limit().and_then(|limit| usize::try_from(limit / 4).ok()).unwrap_or(usize::MAX).min(1 << 30)

@@ -78,6 +78,7 @@ pub fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Option<LlmS
             end_user_header: block.and_then(|block| block.end_user_header.parse().ok()),
             protocol: block.and_then(|block| protocol(block.protocol())).or((!has_models).then_some(Protocol::OpenAi)),
             refuses_raw_ids: block.is_some_and(|block| block.owned_i_ds_only),
+            records_content: block.is_some_and(|block| block.record_content),
             has_models,
             is_exclusive: spec.mode() == Mode::Llm,
             limits,

@@ -73,6 +73,9 @@ impl Record<'_> {
                 members.iter().filter(|(_, text)| !text.is_empty()).for_each(|(name, text)| out.text(name, text));
             });
         }
+        if let Some(id) = &outcome.content_of {
+            out.id("contentOf", **id);
+        }
         if let Some(status) = self.response.grpc_status.as_ref().filter(|status| status.code != OK) {
             out.number("grpcStatus", status.code.into());
         }

@@ -64,10 +64,28 @@ pub(crate) async fn around(
     if is_settled {
         capture::guarded_request(exchange, &kept);
     }
+    let mut to_record = call.content.get().map(|recording| (recording, body.clone()));
+    if let Some((recording, body)) = to_record.take_if(|_| is_settled) {
+        Box::pin(recording.request(&body)).await;
+    }
+    let mut is_allowed = false;
+    let judged = async {
+        try_join_all(parallel).await?;
+        is_allowed = true;
+        if let Some((recording, body)) = &to_record {
+            Box::pin(recording.request(body)).await;
+        }
+        to_record = None;
+        Ok(())
+    };
     // The first refusal drops the other, and with it the request to the provider.
-    let answered = try_join(Box::pin(answer(exchange, (body, prompt))), try_join_all(parallel)).await;
+    let answered = try_join(judged, Box::pin(answer(exchange, (body, prompt)))).await;
     guards.hide_message(call);
-    let (response, _) = answered?;
+    // The provider has failed while a large request was being read.
+    if let Some((recording, body)) = to_record.filter(|_| is_allowed) {
+        Box::pin(recording.request(&body)).await;
+    }
+    let ((), response) = answered?;
     if !is_settled {
         capture::guarded_request(exchange, &kept);
     }
@@ -141,12 +159,15 @@ pub(crate) async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Re
 }
 
 impl Guards {
-    /// Applies the patterns to a provider's error message, which the gateway's own error may repeat.
+    /// Applies the patterns to providers' error messages, which the gateway's own error and the record may repeat.
     pub(super) fn hide_message(&self, call: &Call) {
-        let message = &mut call.meter.borrow_mut().message;
-        for mut scanner in self.all.iter().filter(|one| one.guard.on_response).filter_map(Selected::scanner) {
-            if let Some(changed) = scanner.text(message).transpose() {
-                *message = changed.unwrap_or_default();
+        let meter = &mut *call.meter.borrow_mut();
+        let recorded = meter.attempts.iter_mut().filter_map(|attempt| attempt.diagnosis.as_mut()?.message());
+        for message in recorded.chain([&mut meter.message]) {
+            for mut scanner in self.all.iter().filter(|one| one.guard.on_response).filter_map(Selected::scanner) {
+                if let Some(changed) = scanner.text(message).transpose() {
+                    *message = changed.unwrap_or_default();
+                }
             }
         }
     }

@@ -18,6 +18,7 @@ use octelium_control::FORBIDDEN;
 use octelium_control::{
     PrivateCause,
     connect::Arrival,
+    content::Asked,
     login::{Asserted, CallingToken},
 };
 use octelium_http::Body;
@@ -58,15 +59,14 @@ impl Call<'_> {
         if let Some(caller) = caller {
             extensions.insert(caller);
         }
+        let asked = self.is_audited().then(|| extensions.get_or_insert_default::<Asked>().clone());
         let (path, exchange) = (&self.path, self.guard.exchange());
-        let (span, questions) = match entrance {
-            Entrance::Api(api) => (
-                own::within(&exchange.request.trace, call_span(exchange, path)),
-                need.and_then(|need| questions::offer(need, &api.connection.proxy, exchange, &mut extensions)),
-            ),
+        let span = match entrance {
+            Entrance::Api(_) => own::within(&exchange.request.trace, call_span(exchange, path)),
             // The page has a span.
-            Entrance::Console { .. } => (Span::none(), None),
+            Entrance::Console { .. } => Span::none(),
         };
+        let questions = need.and_then(|need| questions::offer(need, entrance.proxy(), exchange, &mut extensions));
         let mut questions = OptionFuture::from(questions).fuse();
 
         // A caller that takes long to send its message may have lost access meanwhile.
@@ -100,6 +100,9 @@ impl Call<'_> {
             Refusal::new(status, respond::Code::ControlUnavailable, error.to_string())
         })?;
         self.record_answer(answer.extensions());
+        if let Some(id) = asked.and_then(|asked| asked.0.get().copied()) {
+            self.note_asked(id);
+        }
         Ok(answer.map(|body| bodies::of_answer(body, forwarding)))
     }
 

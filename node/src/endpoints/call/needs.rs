@@ -21,6 +21,8 @@ pub enum Need {
     Rehearsal,
     /// It asks the providers of models.
     Models,
+    /// It shows prompts, so each call leaves a record that names what it asked for.
+    Audit,
 }
 
 /// Whether the method at `path` needs no Session.
@@ -37,6 +39,7 @@ pub fn of(path: &str) -> Option<Need> {
         "/octelium.control.v1.ControlService/PreviewTools" => Some(Need::Tools),
         "/octelium.control.v1.ControlService/ExplainRequest" => Some(Need::Rehearsal),
         "/octelium.control.v1.ControlService/CheckModels" => Some(Need::Models),
+        "/octelium.control.v1.ControlService/ReadCallContent" => Some(Need::Audit),
         "/octelium.api.main.user.v1.MainService/Connect" => Some(Need::Tunnel),
         _ => grpc::parse_path(path)
             .filter(|name| name.package == AUTH_PACKAGE || name.service_full_name == LOGIN_SERVICE)

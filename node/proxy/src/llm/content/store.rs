@@ -1,0 +1,277 @@
+//! One node's recorded content, in memory.
+//!
+//! The Service that has the most makes room, so none loses anything to one that has more. It gives up its oldest call, or that of a
+//! caller who has more than an eighth of its content.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use octelium_actors::{
+    router::{Route, Routes},
+    view::View,
+};
+use octelium_api::control::CallContent;
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::time::{Instant, timeout};
+
+use super::read_request;
+use crate::{
+    exchange,
+    share::{self, Holding, Owner, Pool},
+};
+
+const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+const SWEEP_EVERY: Duration = Duration::from_secs(60);
+/// What a call takes in the maps.
+const ENTRY_BYTES: usize = 768;
+
+pub struct Store {
+    /// For calls in `state`. A quarter of the node's setting is for answers that are being read.
+    bytes_max: usize,
+    state: Mutex<State>,
+    reading: Pool,
+    routes: Arc<View<Routes>>,
+}
+
+/// Names a call.
+pub(super) struct Key {
+    id: u128,
+    pub owner: Owner,
+    /// The full name of its Service.
+    name: String,
+    /// Stands for that Service's uid, so that a later Service of the same name gets nothing.
+    service: u64,
+}
+
+#[derive(Clone)]
+pub(super) enum Request {
+    Body(Bytes),
+    /// An encoded [`CallContent`].
+    Read(Bytes),
+}
+
+#[derive(Default)]
+struct State {
+    /// The Service and the number of each call, by its ID.
+    places: BTreeMap<u128, (u64, u64)>,
+    services: BTreeMap<u64, Partition>,
+    sizes: Sizes,
+    next_number: u64,
+}
+
+/// The calls of one Service.
+#[derive(Default)]
+struct Partition {
+    name: String,
+    /// By their numbers, which ascend.
+    calls: BTreeMap<u64, Entry>,
+    /// The same numbers, each after its caller.
+    by_caller: BTreeSet<(u64, u64)>,
+    callers: Sizes,
+}
+
+#[derive(Clone)]
+struct Entry {
+    id: u128,
+    caller: u64,
+    expires: Instant,
+    request: Request,
+    /// The answer and the notes, as an encoded [`CallContent`]. `None` while the call is under way.
+    rest: Option<Bytes>,
+}
+
+/// How many bytes each owner has.
+#[derive(Default)]
+struct Sizes {
+    by_owner: BTreeMap<u64, usize>,
+    by_size: BTreeSet<(usize, u64)>,
+    total: usize,
+}
+
+impl Key {
+    pub fn new(request: &exchange::Request, route: &Route) -> Self {
+        let id = u128::from(request.id.0) << 64 | u128::from(request.id.1);
+        Self {
+            id,
+            owner: request.owner(),
+            name: route.reference.name.clone(),
+            service: share::key(&route.reference.uid),
+        }
+    }
+}
+
+impl Store {
+    /// It allocates nothing until a call is recorded. With 0 bytes, none is.
+    pub fn new(bytes_max: usize, routes: Arc<View<Routes>>) -> Self {
+        Self { bytes_max: bytes_max / 4 * 3, state: Mutex::default(), reading: Pool::new(), routes }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.bytes_max > 0
+    }
+
+    /// Sets the memory of an answer that is being read. Returns whether there is room within its owner's share.
+    pub(super) fn hold(&self, holding: &mut Holding, owner: Owner, bytes: usize) -> bool {
+        self.reading.shrink(holding, owner, bytes);
+        let more = bytes - holding.amount;
+        more == 0 || self.reading.grow(holding, owner, more, self.bytes_max / 3)
+    }
+
+    pub(super) fn insert(&self, key: &Key, request: Request) {
+        let entry =
+            Entry { id: key.id, caller: key.owner.caller, expires: Instant::now() + RETENTION, request, rest: None };
+        let mut state = self.state.lock();
+        state.next_number += 1;
+        let number = state.next_number;
+        state.add(key, number, entry, self.bytes_max);
+    }
+
+    /// Adds the answer, unless the call has had to make room meanwhile.
+    pub(super) fn complete(&self, key: &Key, rest: Bytes) {
+        let mut state = self.state.lock();
+        if let Some(&(service, number)) = state.places.get(&key.id)
+            && let Some(entry) = state.remove(service, number)
+        {
+            state.add(key, number, Entry { rest: Some(rest), ..entry }, self.bytes_max);
+        }
+    }
+
+    /// The content of a call, if its Service still records. It parses up to 700 KiB, so call it where that may block.
+    pub fn get(&self, id: u128) -> Option<CallContent> {
+        let (service, name, entry) = {
+            let state = self.state.lock();
+            let (service, number) = state.places.get(&id)?;
+            let partition = state.services.get(service)?;
+            (*service, partition.name.clone(), partition.calls.get(number)?.clone())
+        };
+        if entry.expires <= Instant::now() || !records(&self.routes.load(), service, &name) {
+            return None;
+        }
+        let mut content = match entry.request {
+            Request::Body(body) => read_request(&body),
+            Request::Read(encoded) => CallContent::decode(encoded).ok()?,
+        };
+        match entry.rest {
+            Some(rest) => content.merge(rest).ok()?,
+            None => content.notes.push("The call is still under way.".to_owned()),
+        }
+        Some(CallContent { service: name, ..content })
+    }
+
+    /// Frees what has expired, and all content of a Service as soon as it stops recording.
+    pub async fn sweep(self: Arc<Self>) {
+        let mut changes = self.routes.follow();
+        loop {
+            timeout(SWEEP_EVERY, changes.changed()).await.ok(); // either is a reason to look
+            let mut state = self.state.lock();
+            // Loaded under the lock, so that they are no older than those of any call in it.
+            let routes = self.routes.load();
+            state.sweep(Instant::now(), |service, name| records(&routes, service, name));
+        }
+    }
+}
+
+fn records(routes: &Routes, service: u64, name: &str) -> bool {
+    let route = routes.service(name).filter(|route| share::key(&route.reference.uid) == service);
+    route.and_then(|route| route.llm.as_ref()).is_some_and(|llm| llm.records_content)
+}
+
+impl State {
+    fn add(&mut self, key: &Key, number: u64, entry: Entry, bytes_max: usize) {
+        let partition = self
+            .services
+            .entry(key.service)
+            .or_insert_with(|| Partition { name: key.name.clone(), ..Partition::default() });
+        partition.callers.change(entry.caller, entry.bytes(), 0);
+        partition.by_caller.insert((entry.caller, number));
+        self.sizes.change(key.service, entry.bytes(), 0);
+        self.places.insert(entry.id, (key.service, number));
+        partition.calls.insert(number, entry);
+        while self.sizes.total > bytes_max && self.evict().is_some() {}
+    }
+
+    fn evict(&mut self) -> Option<Entry> {
+        let &(_, service) = self.sizes.by_size.last()?;
+        let Partition { calls, by_caller, callers, .. } = self.services.get(&service)?;
+        let number = match callers.by_size.last().filter(|(bytes, _)| *bytes > callers.total / 8) {
+            Some(&(_, caller)) => by_caller.range((caller, 0)..).next()?.1,
+            None => *calls.first_key_value()?.0,
+        };
+        self.remove(service, number)
+    }
+
+    fn remove(&mut self, service: u64, number: u64) -> Option<Entry> {
+        let partition = self.services.get_mut(&service)?;
+        let entry = partition.calls.remove(&number)?;
+        partition.callers.change(entry.caller, 0, entry.bytes());
+        partition.by_caller.remove(&(entry.caller, number));
+        if partition.calls.is_empty() {
+            self.services.remove(&service);
+        }
+        self.sizes.change(service, 0, entry.bytes());
+        self.places.remove(&entry.id);
+        Some(entry)
+    }
+
+    fn sweep(&mut self, now: Instant, records: impl Fn(u64, &str) -> bool) {
+        let mut ended = Vec::new();
+        for (service, partition) in &self.services {
+            let is_off = !records(*service, &partition.name);
+            let calls = partition.calls.iter().take_while(|(_, entry)| is_off || entry.expires <= now);
+            ended.extend(calls.map(|(number, _)| (*service, *number)));
+        }
+        for (service, number) in ended {
+            self.remove(service, number);
+        }
+    }
+}
+
+impl Entry {
+    fn bytes(&self) -> usize {
+        let (Request::Body(request) | Request::Read(request)) = &self.request;
+        ENTRY_BYTES + request.len() + self.rest.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+impl Sizes {
+    fn change(&mut self, owner: u64, more: usize, less: usize) {
+        let before = self.by_owner.remove(&owner).unwrap_or_default();
+        self.by_size.remove(&(before, owner));
+        self.total = self.total + more - less;
+        if let bytes @ 1.. = before + more - less {
+            self.by_owner.insert(owner, bytes);
+            self.by_size.insert((bytes, owner));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_displaces_only_its_own_calls_and_a_sweep_frees_all() {
+        let (mut state, start) = (State::default(), Instant::now());
+        let mut add = |id: u64, service, caller| {
+            let key = Key { id: id.into(), owner: Owner { caller, service }, name: String::new(), service };
+            let (expires, request) = (start + Duration::from_secs(id), Request::Body(Bytes::new()));
+            state.add(&key, id, Entry { id: key.id, caller, expires, request, rest: None }, 100 * ENTRY_BYTES);
+        };
+        // Two quiet callers, one who floods their Service, and a crowd at another Service.
+        (0..2).for_each(|id| add(id, 1, id));
+        (2..500).for_each(|id| add(id, 1, 7));
+        (500..1000).for_each(|id| add(id, 2, id));
+        let kept = |state: &State| state.places.keys().copied().collect::<Vec<_>>();
+        assert_eq!(kept(&state), (0..2).chain(452..500).chain(950..1000).collect::<Vec<_>>());
+
+        state.sweep(start + Duration::from_secs(497), |service, _| service == 1);
+        assert_eq!(kept(&state), [498, 499]);
+        state.sweep(start + Duration::from_secs(499), |_, _| true);
+        assert!(state.services.is_empty() && state.sizes.by_size.is_empty() && state.sizes.total == 0);
+    }
+}
