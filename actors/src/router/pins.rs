@@ -1,15 +1,22 @@
 //! The definitions of tools that somebody has accepted.
 
+mod deviations;
+
 use std::collections::HashSet;
 
 use octelium_mcp::{Json, canonical};
 
+pub use self::deviations::{Deviations, Viewer};
 use super::mcp::hash;
 
 /// Those of one Config.
 pub struct Pins {
     /// As JSON, each as callers see its tool.
     pub definitions: Vec<String>,
+    /// Stands for these definitions, on every node.
+    pub id: u64,
+    /// What this node has seen to differ from them.
+    pub deviations: Deviations,
     digests: HashSet<u128>,
 }
 
@@ -30,7 +37,9 @@ impl Pins {
         }
         let definition = |item: Json<'_>| item.get("name").text().and_then(|_| canonical::compact(item.raw()));
         let definitions: Vec<_> = list.items().map(definition).collect::<Option<_>>().ok_or(NoPins)?;
-        Ok(Self { digests: definitions.iter().map(|text| hash(&[text.as_bytes()])).collect(), definitions })
+        let digests: HashSet<_> = definitions.iter().map(|text| hash(&[text.as_bytes()])).collect();
+        let id = digests.iter().fold(0, |id, digest| id ^ *digest as u64);
+        Ok(Self { definitions, id, deviations: Deviations::default(), digests })
     }
 
     /// Whether the definition with this [`digest`] is among them.

@@ -55,6 +55,9 @@ pub struct Row {
     /// Whether a caller may have made the tool's name up.
     #[prost(bool, tag = "5")]
     pub is_unlisted: bool,
+    /// Whose requests have failed: 0 for nobody's, a number that stands for the only caller, or [`Row::ANYBODY`].
+    #[prost(uint32, tag = "6")]
+    pub failed_caller: u32,
 }
 
 /// Requests that were refused, or failed, for the same reason.
@@ -72,6 +75,16 @@ pub struct Cause {
 }
 
 impl Row {
+    /// Requests of several callers have failed, or one in a way that no caller can provoke.
+    pub const ANYBODY: u16 = 1;
+
+    /// Notes whose request has failed, as in [`Self::failed_caller`].
+    pub fn failed_for(&mut self, caller: u32) {
+        if caller != 0 && caller != self.failed_caller {
+            self.failed_caller = if self.failed_caller == 0 { caller } else { Self::ANYBODY.into() };
+        }
+    }
+
     /// An empty row.
     pub fn new(service: &str, tool: &str) -> Self {
         Self { service: service.to_owned(), tool: tool.to_owned(), ..Self::default() }
@@ -100,6 +113,7 @@ impl Row {
     pub fn add(&mut self, other: &Self) {
         self.tally.add(&other.tally);
         self.is_unlisted &= other.is_unlisted;
+        self.failed_for(other.failed_caller);
         other.causes.iter().for_each(|cause| self.blame(cause));
     }
 }

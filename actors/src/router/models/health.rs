@@ -11,9 +11,13 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use octelium_consensus::boot_time_ns;
 use octelium_llm::Cause;
 
-use super::cooling::{COOLING_MAX, Cooling};
+use super::{
+    cooling::{COOLING_MAX, Cooling},
+    streak::Streak,
+};
 
 /// Behind a wildcard, so many models of a target can cool at once.
 const MODELS_MAX: usize = 256;
@@ -31,6 +35,7 @@ pub struct Health {
     pub list: ArcSwapOption<List>,
     first_content_micros: AtomicU64,
     whole: Cooling,
+    streak: Streak,
     /// The models that have failed behind a wildcard.
     models: ArcSwap<HashMap<Arc<str>, Arc<Cooling>>>,
 }
@@ -65,6 +70,11 @@ impl Health {
         self.whole.holds_for(caller) || self.models.load().get(model).is_some_and(|cooling| cooling.holds_for(caller))
     }
 
+    /// Whether it fails so persistently that people are told.
+    pub fn is_failing(&self) -> bool {
+        self.streak.is_failing(boot_time_ns())
+    }
+
     /// The moving average of the time to its first content; zero before there was any.
     pub fn first_content(&self) -> Duration {
         Duration::from_micros(self.first_content_micros.load(Relaxed))
@@ -79,6 +89,7 @@ impl Health {
     /// Its content began after `took`.
     pub fn succeeded(&self, model: &str, took: Duration) {
         self.measure(took);
+        self.streak.succeeded();
         self.update(model, Cooling::succeeded);
     }
 
@@ -91,6 +102,10 @@ impl Health {
     /// It failed after `took`.
     pub fn failed(&self, cause: Cause, took: Duration, Outage { model, caller, asked }: Outage) {
         self.count_failure(cause);
+        // Behind a wildcard, a caller can choose a model that the account lacks.
+        let is_of_account =
+            model.is_none() && matches!(cause, Cause::Credential | Cause::RateLimited | Cause::NotFound);
+        self.streak.failed(caller.filter(|_| !is_of_account && cause != Cause::Overloaded), boot_time_ns());
         let Some(model) = model else {
             self.whole.failed(caller, asked);
             if self.whole.affects_everybody() {

@@ -15,7 +15,7 @@ use octelium_actors::{
         Route, Routes,
         header_rules::Forwarded,
         mcp::{Server, Servers, hash},
-        pins::Pins,
+        pins::{Pins, Viewer},
         user_token::PREFIX,
     },
     sessions::SessionEntry,
@@ -346,6 +346,11 @@ impl Client {
     /// The only definitions of tools that are served, if the Service has such.
     pub fn pins(&self) -> Option<&Pins> {
         self.route.mcp.as_ref()?.pins.as_deref()
+    }
+
+    /// Whose lists it gets.
+    pub fn viewer(&self) -> Viewer {
+        Viewer { user: self.request.user.unwrap_or_default(), version: self.version() as u8 }
     }
 
     /// `traceparent` for the caller's own request to a server, which is the next step of its timeline.

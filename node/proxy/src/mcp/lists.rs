@@ -389,8 +389,24 @@ impl<'a> Lists<'a> {
         self.0.iter().find(|(_, list)| finds(list)).map(|(server, _)| *server)
     }
 
+    /// Notes which tools differ from their pins, so that people are told. Only a whole list shows that a tool is gone.
+    pub fn compare_with_pins(&self, client: &Client) {
+        let Some(pins) = client.pins() else { return };
+        for (server, list) in &self.0 {
+            let tools = list.items.entries.iter().map(|entry| (&*entry.item.name, entry.is_among(pins)));
+            if list.cut.is_none() && !list.items.entries.iter().any(|entry| entry.is_stand_in) {
+                pins.deviations.listed(server.id, client.viewer(), tools);
+            } else if let Some((name, _)) = tools.clone().find(|(_, is_pinned)| !is_pinned) {
+                pins.deviations.differs(server.id, client.viewer(), name);
+            }
+        }
+    }
+
     /// What the caller sees, by server and name. Of two equal names it is the earlier server's.
     pub fn visible(&self, client: &Client, listing: Listing) -> Vec<Shown<'_>> {
+        if listing == Listing::Tools {
+            self.compare_with_pins(client);
+        }
         let (method, none) = (Value::string(listing.used_by().name()), Value::string(""));
         let has_prefix = matches!(listing, Listing::Tools | Listing::Prompts);
         let mut order: Vec<_> = self.0.iter().enumerate().collect();

@@ -113,6 +113,7 @@ async fn definitions(client: &Rc<Client>) -> Result<PreviewToolsResponse, String
         call.version.set(Some(*version));
         let asking = if version.is_modern() { client.clone() } else { client.legacy_catalog() };
         let lists = Lists::of(&asking, Listing::Tools, |_| Duration::ZERO).await.unwrap_or_default();
+        lists.compare_with_pins(&asking);
         let entries = lists.entries().filter(|entry| !entry.is_stand_in);
         all.extend(entries.filter_map(|entry| canonical::compact(entry.item.json.as_bytes())));
     }

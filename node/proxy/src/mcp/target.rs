@@ -57,6 +57,9 @@ impl Target {
         let Some(pins) = client.pins().filter(|_| message.method == Method::CallTool && self.obstacle.is_none()) else {
             return;
         };
+        if let Some((server, entry)) = self.server.as_ref().zip(self.entry.as_ref().filter(|it| !it.is_among(pins))) {
+            pins.deviations.differs(server.id, client.viewer(), &entry.item.name);
+        }
         self.obstacle = match &self.entry {
             Some(entry) if entry.is_among(pins) => None,
             Some(entry) => Some(Rejection::new(

@@ -5,7 +5,7 @@ use std::{cell::RefCell, sync::Arc};
 
 use octelium_actors::{
     router::Route,
-    traffic::{Cause, Ending, Latency, Table, Traffic},
+    traffic::{Cause, Ending, Latency, Row, Table, Traffic},
 };
 use octelium_api::name::API_SERVICE;
 use octelium_http1::clock;
@@ -98,9 +98,30 @@ fn ending_of(code: Code) -> Ending {
     }
 }
 
+/// For whom a request has failed, as in [`Row::failed_caller`]. The number is the same on every node.
+#[cold]
+fn failed_caller(exchange: &Exchange, route: Option<&Route>, response: &ResponseSummary) -> u16 {
+    let code = exchange.outcome.rejection.as_ref().map(|rejection| rejection.code);
+    let is_of_upstream = code.is_none_or(|code| code.text().starts_with("UPSTREAM_"));
+    match (code, response.status) {
+        // The targets of models are judged one by one.
+        _ if is_of_upstream && route.is_some_and(|route| route.llm.is_some()) => 0,
+        (None, Some(502 | 503)) => Row::ANYBODY,
+        (Some(Code::UpstreamUnreachable | Code::UpstreamNotReady | Code::UpstreamDisconnected), _) => Row::ANYBODY,
+        (Some(Code::ServiceInvalid | Code::RouteInvalid), _) => Row::ANYBODY,
+        _ => {
+            let name = exchange.session().map_or(&*exchange.request.peer.ip, |session| &session.user.reference.uid);
+            let hash = name.bytes().fold(0_u16, |hash, byte| hash.wrapping_mul(257).wrapping_add(byte.into()));
+            hash.max(Row::ANYBODY + 1)
+        }
+    }
+}
+
 struct Sample {
     route: Option<Arc<Route>>,
     verdict: Verdict,
+    /// 0 unless it is an error.
+    failed_caller: u16,
     latency: Option<Latency>,
 }
 
@@ -142,13 +163,15 @@ impl Counter {
             (Some(route), Some(call)) => self.called(route, call, (verdict.ending(), response.is_complete), stopwatch),
             _ => {}
         }
-        self.push(Sample { route, verdict, latency: stopwatch.waited });
+        let is_error = verdict.ending() == Ending::Error;
+        let failed_caller = if is_error { failed_caller(exchange, route.as_deref(), response) } else { 0 };
+        self.push(Sample { route, verdict, failed_caller, latency: stopwatch.waited });
     }
 
     /// Counts a request whose head couldn't be read.
     pub fn malformed(&self) {
         let verdict = Verdict::Rejected(Ending::Refused, Code::RequestMalformed as u16);
-        self.push(Sample { route: None, verdict, latency: None });
+        self.push(Sample { route: None, verdict, failed_caller: 0, latency: None });
     }
 
     #[inline(never)]
@@ -212,6 +235,9 @@ fn add(table: &mut Table, alike: &[Sample]) {
     row.tally.count(ending, requests);
     if let Some(code) = verdict.code() {
         row.blame(&Cause { code, is_error: ending == Ending::Error, requests });
+    }
+    if ending == Ending::Error {
+        alike.iter().for_each(|sample| row.failed_for(sample.failed_caller.into()));
     }
     if ending != Ending::Refused {
         alike.iter().filter_map(|sample| sample.latency).for_each(|latency| row.tally.time(latency));
