@@ -12,6 +12,7 @@ use octelium_api::{
         ApplyRequest, Cluster as Nodes, GetClusterRequest, RemoveNodeRequest, SetNodeDrainedRequest,
         WaitForIndexRequest, node::Role,
     },
+    core::event::Type::NodeLost,
     status::{self, ErrorInfo},
 };
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
@@ -175,11 +176,15 @@ async fn three_nodes_are_one_cluster_and_survive_the_loss_of_any() {
         let other = apis[(index + 1) % 3].clone();
         let name = format!("without-{index}");
         until("a change without it", async || other.try_apply(&workload(&name).to_string()).await.ok()).await;
+        if index == 0 {
+            crate::events::expect(&other, NodeLost, &[&format!("Node {} doesn't answer", members[0].id())]).await;
+        }
         members[index].restart(&[]).await;
         apis[index] = members[index].api(&members[0]).await;
         assert!(has(&apis[index], &name).await, "who comes back has what it missed before it serves");
         voters(&other, 3).await;
     }
+    crate::events::expect(&apis[0], NodeLost, &[]).await;
 
     // An orderly stop hands over first; one that left for good is forgotten.
     let leader = |nodes: &Nodes| nodes.nodes.iter().find(|node| node.role() == Role::Leader).cloned();

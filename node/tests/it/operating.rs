@@ -4,7 +4,7 @@ mod surroundings;
 
 use std::{fs, os::unix::fs::symlink};
 
-use octelium_api::control::GetClusterRequest;
+use octelium_api::{control::GetClusterRequest, core::event::Type::NodeUnhealthy};
 use tempfile::{TempDir, tempdir};
 
 use crate::{
@@ -51,10 +51,12 @@ async fn a_member_with_a_full_disk_is_not_ready_and_says_why() {
     let answer = until("unready", async || Some(readyz().await).filter(|answer| answer.status == 503)).await;
     assert!(answer.text().starts_with("disk full"), "{}", answer.text());
     until("its health", async || (full_disks().await == 1).then_some(())).await;
+    crate::events::expect(&api, NodeUnhealthy, &["has a full disk"]).await;
     let status = run(&["status", "--data-dir", full.data_dir.to_str().unwrap()]).await.out;
     assert!(status.contains("ready     no: disk full"), "{status}");
     fs::remove_file(ballast).unwrap();
     until("ready again", async || (readyz().await.status == 200 && full_disks().await == 0).then_some(())).await;
+    crate::events::expect(&api, NodeUnhealthy, &[]).await;
 }
 
 #[tokio::test]

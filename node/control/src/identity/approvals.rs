@@ -10,7 +10,8 @@ mod request;
 
 use std::time::Duration;
 
-use octelium_api::user::Approval;
+use octelium_api::user::{Approval, approval};
+use octelium_consensus::State;
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep_until, timeout},
@@ -80,6 +81,18 @@ fn with_url(inner: &Inner, mut approval: Approval) -> Approval {
         approval.url = format!("{origin}{PATH}{}", approval.id);
     }
     approval
+}
+
+/// The approvals that wait for a person, each with its tool, operation or method. Nothing else of a call is fit to pass on.
+pub(crate) fn pending(inner: &Inner, state: &State) -> Vec<(Approval, String)> {
+    let all = record::names(state, record::PREFIX).filter_map(|name| Kept::open(state, &inner.store.sealing, name));
+    let now = inner.store.now();
+    let live = all.filter(|kept| !kept.record.is_over(state, now)).map(|kept| kept.record.present(state));
+    let named = |approval: Approval| {
+        let name = approval.call.as_ref().map(decision::audited).unwrap_or_default().to_owned();
+        (with_url(inner, approval), name)
+    };
+    live.filter(|approval| approval.state() == approval::State::Pending).map(named).collect()
 }
 
 /// Deletes the approvals that have expired, and those whose Session has ended.

@@ -43,7 +43,7 @@ const CONTROL_BYTES_MAX: usize = 16 * 1024 * 1024 + 64 * 1024;
 /// A Secret with both halves fits.
 const CORE_BYTES_MAX: usize = 4 * 1024 * 1024;
 const AUTH_BYTES_MAX: usize = 64 * 1024;
-/// For `ListPermissions`, which needs no Policy. Its 1 000 questions fit.
+/// For `ListPermissions` and `ListEvents`, which need no Policy. The 1 000 questions of the first fit.
 const QUESTIONS_BYTES_MAX: usize = 256 * 1024;
 
 /// See [`crate::Control::grpc`].
@@ -159,7 +159,7 @@ impl Grpc {
             Some("octelium.control.v1.LoginService") => self.login.call(request),
             Some("octelium.api.main.user.v1.MainService") => self.user.call(request),
             Some("octelium.control.v1.ControlService") if has_changes => self.changes.call(request),
-            Some("octelium.control.v1.ControlService") if matches!(path, Some((_, "ListPermissions"))) => {
+            Some("octelium.control.v1.ControlService") if matches!(path, Some((_, "ListPermissions" | "ListEvents"))) => {
                 self.control.clone().max_decoding_message_size(QUESTIONS_BYTES_MAX).call(request)
             }
             Some("octelium.control.v1.ControlService") => self.control.call(request),

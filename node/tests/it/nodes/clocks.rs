@@ -85,6 +85,8 @@ async fn the_node_whose_clock_is_wrong_is_named() {
             nodes(&api).await.nodes.iter().all(is_right).then_some(())
         })
         .await;
+        let titles: &[&str] = if days > 0.0 { &["has a wrong clock"] } else { &[] };
+        crate::events::expect(&api, octelium_api::core::event::Type::NodeUnhealthy, titles).await;
     }
 }
 

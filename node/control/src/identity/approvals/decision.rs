@@ -94,7 +94,7 @@ pub struct Review {
 }
 
 /// What the history calls a call. It has nothing that the caller could fill with arguments.
-fn audited(call: &Call) -> &str {
+pub(super) fn audited(call: &Call) -> &str {
     let tool = if call.mcp_method == "tools/call" { &call.mcp_name } else { &call.mcp_method };
     [&call.operation, tool].into_iter().find(|name| !name.is_empty()).unwrap_or(&call.method)
 }

@@ -11,6 +11,7 @@ use octelium_actors::{
         Route,
         balancing::{Condition, Fault, Report},
     },
+    traffic::Row,
 };
 use octelium_api::control::{
     ListServiceHealthRequest, ListServiceHealthResponse, ServiceHealth, service_health::State,
@@ -23,9 +24,11 @@ use crate::{
     reports::{models, scope::Scope},
 };
 
-const WINDOW_SECONDS: u64 = 300;
+pub(crate) const WINDOW_SECONDS: u64 = 300;
 /// A Service is degraded from this share of errors on.
 const ERRORS_PERCENT: u64 = 5;
+/// Fewer errors are no event.
+const ERRORS_MIN: u64 = 3;
 /// Of each Service, so that one with many targets leaves room for others.
 const PROBLEMS_MAX: usize = 4;
 
@@ -40,7 +43,8 @@ pub(super) fn problems(views: &Views, scope: &Scope, services: &[String]) -> Vec
         })
         .filter(|route| seen.insert(&route.uid));
     let all = asked.flat_map(|route| {
-        let sentences: BTreeSet<_> = endpoints(route).chain(targets(views, route)).collect();
+        let sentences: BTreeSet<_> =
+            route.balancing().reports().filter_map(fault_of).chain(targets(views, route)).collect();
         sentences
             .into_iter()
             .take(PROBLEMS_MAX)
@@ -49,15 +53,14 @@ pub(super) fn problems(views: &Views, scope: &Scope, services: &[String]) -> Vec
     all.take(ROWS_MAX * PROBLEMS_MAX).collect()
 }
 
-fn endpoints(route: &Route) -> impl Iterator<Item = String> {
-    route.balancing().reports().filter_map(|Report { origin, condition, .. }| {
-        Some(match condition {
-            Condition::Ready | Condition::Recovering => return None,
-            Condition::Ejected(Fault::Unreachable) => format!("The endpoint {origin} can't be reached."),
-            Condition::Unhealthy(fault) => format!("The endpoint {origin} fails its health check ({fault})."),
-            Condition::Ejected(fault) => format!("The endpoint {origin} is ejected ({fault})."),
-            Condition::EjectedForOne(fault) => format!("The endpoint {origin} is ejected for one caller ({fault})."),
-        })
+/// A sentence, if the endpoint is left out.
+pub(crate) fn fault_of(Report { origin, condition, .. }: Report) -> Option<String> {
+    Some(match condition {
+        Condition::Ready | Condition::Recovering => return None,
+        Condition::Ejected(Fault::Unreachable) => format!("The endpoint {origin} can't be reached."),
+        Condition::Unhealthy(fault) => format!("The endpoint {origin} fails its health check ({fault})."),
+        Condition::Ejected(fault) => format!("The endpoint {origin} is ejected ({fault})."),
+        Condition::EjectedForOne(fault) => format!("The endpoint {origin} is ejected for one caller ({fault})."),
     })
 }
 
@@ -95,6 +98,35 @@ pub(crate) async fn list(
         question.services.iter().map(|name| all.get(name).cloned().unwrap_or_else(|| idle(name))).collect()
     };
     Ok(ListServiceHealthResponse { services, missing_nodes })
+}
+
+/// What the requests of all nodes say of Services, leaving aside errors that one caller may have provoked.
+#[derive(Default)]
+pub(crate) struct Errors {
+    pub unhealthy: Vec<ServiceHealth>,
+    /// The Services that are below the threshold, but not by enough to call them recovered.
+    pub borderline: Vec<String>,
+    /// Whether Services with errors may have found no room.
+    pub is_partial: bool,
+    pub missing_nodes: Vec<String>,
+}
+
+/// See [`Errors`].
+pub(crate) async fn errors(inner: &Inner) -> Result<Errors, Rejection> {
+    let question = super::question(inner.store.now().unix(), WINDOW_SECONDS, &[])?;
+    let (report, missing_nodes) =
+        super::ask(inner, &Scope::All, &Question { is_about_health: true, ..question }).await?;
+    let is_partial = report.sums.get(ROWS_MAX - 1).is_some_and(|last| last.row.tally.errors >= ERRORS_MIN);
+    let mut all = Errors { is_partial, missing_nodes, ..Errors::default() };
+    let is_shared = |row: &Row| !row.service.is_empty() && row.failed_caller == u32::from(Row::ANYBODY);
+    for health in report.sums.iter().filter(|sum| is_shared(&sum.row)).map(judge) {
+        if health.state() >= State::Degraded && health.errors >= ERRORS_MIN {
+            all.unhealthy.push(health);
+        } else if health.errors >= ERRORS_MIN && health.errors * 200 >= health.requests * ERRORS_PERCENT {
+            all.borderline.push(health.service);
+        }
+    }
+    Ok(all)
 }
 
 fn judge(Sum { row, last_served, last_error, .. }: &Sum) -> ServiceHealth {

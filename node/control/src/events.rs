@@ -1,0 +1,164 @@
+//! What needs attention now. The console lists these events, and Notifiers send them.
+//!
+//! Nothing is stored. `budgets`, `keys`, `approvals` and `certificates` read the state, `nodes` asks how the members are, and `serving`
+//! asks what each of them has noticed while it serves. `list` shows a caller what other methods would show too.
+
+mod approvals;
+mod budgets;
+mod certificates;
+mod found;
+mod keys;
+mod list;
+mod nodes;
+mod serving;
+mod words;
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use octelium_api::{
+    Kind,
+    core::{Event, event::Type},
+};
+use octelium_consensus::State;
+
+use self::found::Found;
+pub(crate) use self::{list::list, serving::answer};
+use crate::{Control, Inner};
+
+/// For so long, all who ask get the same reading.
+const SHARED_FOR: Duration = Duration::from_secs(1);
+/// A source whose inputs haven't changed is read again after this time, since time alone opens and ends events.
+const UNCHANGED_FOR: Duration = Duration::from_secs(10);
+
+/// What has become of an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    Open,
+    Over,
+    /// It is gone without being solved, for example because a later stage of the same problem is open.
+    Superseded,
+    /// A node that could know doesn't answer, or has restarted since.
+    Unknown,
+}
+
+/// All events at one time.
+pub struct Reading {
+    parts: Vec<Arc<Found>>,
+    /// When a node has started, if that was so lately that it may not have noticed an older problem again.
+    restarted_unix: Option<i64>,
+}
+
+impl Reading {
+    /// Each has a key of its own.
+    pub fn events(&self) -> impl Iterator<Item = &Event> {
+        self.parts.iter().flat_map(|part| part.events())
+    }
+
+    /// What has become of an event that was first seen at `opened_unix`.
+    pub fn outcome(&self, kind: Type, key: &str, opened_unix: i64) -> Outcome {
+        let is_forgotten = serving::TYPES.contains(&kind) && self.restarted_unix.is_some_and(|at| opened_unix < at);
+        let is_in_doubt = is_forgotten || self.is_incomplete(kind);
+        match self.parts.iter().find_map(|part| part.outcome(key)) {
+            None | Some(Outcome::Over) if is_in_doubt => Outcome::Unknown,
+            known => known.unwrap_or(Outcome::Over),
+        }
+    }
+
+    fn is_incomplete(&self, kind: Type) -> bool {
+        self.parts.iter().any(|part| part.incomplete.contains(&kind))
+    }
+}
+
+/// How long an event should have been open before people are told, since a restart or an election causes it for a moment.
+pub fn settle_time(kind: Type) -> Duration {
+    match kind {
+        Type::NodeLost | Type::NodeUnhealthy | Type::ExportFailing | Type::UpstreamFailing => Duration::from_secs(30),
+        _ => Duration::ZERO,
+    }
+}
+
+/// Held by the one who reads. The others then take its reading.
+#[derive(Default)]
+pub(crate) struct Memory(tokio::sync::Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    last: Option<(Instant, Arc<Reading>)>,
+    /// One for each of [`SOURCES`], with its version and when it was read.
+    of_state: [Option<(u64, Instant, Arc<Found>)>; SOURCES.len()],
+    /// The members that don't answer, and since when.
+    missing: HashMap<String, Instant>,
+}
+
+/// A source that needs no other node.
+struct Source {
+    types: &'static [Type],
+    /// It changes whenever the source's inputs do.
+    version: fn(&Inner, &State) -> u64,
+    read: fn(&Arc<Inner>, &State, &mut Found),
+}
+
+const SOURCES: [Source; 4] = [
+    Source {
+        types: &[Type::BudgetWarning, Type::BudgetSpent],
+        // The limits come from a view, which follows the state.
+        version: |inner, state| state.index() + inner.store.views.routes.index(),
+        read: budgets::read,
+    },
+    Source { types: &[Type::KeyExpiring], version: |_, state| state.changed_index(Kind::Credential), read: keys::read },
+    Source { types: &[Type::ApprovalPending], version: |_, state| approvals::version(state), read: approvals::read },
+    Source {
+        types: &[Type::CertificateExpiring],
+        version: |_, state| state.changed_index(Kind::Secret),
+        read: certificates::read,
+    },
+];
+
+impl Control {
+    /// What needs attention now. It may take some seconds if a node doesn't answer.
+    pub async fn events(&self) -> Arc<Reading> {
+        read(&self.inner).await
+    }
+}
+
+/// See [`Control::events`].
+pub(crate) async fn read(inner: &Arc<Inner>) -> Arc<Reading> {
+    let mut known = inner.events.0.lock().await;
+    let Known { last, of_state, missing } = &mut *known;
+    if let Some((_, reading)) = last.as_ref().filter(|(at, _)| at.elapsed() < SHARED_FOR) {
+        return reading.clone();
+    }
+    let (mut parts, of_nodes, (of_serving, restarted_unix)) = tokio::join!(
+        read_state(inner, of_state),
+        Box::pin(nodes::read(inner)),
+        Box::pin(serving::read(inner, missing))
+    );
+    parts.extend([of_nodes, of_serving].map(Found::finish));
+    let reading = Arc::new(Reading { parts, restarted_unix });
+    *last = Some((Instant::now(), reading.clone()));
+    reading
+}
+
+/// Reads the sources that have changed, away from the threads that run Raft.
+async fn read_state(inner: &Arc<Inner>, known: &mut [Option<(u64, Instant, Arc<Found>)>]) -> Vec<Arc<Found>> {
+    let mut parts = Vec::new();
+    for (Source { types, version, read }, known) in SOURCES.into_iter().zip(known) {
+        let (own, last) = (inner.clone(), known.clone());
+        let reading = tokio::task::spawn_blocking(move || {
+            let state = own.store.state();
+            let version = version(&own, &state);
+            last.filter(|(of, at, _)| *of == version && at.elapsed() < UNCHANGED_FOR).unwrap_or_else(|| {
+                let mut found = Found::new(&own);
+                read(&own, &state, &mut found);
+                (version, Instant::now(), found.finish())
+            })
+        });
+        *known = reading.await.ok();
+        parts.push(known.as_ref().map_or_else(|| Found::failed(types), |(.., found)| found.clone()));
+    }
+    parts
+}

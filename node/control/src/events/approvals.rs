@@ -1,0 +1,49 @@
+//! Requests that wait for a person. An event names the tool or operation, and never a path, a header or an argument.
+
+use std::{
+    collections::BTreeSet,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
+
+use octelium_api::core::event::Type;
+use octelium_consensus::{State, seal::head, state::keyspace};
+
+use super::{
+    found::{Found, Problem, team_of},
+    words,
+};
+use crate::{Inner, identity::approvals};
+
+/// Each sealing has its own nonce, so this changes with every write of an approval.
+pub(super) fn version(state: &State) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    state.keys_with(keyspace::APPROVALS).for_each(|(_, sealed)| head(sealed).hash(&mut hasher));
+    hasher.finish()
+}
+
+pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
+    for (approval, action) in approvals::pending(inner, state) {
+        let (id, user) = (&approval.id, &approval.user);
+        let service = approval.call.as_ref().map_or("", |call| call.service.as_str());
+        let open = approval.steps.iter().filter(|step| step.approved_at.is_none());
+        let asked: BTreeSet<_> = open
+            .map(|step| if step.group.is_empty() { user.clone() } else { format!("a member of {}", step.group) })
+            .collect();
+        let (path, command) = match approval.url.is_empty() {
+            true => ("/console/notifications".to_owned(), format!(" Run `octeliumctl approval approve {id}`.")),
+            false => (format!("{}{id}", approvals::PATH), String::new()),
+        };
+        let end = words::moment(approval.expires_at.map_or(0, |at| at.seconds));
+        found.add(Problem {
+            kind: Type::ApprovalPending,
+            key: format!("approval/{id}"),
+            is_critical: false,
+            team: team_of(state, service),
+            subject: service,
+            title: format!("{user} needs approval for {} at {}", words::foreign(&action), words::service(service)),
+            detail: format!("It waits for {} until {end}.{command}", words::some(asked)),
+            path: &path,
+        });
+    }
+}

@@ -1,0 +1,140 @@
+//! Budgets and `tokenRateLimit` plugins that have reached a `warnAt`, or are spent.
+
+use std::sync::Arc;
+
+use octelium_api::{
+    budget,
+    control::{ListRateLimitsRequest, RateLimit, rate_limit::Unit},
+    core::event::Type,
+};
+use octelium_consensus::State;
+
+use super::{
+    found::{Found, Problem},
+    words,
+};
+use crate::{
+    Inner,
+    reports::{rate_limits, scope::Scope},
+};
+
+const WARN_AT_DEFAULT: u32 = 80;
+/// A shorter window is a rate limit, which fills all the time. It counts only with a `warnAt`.
+const WINDOW_MILLISECONDS_MIN: u64 = 3_600_000;
+/// A budget refuses once under 4 % is left and that doesn't pay for a request's input, so it may never reach its limit.
+/// It counts as spent if that rest is also below the input of a large request.
+const REST_PERCENT: u128 = 4;
+const REST_MICRO_DOLLARS: u64 = 500_000;
+const REST_TOKENS: u64 = 200_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// With the highest percentage that it has reached.
+    Warning(u32),
+    Spent,
+}
+
+pub(super) fn read(inner: &Arc<Inner>, _: &State, found: &mut Found) {
+    let Ok(all) = rate_limits::in_force(inner, &Scope::All, &ListRateLimitsRequest::default()) else {
+        found.incomplete = vec![Type::BudgetWarning, Type::BudgetSpent];
+        return;
+    };
+    for budget in &all {
+        if let Some(stage) = stage_of(budget) {
+            add(found, budget, stage);
+        }
+    }
+}
+
+fn stage_of(budget: &RateLimit) -> Option<Stage> {
+    let is_rate = budget.period.is_empty() && budget.window_milliseconds < WINDOW_MILLISECONDS_MIN;
+    if budget.used == 0 || is_rate && budget.warn_at.is_empty() {
+        return None;
+    }
+    let (left, limit) = (budget.limit.saturating_sub(budget.used), u128::from(budget.limit.max(1)));
+    let rest_max = if budget.unit() == Unit::MicroDollars { REST_MICRO_DOLLARS } else { REST_TOKENS };
+    if left < rest_max && u128::from(left) * 100 < limit * REST_PERCENT {
+        return Some(Stage::Spent);
+    }
+    let percents = if budget.warn_at.is_empty() { &[WARN_AT_DEFAULT][..] } else { &budget.warn_at[..] };
+    let is_reached = |percent: &u32| u128::from(*percent) * limit <= u128::from(budget.used) * 100;
+    percents.iter().copied().filter(is_reached).max().map(Stage::Warning)
+}
+
+fn add(found: &mut Found, budget: &RateLimit, stage: Stage) {
+    let (subject, path, place, remedy) = match budget::name_of(&budget.plugin) {
+        Some(name) => (name, format!("/console/budget?name={name}"), String::new(), "Raise the budget"),
+        None => {
+            let place = format!(" at {}", words::service(&budget.service));
+            (&*budget.plugin, words::service_page(&budget.service), place, "Raise the plugin's limit in the Service")
+        }
+    };
+    let owner = match budget.key.split_once(':') {
+        Some(("total", name)) if name == subject || name == "everyone" => String::new(),
+        Some(("end-user", name)) => format!(" of the end user {}", words::foreign(name)),
+        Some((_, name)) if !name.is_empty() => format!(" of {}", words::foreign(name)),
+        _ => String::new(),
+    };
+    let period = match budget.period.as_str() {
+        "" => format!("in the last {}", words::span(budget.window_milliseconds / 1000).trim_start_matches("1 ")),
+        period => format!("for {period}"),
+    };
+    let (kind, stage, state, advice) = match stage {
+        Stage::Warning(percent) => {
+            let advice = format!("{remedy}, or requests will be refused once it is spent.");
+            (Type::BudgetWarning, format!("{percent:03}"), format!("has reached {percent} %"), advice)
+        }
+        Stage::Spent => {
+            let advice = format!("{remedy} to let requests through again.");
+            (Type::BudgetSpent, "spent".to_owned(), "is spent".to_owned(), advice)
+        }
+    };
+    found.add(Problem {
+        kind,
+        key: format!("budget/{}/{}#{stage}", budget.id, budget.period),
+        is_critical: kind == Type::BudgetSpent,
+        team: &budget.team,
+        subject,
+        title: format!("Budget {subject}{owner}{place} {state}"),
+        detail: format!("{} {period}. {advice}", amounts(budget)),
+        path: &path,
+    });
+}
+
+/// Like `$80.12 of $100.00`.
+fn amounts(budget: &RateLimit) -> String {
+    let [used, limit] = [budget.used, budget.limit];
+    let cents = |micro: u64| format!("${}.{:02}", words::number(micro / 1_000_000), micro / 10_000 % 100);
+    let exact = |micro: u64| format!("${}.{:06}", micro / 1_000_000, micro % 1_000_000);
+    match budget.unit() {
+        Unit::MicroDollars if limit >= 100_000 => format!("{} of {}", cents(used), cents(limit)),
+        Unit::MicroDollars => format!("{} of {}", exact(used), exact(limit)),
+        _ => format!("{} of {} tokens", words::number(used), words::number(limit)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_budget_is_spent_when_its_rest_pays_for_no_large_request() {
+        let of = |used_cents: u64, limit_cents: u64, warn_at: &[u32], period: &str| {
+            stage_of(&RateLimit {
+                used: used_cents * 10_000,
+                limit: limit_cents * 10_000,
+                unit: Unit::MicroDollars.into(),
+                warn_at: warn_at.to_vec(),
+                period: period.to_owned(),
+                ..RateLimit::default()
+            })
+        };
+        assert_eq!(
+            [79, 80, 96].map(|used| of(used, 100, &[], "2027-01")),
+            [None, Some(80), Some(80)].map(|it| it.map(Stage::Warning))
+        );
+        assert_eq!([97, 140].map(|used| of(used, 100, &[50], "2027-01")), [Some(Stage::Spent); 2]);
+        assert_eq!(of(199_000, 200_000, &[99, 50, 100], "2027-01"), Some(Stage::Warning(99)));
+        assert_eq!([of(100, 100, &[], ""), of(60, 100, &[50], "")], [None, Some(Stage::Warning(50))]);
+    }
+}

@@ -1,0 +1,61 @@
+//! Credentials that expire soon, or have just expired.
+
+use std::sync::Arc;
+
+use octelium_api::{
+    Kind, Object,
+    core::{Credential, credential, event::Type},
+};
+use octelium_consensus::State;
+
+use super::{
+    Outcome,
+    found::{Found, Problem, team_of},
+    words,
+};
+use crate::Inner;
+
+/// So long before its end a key is warned of, and so long after it.
+const SOON_SECONDS: i64 = 7 * 86_400;
+/// A key with a shorter life was made to expire.
+const LIFE_SECONDS_MIN: i64 = 2 * SOON_SECONDS;
+
+pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
+    let now = inner.store.now().unix();
+    for stored in state.list(Kind::Credential) {
+        let Object::Credential(credential) = &stored.object else { continue };
+        let Some((end, user)) = end_of(credential).filter(|(end, _)| end - now < SOON_SECONDS) else { continue };
+        let (name, key) = (stored.object.name(), format!("key/{}", stored.object.uid()));
+        if now - end >= SOON_SECONDS {
+            found.absent.insert(key, Outcome::Superseded);
+            continue;
+        }
+        let (stage, fault, verb) = match end > now {
+            true => ("due", format!("expires in {}", words::span(end.abs_diff(now))), "stops"),
+            false => ("expired", "has expired".to_owned(), "stopped"),
+        };
+        found.add(Problem {
+            kind: Type::KeyExpiring,
+            key: format!("{key}#{stage}"),
+            is_critical: false,
+            team: team_of(state, name),
+            subject: name,
+            title: format!("Key {name} of {user} {fault}"),
+            detail: format!(
+                "It {verb} working at {}. Rotate it with a later expiry, or revoke it if nobody needs it.",
+                words::moment(end)
+            ),
+            path: &format!("/console/rotate-key?name={name}"),
+        });
+    }
+}
+
+/// When its token ends and whose it is, if that token was made to last.
+fn end_of(Credential { spec, status, .. }: &Credential) -> Option<(i64, &str)> {
+    let (spec, status) = spec.as_ref().zip(status.as_ref())?;
+    if spec.is_disabled || status.is_locked || spec.r#type() == credential::spec::Type::Invitation {
+        return None;
+    }
+    let end = spec.expires_at.iter().chain(&status.token_expires_at).map(|at| at.seconds).min()?;
+    (end - status.last_rotation_at?.seconds >= LIFE_SECONDS_MIN).then_some((end, spec.user.as_str()))
+}
