@@ -33,6 +33,15 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "The limit {{ $labels.octelium_plugin }} of {{ $labels.octelium_service }} refuses requests."
+      - alert: OcteliumBudgetWarning
+        # One node counts each crossing, and the first makes the series. It fires for an hour.
+        expr: >-
+          sum by (octelium_service, octelium_plugin, octelium_percent) (
+          (octelium_budget_warnings_total unless octelium_budget_warnings_total offset 1h)
+          or increase(octelium_budget_warnings_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The budget {{ $labels.octelium_plugin }} has reached {{ $labels.octelium_percent }} %. `octeliumctl ratelimit get` shows whose it is."
 
   - name: octelium-cluster
     rules:
