@@ -58,6 +58,13 @@ struct Data {
     numbers: Vec<u64>,
 }
 
+/// The names of [`Data`] alone, which aren't copied.
+#[derive(prost::Message)]
+struct Names {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    names: Vec<Bytes>,
+}
+
 fn names(labels: &mut Labels) -> impl Iterator<Item = &mut String> {
     let Labels { day: _, user, service, groups, key, model, payer, provider, end_user } = labels;
     [user, service, key, model, payer, provider, end_user].into_iter().chain(groups)
@@ -110,6 +117,12 @@ impl Block {
 
     pub(super) fn check(&self) -> io::Result<()> {
         if crc32fast::hash(&self.data) == self.checksum { Ok(()) } else { Err(damaged()) }
+    }
+
+    /// Whether a name in its rows has one of these endings.
+    pub(super) fn has_name(&self, endings: &[String]) -> io::Result<bool> {
+        let Names { names } = Names::decode(self.data.clone()).map_err(|_| damaged())?;
+        Ok(endings.iter().any(|ending| names.iter().any(|name| name.ends_with(ending.as_bytes()))))
     }
 
     pub(super) fn decode(&self, mut visit: impl FnMut(&Labels, &Sums)) -> io::Result<()> {

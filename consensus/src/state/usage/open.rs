@@ -92,6 +92,22 @@ impl OpenRows {
             .map(|(key, sums)| Row { labels: key.labels(), sums: *sums })
     }
 
+    /// The same rows without allocating each: those of one caller follow each other, and differ only in their call.
+    pub fn visit(&self, days: RangeInclusive<u32>, mut visit: impl FnMut(&Labels, &Sums)) {
+        let (mut labels, mut caller) = (Labels::default(), None);
+        let since = self.rows.range(Key { day: *days.start(), ..Key::default() }..);
+        for (key, sums) in since.take_while(|(key, _)| key.day <= *days.end()) {
+            if caller.replace(&key.caller) != Some(&key.caller) {
+                labels.clear();
+                labels.merge(&*key.caller).expect("a key is made of encoded labels");
+            }
+            [&mut labels.model, &mut labels.provider, &mut labels.end_user].into_iter().for_each(String::clear);
+            labels.merge(&*key.call).expect("a key is made of encoded labels");
+            labels.day = key.day;
+            visit(&labels, sums);
+        }
+    }
+
     pub fn blocks(&self) -> impl Iterator<Item = Block> {
         block::encode(self.table, self.of_days(0..=u32::MAX))
     }

@@ -47,15 +47,29 @@ impl Usage {
     ///
     /// # Errors
     /// If the snapshot's file can't be read, or is damaged.
-    pub fn scan(&self, selection: &Selection, mut visit: impl FnMut(&Labels, &Sums, Span)) -> io::Result<()> {
+    pub fn scan(&self, selection: &Selection, visit: impl FnMut(&Labels, &Sums, Span)) -> io::Result<()> {
+        self.scan_for(selection, &[], visit)
+    }
+
+    /// As [`Self::scan`], but it may leave out rows in which no name ends with one of the `endings`, if there are any. A block has
+    /// the rows of few Users, so one person's months are found without decoding everybody's.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    pub fn scan_for(
+        &self,
+        selection: &Selection,
+        endings: &[String],
+        mut visit: impl FnMut(&Labels, &Sums, Span),
+    ) -> io::Result<()> {
         let Selection { days, needs_end_users, .. } = selection;
         if days.is_empty() {
             return Ok(());
         }
         let legacy = self.legacy.since(*days.start()).take_while(|(labels, _)| labels.day <= *days.end());
         legacy.for_each(|(labels, sums)| visit(labels, sums, Span::Day));
-        let imported = self.complete_imports().map(|archive| Reader { archive, open: &[], selection });
-        for reader in imported.chain([Reader { archive: &self.closed, open: &self.open, selection }]) {
+        let imported = self.complete_imports().map(|archive| Reader { archive, open: &[], selection, endings });
+        for reader in imported.chain([Reader { archive: &self.closed, open: &self.open, selection, endings }]) {
             reader.read(Table::Legacy, days.clone(), &mut visit)?;
             reader.read_either(selection.daily_table(), Table::Months, &mut |labels, sums, span| {
                 if !needs_end_users || labels.end_user.is_empty() {
@@ -87,6 +101,7 @@ struct Reader<'a> {
     archive: &'a Archive,
     open: &'a [OpenRows],
     selection: &'a Selection,
+    endings: &'a [String],
 }
 
 impl Reader<'_> {
@@ -113,10 +128,13 @@ impl Reader<'_> {
     fn read(&self, table: Table, days: RangeInclusive<u32>, visit: &mut Visitor<'_>) -> io::Result<()> {
         let span = if table.is_monthly() { Span::Month } else { Span::Day };
         for handle in self.archive.of_days(table, days.clone()) {
-            handle.read()?.decode(|labels, sums| visit(labels, sums, span))?;
+            let block = handle.read()?;
+            if self.endings.is_empty() || block.has_name(self.endings)? {
+                block.decode(|labels, sums| visit(labels, sums, span))?;
+            }
         }
         if let Some(open) = self.open.get(table as usize) {
-            open.of_days(days).for_each(|row| visit(&row.labels, &row.sums, span));
+            open.visit(days, |labels, sums| visit(labels, sums, span));
         }
         Ok(())
     }

@@ -67,6 +67,19 @@ fn months_follow_the_calendar() {
 }
 
 #[test]
+fn a_scan_for_one_name_finds_all_its_rows_and_skips_other_blocks() {
+    let mut usage = Usage::default();
+    for day in JANUARY..JANUARY + 10 {
+        add(&mut usage, [row(day, ["ann", "bob.shop"][day as usize % 2], "fast", "")]);
+    }
+    let mut users = Vec::new();
+    usage.scan_for(&Selection::ALL, &[".shop".to_owned()], |labels, _, _| users.push(labels.user.clone())).unwrap();
+    let count = |name: &str| users.iter().filter(|user| *user == name).count();
+    // One of Ann's days is still open.
+    assert_eq!((count("bob.shop"), count("ann")), (5, 1));
+}
+
+#[test]
 fn a_small_installation_keeps_its_days_for_thirteen_months() {
     let mut usage = Usage::default();
     add_daily(&mut usage, JANUARY..=JANUARY + 440);

@@ -1,5 +1,6 @@
 //! Reports what requests to models have used, after all nodes have put their latest sums into the log.
 
+mod excerpt;
 mod query;
 mod summary;
 #[cfg(test)]
@@ -76,7 +77,9 @@ pub(crate) async fn get(
     }
     let summing = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        summary::respond(&query, &|selection, visit| state.usage().scan(selection, visit), &routes, warnings)
+        let endings = query.endings();
+        let scan: summary::Scan<'_> = &|selection, visit| state.usage().scan_for(selection, &endings, visit);
+        summary::respond(&query, scan, &routes, warnings)
     });
     summing.await.map_err(|_| stops())?
 }

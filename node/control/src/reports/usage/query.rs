@@ -9,6 +9,7 @@ use octelium_consensus::{
     state::usage::{Labels, OTHER, Selection, Span, month_of},
 };
 
+use super::excerpt::Excerpt;
 use crate::{change::rejection::Rejection, reports::scope::Scope};
 
 const EPOCH: Date = Date::constant(1970, 1, 1);
@@ -88,6 +89,7 @@ pub(super) struct Query {
     /// 0: all.
     pub top: usize,
     pub is_paged: bool,
+    pub excerpt: Excerpt,
     pub scope: Scope,
     /// Tells which Namespaces are teams.
     pub state: Arc<State>,
@@ -116,6 +118,7 @@ impl Query {
             (Column::User, &request.user),
             (Column::Group, &request.group),
             (payer.0, &payer.1),
+            (Column::Team, &request.team),
             (Column::Key, &request.key),
             (Column::Model, &request.model),
             (Column::Provider, &request.provider),
@@ -129,6 +132,7 @@ impl Query {
             days: days(request)?,
             top: request.top as usize,
             is_paged: request.is_paged,
+            excerpt: Excerpt::new(request)?,
             scope: Scope::All,
             state: Arc::default(),
         })
@@ -146,6 +150,20 @@ impl Query {
                 || needs(&[Column::User, Column::Group, Column::Payer, Column::Key, Column::Team]),
             needs_models: needs(&[Column::Model, Column::Provider]),
             needs_end_users: needs(&[Column::EndUser]),
+        }
+    }
+
+    /// Every selected row has a stored name with one of these endings. Empty if nothing narrows the Users.
+    pub fn endings(&self) -> Vec<String> {
+        let of_filter =
+            |wanted: Column| self.filters.iter().find(|(column, _)| *column == wanted).map(|(_, name)| name);
+        let payer = of_filter(Column::Payer).and_then(|payer| payer.strip_prefix("user:"));
+        let name = [Column::EndUser, Column::Key, Column::User].into_iter().find_map(of_filter).map(String::as_str);
+        match (name.or(payer), of_filter(Column::Team), &self.scope) {
+            (Some(name), ..) => vec![name.to_owned()],
+            (None, Some(team), _) => vec![format!(".{team}")],
+            (None, None, Scope::Teams(teams)) => teams.iter().map(|team| format!(".{team}")).collect(),
+            (None, None, Scope::All) => Vec::new(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap},
     io,
     ops::RangeInclusive,
 };
@@ -48,9 +48,9 @@ pub(super) fn respond(
     }
     warnings.extend(summary.warnings(query));
     let mut rows: Vec<_> = summary.rows.into_iter().map(|(names, sums)| shown(names, &sums)).collect();
-    rows.sort_unstable_by(|one, other| one.names.cmp(&other.names));
+    let row_count = query.excerpt.cut(&mut rows);
     let total = Some(shown(Vec::new(), &summary.total));
-    let response = SummarizeUsageResponse { rows, total, warnings, next_since };
+    let response = SummarizeUsageResponse { rows, total, warnings, next_since, row_count };
     let bytes_max = if query.is_paged { PAGE_BYTES_MAX } else { RESPONSE_BYTES_MAX };
     if response.encoded_len() <= bytes_max { Ok(response) } else { Err(too_many_rows()) }
 }
@@ -124,7 +124,7 @@ impl Source<'_> {
         by: &[Column],
         mut rename: impl FnMut(&mut [String]),
     ) -> Result<(), Rejection> {
-        let mut names = vec![String::new(); by.len()];
+        let (mut names, mut time) = (vec![String::new(); by.len()], None);
         let mut visit = |labels: &Labels, sums: &Sums, span| {
             let seen = self.query.within_scope(labels);
             let Some(labels) = seen.as_deref() else { return };
@@ -138,7 +138,9 @@ impl Source<'_> {
             summary.whole_months.extend((span == Span::Month).then_some(labels.day));
             summary.counts_twice |= groups.len() > 1;
             for group in groups.iter() {
-                for (name, column) in names.iter_mut().zip(by) {
+                // Rows come day by day, and writing a date takes longer than all the rest.
+                let is_new_time = time.replace((labels.day, span)) != Some((labels.day, span));
+                for (name, column) in names.iter_mut().zip(by).filter(|(_, column)| is_new_time || !column.is_time()) {
                     str::clone_into(&column.cell(labels, span, group, &self.query.state), name);
                 }
                 rename(&mut names);
@@ -162,7 +164,7 @@ impl Source<'_> {
         };
         let mut ranked: Vec<_> = totals.rows.into_iter().map(rank).collect();
         ranked.sort_unstable();
-        let kept: HashSet<_> = ranked.into_iter().take(*top).map(|(_, names)| names).collect();
+        let kept: BTreeSet<_> = ranked.into_iter().take(*top).map(|(_, names)| names).collect();
         let mut key = vec![String::new(); places.len()];
         self.add(&mut summary, days.clone(), by, |names| {
             key.iter_mut().zip(&places).for_each(|(name, place)| name.clone_from(&names[*place]));

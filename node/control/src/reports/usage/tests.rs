@@ -60,6 +60,18 @@ fn all_but_the_costliest_are_added_up_for_each_day() {
 }
 
 #[test]
+fn an_excerpt_has_the_costliest_first_and_the_whole_total() {
+    let of = |request| run(&three(), "user", request).map(|found| (text(&found), found.row_count)).ok();
+    assert_eq!(of(Request { limit: 1, offset: 1, ..Request::default() }), Some(("bob=10 =111".into(), 3)));
+    assert_eq!(of(Request { limit: 1, offset: 9, ..Request::default() }), Some(("=111".into(), 3)));
+    assert_eq!(of(Request { limit: 9, search: "AN".into(), ..Request::default() }), Some(("ann=1 =111".into(), 1)));
+    let first_names = vec!["bob".to_owned(), String::new()];
+    assert_eq!(of(Request { first_names, ..Request::default() }), Some(("=100 bob=10 =111".into(), 0)));
+    assert_eq!(of(Request { offset: 1, ..Request::default() }), None);
+    assert_eq!(of(Request { limit: 1, is_paged: true, ..Request::default() }), None);
+}
+
+#[test]
 fn the_first_and_the_last_day_are_included() {
     for (since, until, month, expected) in [
         ("", "2026-12-01", "", Some("2026-12-01=1 =1")),
