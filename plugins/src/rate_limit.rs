@@ -115,6 +115,16 @@ impl Key {
         }
     }
 
+    /// Whether [`Self::of`] could return this text.
+    pub fn can_make(&self, key: &str) -> bool {
+        match key.split_once(':').map(|(kind, _)| kind) {
+            Some("user") => matches!(self, Self::User),
+            Some("session") => !matches!(self, Self::User),
+            Some("eval") => matches!(self, Self::Eval(_)),
+            _ => true,
+        }
+    }
+
     /// What a request is counted by. Keys of different kinds never meet.
     ///
     /// # Errors

@@ -105,7 +105,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     match &arguments.command {
         Command::Get { filter, limit, out } => {
             let request =
-                ListRateLimitsRequest { selector: Some(filter.selector()), limit: *limit, only_budgets: false };
+                ListRateLimitsRequest { selector: Some(filter.selector()), limit: *limit, ..Default::default() };
             let found = cluster.control(async |control| control.list_rate_limits(request.clone()).await).await?;
             Box::pin(filter.check_budget(cluster, found.total)).await?;
             if let Some(format) = out {

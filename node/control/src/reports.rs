@@ -4,6 +4,8 @@ pub mod access_log;
 pub(crate) mod batches;
 pub(crate) mod budgets;
 pub(crate) mod cache;
+mod limited;
+pub mod content;
 pub(crate) mod models;
 pub(crate) mod prices;
 pub(crate) mod rate_limits;

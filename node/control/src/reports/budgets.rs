@@ -1,31 +1,43 @@
 //! What was spent of the resources of kind Budget in their current periods.
 
-use std::{cmp::Reverse, collections::HashMap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use octelium_actors::{
     rate_limiter::{CounterName, SHADOW_SUFFIX},
     router::{
         Routes,
-        models::budget::{CompiledBudget, END_USER, USER},
+        models::{
+            TokenLimit,
+            budget::{CompiledBudget, END_USER, USER},
+        },
     },
-    sessions::UserEntry,
 };
 use octelium_api::{
     Kind, Object,
     budget::{self, Subject},
     control::{RateLimit, rate_limit::Unit},
     core::{
-        Budget, Credential,
-        budget::{Status, status::Balance},
+        Budget,
+        budget::{Spec, Status, status::Balance},
     },
 };
 use octelium_consensus::{State, state::grants::CounterDigest};
 use octelium_llm::price::dollars;
 
-use crate::{Inner, reports::usage};
+use crate::{
+    Inner,
+    reports::{limited::Limited, usage},
+};
 
 /// The most Users in a status, and the most end users.
 const BALANCES_MAX: usize = 10_000;
+/// The keys of amounts that nobody has used yet.
+const EACH_USER: &str = "user:*";
+const EACH_END_USER: &str = "end-user:*";
 
 /// How a read of Budgets is answered.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,34 +69,50 @@ pub(crate) async fn add_statuses(inner: &Inner, objects: &mut [Object], read: Re
     }
 }
 
-/// The accounts of Budgets that can refuse a request now.
-pub(crate) fn in_force(inner: &Inner) -> Vec<(CounterDigest, RateLimit)> {
+/// The accounts of the Budgets that can refuse a request now, or only the ones that concern `limited`.
+pub(super) fn in_force(inner: &Inner, limited: Option<&Limited<'_>>, with_unused: bool) -> Vec<RateLimit> {
     let moment = Moment::now(inner);
-    let real = moment.counts(|_, _| true).into_iter().filter(|count| !count.budget.is_shadow);
-    real.map(|count| (*count.id, count.shown())).collect()
+    let mut wanted = HashMap::new();
+    for stored in moment.state.list(Kind::Budget) {
+        if let Object::Budget(Budget { spec: Some(spec), .. }) = &stored.object
+            && !spec.is_shadow
+            && limited.is_none_or(|limited| limited.is_subject(Subject::of(spec)))
+        {
+            wanted.insert(stored.object.name(), spec);
+        }
+    }
+    let own_key = limited.and_then(Limited::user).map(|user| [USER, user].concat());
+    let is_own = |key: &str| {
+        own_key.as_ref().is_none_or(|own| key == own || !(key.starts_with(USER) || key.starts_with(END_USER)))
+    };
+    let mut counts = moment.counts(|name, key| is_own(key) && wanted.contains_key(name));
+    counts.retain(|count| !count.budget.is_shadow && (count.spent > 0 || count.held > 0));
+    let mut all: Vec<_> =
+        counts.iter().filter_map(|count| Some(count.shown(wanted.get(&*count.budget.name)?))).collect();
+    if !with_unused {
+        return all;
+    }
+    let used: HashSet<_> = counts.iter().map(|count| (&*count.budget.name, kind_of(count.key))).collect();
+    for (name, spec) in wanted {
+        let Some(budget) = moment.routes.budgets.get(name) else { continue };
+        let Ok(amounts) = &budget.amounts else { continue };
+        let period = &amounts.period_at(moment.unix_nanos);
+        let keys = [amounts.total_key.as_str(), own_key.as_deref().unwrap_or(EACH_USER), EACH_END_USER];
+        for key in keys.into_iter().filter(|key| is_own(key) && !used.contains(&(name, kind_of(key)))) {
+            let Some(TokenLimit { budget: terms, .. }) = amounts.of_account(key, moment.unix_nanos).map(Arc::as_ref)
+            else {
+                continue;
+            };
+            let id = &terms.account_id("", key, moment.unix_nanos);
+            all.push(Count { id, budget, key, period, limit: terms.limit, spent: 0, held: 0 }.shown(spec));
+        }
+    }
+    all
 }
 
-/// Those of a User, and the totals of its keys and Groups.
-pub(crate) fn of_user(inner: &Inner, user: &UserEntry) -> Vec<RateLimit> {
-    let (moment, name) = (Moment::now(inner), user.reference.name.as_str());
-    let find = |kind, name: &str| moment.state.by_name(kind, name).map(|stored| &stored.object);
-    let is_subject = |budget: &str| {
-        let Some(Object::Budget(Budget { spec: Some(spec), .. })) = find(Kind::Budget, budget) else { return false };
-        match Subject::of(spec) {
-            Subject::Everyone => false,
-            Subject::Group(group) => user.group_names().any(|own| own == group),
-            Subject::User(subject) => subject == name,
-            Subject::Team(team) => user.team() == Some(team),
-            Subject::Key(key) => {
-                matches!(find(Kind::Credential, key), Some(Object::Credential(Credential { spec: Some(it), .. })) if it.user == name)
-            }
-        }
-    };
-    let own = moment.counts(|budget, key| match key.strip_prefix(USER) {
-        Some(owner) => owner == name,
-        None => !key.starts_with(END_USER) && is_subject(budget),
-    });
-    own.iter().filter(|count| !count.budget.is_shadow).map(Count::shown).collect()
+/// `total`, `user` or `end-user`.
+fn kind_of(key: &str) -> &str {
+    key.split_once(':').map_or(key, |(kind, _)| kind)
 }
 
 /// An account with the limit that holds for it now. Amounts are millionths of a dollar.
@@ -99,7 +127,8 @@ struct Count<'a> {
 }
 
 impl Count<'_> {
-    fn shown(&self) -> RateLimit {
+    fn shown(&self, spec: &Spec) -> RateLimit {
+        let subject = Subject::of(spec);
         RateLimit {
             id: format!("{:032x}", u128::from_be_bytes(*self.id)),
             plugin: budget::shared_as(&self.budget.name),
@@ -109,6 +138,9 @@ impl Count<'_> {
             held: self.held,
             unit: Unit::MicroDollars.into(),
             period: self.period.to_owned(),
+            warn_at: spec.warn_at.clone(),
+            team: subject.team().unwrap_or_default().to_owned(),
+            subject: subject.member().map_or_else(|| "everyone".to_owned(), |(kind, name)| format!("{kind}/{name}")),
             ..RateLimit::default()
         }
     }

@@ -1,11 +1,12 @@
 //! The counters of strict rate limits: how full they are, and how to empty them. How full is known from the log; what a counter
 //! counts is known to the nodes that met requests of it, since the log has only a digest. Of budgets, the log has both.
 
+mod in_force;
 mod release;
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::Arc,
+    sync::OnceLock,
 };
 
 use octelium_actors::{
@@ -32,7 +33,7 @@ use octelium_consensus::{
 use prost::Message;
 use uuid::Uuid;
 
-pub(crate) use self::release::release;
+pub(crate) use self::{in_force::in_force, release::release};
 use crate::{
     Inner,
     change::{plan::Actor, rejection::Rejection, revision::Subject},
@@ -114,26 +115,21 @@ pub(crate) async fn list(
         some if some <= LIST_MAX => some,
         some => return Err(Rejection::at("limit", format!("{some} is more than {LIST_MAX}"))),
     };
-    if !request.only_budgets {
-        flush_budgets(inner).await;
+    if request.only_budgets {
+        let all = in_force(inner, scope, request)?;
+        let total = all.len() as u64;
+        let rate_limits = all.into_iter().skip(request.offset as usize).take(limit as usize).collect();
+        return Ok(ListRateLimitsResponse { rate_limits, total, ..Default::default() });
     }
+    if request.with_unused || request.offset > 0 || !request.applies_to.is_empty() || !request.search.is_empty() {
+        return Err(Rejection::at("onlyBudgets", "is needed for `withUnused`, `appliesTo`, `search` and `offset`"));
+    }
+    flush_budgets(inner).await;
     let (state, now) = (inner.store.replica.state(), inner.store.replica.about_log_time());
     let selector = Selector::of(&state, scope.clone(), request.selector.as_ref())?;
-    let of_requests = state.grants().counters().take_while(|_| !request.only_budgets);
     let mut counters: Vec<(CounterDigest, RateLimit)> =
-        of_requests.map(|(id, counter)| (*id, shown(id, counter, now))).collect();
-    let in_force = request.only_budgets.then(|| budgets_in_force(inner));
-    let is_wanted = |Account { name, .. }: &Account| {
-        in_force.as_ref().is_none_or(|all| {
-            budget::name_of(&name.shared_as).is_none()
-                && all.get(&*name.plugin).is_some_and(|periods| periods.contains(&name.period))
-        })
-    };
-    let budgets = state.budgets().current().filter(|(_, account)| is_wanted(account));
-    counters.extend(budgets.map(|(id, account)| (*id, shown_budget(id, account, now))));
-    if request.only_budgets {
-        counters.extend(super::budgets::in_force(inner));
-    }
+        state.grants().counters().map(|(id, counter)| (*id, shown(id, counter, now))).collect();
+    counters.extend(state.budgets().current().map(|(id, account)| (*id, shown_budget(id, account, now))));
     counters.retain(|(_, shown)| shown.used > 0 || shown.held > 0);
     counters.sort_by(|(_, a), (_, b)| fullness(b).total_cmp(&fullness(a)).then_with(|| b.used.cmp(&a.used)));
     let (mut total, mut rate_limits) = (0, Vec::new());
@@ -156,45 +152,12 @@ pub(crate) async fn list(
             }
             total += 1;
             if rate_limits.len() < limit as usize {
-                let named = named.unwrap_or_default();
-                let mut shown = std::mem::take(shown);
-                shown.service = name_of(&state, Kind::Service, &named.service_uid);
-                shown.key = selector.readable(&state, &named.key);
-                shown.plugin = match named.shared_as.as_str() {
-                    "" => named.plugin,
-                    shared_as => format!("{} (shared as {shared_as})", named.plugin),
-                };
-                rate_limits.push(shown);
+                rate_limits.push(selector.name(&state, named.unwrap_or_default(), std::mem::take(shown)));
             }
         }
     }
     // Only older nodes leave counters out.
     Ok(ListRateLimitsResponse { rate_limits, total, is_partial: false, unnamed })
-}
-
-/// The real budgets that count one User's requests, with the names of their Services and plugins.
-pub(crate) fn budgets_of(inner: &Inner, user_uid: &str) -> Vec<RateLimit> {
-    let (state, now) = (inner.store.replica.state(), inner.store.replica.about_log_time());
-    let own = state.budgets().current().filter(|(_, account)| account.name.key.strip_prefix("user:") == Some(user_uid));
-    let named = |(id, account): (&CounterDigest, &Account)| RateLimit {
-        service: name_of(&state, Kind::Service, &account.name.service_uid),
-        plugin: account.name.plugin.clone(),
-        ..shown_budget(id, account, now)
-    };
-    own.map(named)
-        .filter(|budget| (budget.used > 0 || budget.held > 0) && !budget.plugin.ends_with(SHADOW_SUFFIX))
-        .collect()
-}
-
-/// The present periods of the budgets that can refuse a request, by the names of their plugins. The log keeps a period long after its end.
-fn budgets_in_force(inner: &Inner) -> HashMap<Arc<str>, BTreeSet<String>> {
-    let views = &inner.store.views;
-    let (routes, now) = (views.routes.load_full(), views.clock.unix_nanos(inner.store.now().unix_nanos()));
-    let mut all = HashMap::<_, BTreeSet<_>>::new();
-    for limit in routes.hosts.values().flat_map(|route| route.models()).flat_map(|models| &models.limits) {
-        all.entry(limit.budget.plugin.clone()).or_default().insert(limit.budget.period.name_at(now));
-    }
-    all
 }
 
 /// Empties the counters that were asked for.
@@ -304,8 +267,8 @@ struct Selector {
     key: String,
     /// The shared budgets of the selected plugins. The log names only the Service that used one first.
     shared: BTreeSet<String>,
-    /// The uids of Credentials, by the uid under which their Sessions are counted.
-    credentials: HashMap<String, String>,
+    /// The uids of Credentials, by the uid under which their Sessions are counted. Few lists need them.
+    credentials: OnceLock<HashMap<String, String>>,
 }
 
 impl Selector {
@@ -318,11 +281,7 @@ impl Selector {
         let services =
             state.list(Kind::Service).filter(|stored| uid.as_ref().is_none_or(|uid| uid == stored.object.uid()));
         let shared = services.flat_map(|stored| shared_budgets(&stored.object, &plugin)).collect();
-        let credentials = state.list(Kind::Credential).filter_map(|stored| {
-            let Object::Credential(credential) = &stored.object else { return None };
-            Some((credential.status.as_ref()?.counted_session_uid.clone(), stored.object.uid().to_owned()))
-        });
-        Ok(Self { scope, is_for_change: false, uid, plugin, key, shared, credentials: credentials.collect() })
+        Ok(Self { scope, is_for_change: false, uid, plugin, key, shared, credentials: OnceLock::new() })
     }
 
     /// A change reaches all counters only if it says so.
@@ -343,14 +302,27 @@ impl Selector {
         }
     }
 
+    /// Says what a counter counts.
+    fn name(&self, state: &State, named: Named, shown: RateLimit) -> RateLimit {
+        RateLimit {
+            service: name_of(state, Kind::Service, &named.service_uid),
+            key: self.readable(state, &named.key),
+            plugin: match named.shared_as.as_str() {
+                "" => named.plugin,
+                shared_as => format!("{} (shared as {shared_as})", named.plugin),
+            },
+            ..shown
+        }
+    }
+
     /// A key with a name in place of its uid. A rotated API key goes by its latest Session.
     fn readable(&self, state: &State, key: &str) -> String {
         match key.split_once(':') {
             Some(("user", uid)) => format!("user:{}", name_of(state, Kind::User, uid)),
             Some(("session", hex)) => {
                 let uid = Uuid::try_parse(hex).map_or_else(|_| hex.to_owned(), |uid| uid.to_string());
-                let sessions =
-                    self.credentials.get(&uid).into_iter().flat_map(|key| state.owned_by(Kind::Session, key));
+                let credentials = self.credentials.get_or_init(|| credentials_by_session(state));
+                let sessions = credentials.get(&uid).into_iter().flat_map(|key| state.owned_by(Kind::Session, key));
                 let latest = sessions.max_by_key(|session| session.created_index);
                 format!(
                     "session:{}",
@@ -396,6 +368,14 @@ impl Selector {
             || self.shared.contains(&named.shared_as))
             && (self.key.is_empty() || is_key())
     }
+}
+
+fn credentials_by_session(state: &State) -> HashMap<String, String> {
+    let credentials = state.list(Kind::Credential).filter_map(|stored| {
+        let Object::Credential(credential) = &stored.object else { return None };
+        Some((credential.status.as_ref()?.counted_session_uid.clone(), stored.object.uid().to_owned()))
+    });
+    credentials.collect()
 }
 
 fn shown(id: &CounterDigest, counter: &Counter, now: u64) -> RateLimit {
