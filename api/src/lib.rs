@@ -23,6 +23,7 @@ pub mod manifest;
 pub mod mcp;
 pub mod name;
 pub mod network;
+pub mod notifier;
 pub mod openapi;
 pub mod origin;
 #[allow(clippy::allow_attributes_without_reason, reason = "generated code")]
@@ -38,6 +39,7 @@ pub mod subrequests;
 pub mod suggest;
 pub mod team;
 pub mod text;
+pub mod usage;
 pub mod validate;
 pub mod why;
 

@@ -1,6 +1,6 @@
 //! Decodes text files as editors save them, with a byte-order mark or in UTF-16, and finds invisible characters.
 
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark, as Windows PowerShell writes it. The mark is removed.
 ///
@@ -71,6 +71,27 @@ pub fn plain(bytes: Vec<u8>) -> Vec<u8> {
         },
         _ => bytes,
     }
+}
+
+/// `text` with `escape` in place of each character that could control a terminal, or reorder what follows.
+pub fn escape_controls(text: &str, escape: fn(char) -> String) -> Cow<'_, str> {
+    let steers = |c: char| (c.is_control() && c != '\n' && c != '\t') || is_bidi_override(c);
+    if !text.contains(steers) {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
+        if steers(c) {
+            out.push_str(&escape(c))
+        } else {
+            out.push(c)
+        }
+        out
+    }))
+}
+
+/// Characters that show the text after them in another order than it is.
+fn is_bidi_override(c: char) -> bool {
+    matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// The bytes aren't text.

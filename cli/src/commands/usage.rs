@@ -1,24 +1,18 @@
 //! `usage`: what requests to language models have used and cost.
 
 use clap::{Subcommand, ValueEnum};
-use octelium_api::control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage};
+pub(super) use octelium_api::usage::dollars;
+use octelium_api::{
+    control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage},
+    usage::{FIGURES, cells, csv, figures, inexact, member, sum},
+};
 use serde::{Serialize, Serializer, ser::SerializeMap};
 use tonic::Code;
 
-use crate::{
-    output::{self, plain},
-    session::Cluster,
-    table, targets,
-};
+use crate::{output, session::Cluster, table, targets};
 
-/// The figures of a row: their names in a table, and in CSV and JSON.
-const FIGURES: [(&str, &str); 5] = [
-    ("Requests", "requests"),
-    ("Input", "inputTokens"),
-    ("Output", "outputTokens"),
-    ("Cache read", "cacheReadTokens"),
-    ("Cache write", "cacheWriteTokens"),
-];
+/// The names of [`FIGURES`] in a table.
+const HEADINGS: [&str; 5] = ["Requests", "Input", "Output", "Cache read", "Cache write"];
 
 /// The subcommand.
 #[derive(Debug, clap::Args)]
@@ -126,6 +120,7 @@ async fn fetch(cluster: &mut Cluster, get: &Get) -> anyhow::Result<SummarizeUsag
         top: get.top.unwrap_or_default(),
         skip_latest: false,
         is_paged: true,
+        ..SummarizeUsageRequest::default()
     };
     let mut found = SummarizeUsageResponse::default();
     loop {
@@ -151,47 +146,7 @@ fn append(found: &mut SummarizeUsageResponse, mut page: SummarizeUsageResponse) 
     found.rows.append(&mut page.rows);
     page.warnings.retain(|warning| !found.warnings.contains(warning));
     found.warnings.append(&mut page.warnings);
-    let (total, part) = (found.total.get_or_insert_default(), page.total.unwrap_or_default());
-    for (sum, part) in [
-        (&mut total.requests, part.requests),
-        (&mut total.input_tokens, part.input_tokens),
-        (&mut total.output_tokens, part.output_tokens),
-        (&mut total.cache_read_tokens, part.cache_read_tokens),
-        (&mut total.cache_write_tokens, part.cache_write_tokens),
-        (&mut total.micro_dollars, part.micro_dollars),
-        (&mut total.unpriced_requests, part.unpriced_requests),
-        (&mut total.estimated_requests, part.estimated_requests),
-        (&mut total.estimated_micro_dollars, part.estimated_micro_dollars),
-    ] {
-        *sum = sum.saturating_add(part);
-    }
-}
-
-/// A column's name in CSV and JSON.
-fn member(column: &str) -> &str {
-    if column == "end-user" { "endUser" } else { column }
-}
-
-/// US dollars without rounding, with at least two decimals.
-pub(super) fn dollars(micro_dollars: u64) -> String {
-    let fraction = format!("{:06}", micro_dollars % 1_000_000);
-    format!("{}.{:0<2}", micro_dollars / 1_000_000, fraction.trim_end_matches('0'))
-}
-
-fn figures(row: &Usage) -> [u64; 5] {
-    [row.requests, row.input_tokens, row.output_tokens, row.cache_read_tokens, row.cache_write_tokens]
-}
-
-/// `unknown` stands for the cost if no request had a price.
-fn cells(names: impl Iterator<Item = String>, row: &Usage, unknown: &str) -> impl Iterator<Item = String> {
-    let is_unknown = row.unpriced_requests >= row.requests.max(1);
-    let cost = if is_unknown { unknown.to_owned() } else { dollars(row.micro_dollars) };
-    names.chain(figures(row).map(|figure| figure.to_string())).chain([cost])
-}
-
-/// What the cost lacks, and how much of it is estimated.
-fn inexact(row: &Usage) -> [String; 3] {
-    [row.unpriced_requests.to_string(), row.estimated_requests.to_string(), dollars(row.estimated_micro_dollars)]
+    found.total = Some(sum(found.total.iter().chain(&page.total)));
 }
 
 fn text(by: &[String], found: &SummarizeUsageResponse) -> String {
@@ -201,8 +156,7 @@ fn text(by: &[String], found: &SummarizeUsageResponse) -> String {
     let has_unpriced = found.rows.iter().any(|row| row.unpriced_requests > 0);
     let has_estimates = found.rows.iter().any(|row| row.estimated_requests > 0 || row.estimated_micro_dollars > 0);
     let shown = usize::from(!has_unpriced)..if has_estimates { 3 } else { 1 };
-    let mut columns: Vec<_> =
-        by.iter().map(String::as_str).chain(FIGURES.map(|(name, _)| name)).chain(["USD"]).collect();
+    let mut columns: Vec<_> = by.iter().map(String::as_str).chain(HEADINGS).chain(["USD"]).collect();
     columns.extend(&["Unpriced requests", "Estimated requests", "Estimated USD"][shown.clone()]);
     let label = (0..by.len()).map(|column| if column == 0 { "TOTAL".to_owned() } else { String::new() }).collect();
     let total = found.total.clone().map(|total| Usage { names: label, ..total });
@@ -212,28 +166,6 @@ fn text(by: &[String], found: &SummarizeUsageResponse) -> String {
     table::text(&columns, found.rows.iter().chain(&total).map(line).collect())
 }
 
-fn csv(by: &[String], found: &SummarizeUsageResponse) -> String {
-    let header = by.iter().map(|column| member(column)).chain(FIGURES.map(|(_, name)| name));
-    let header = header.chain(["usd", "unpricedRequests", "estimatedRequests", "estimatedUsd"]);
-    let line = |row: &Usage| {
-        cells(row.names.iter().map(|name| field(name)), row, "").chain(inexact(row)).collect::<Vec<_>>().join(",")
-    };
-    [header.collect::<Vec<_>>().join(",")]
-        .into_iter()
-        .chain(found.rows.iter().map(line))
-        .map(|line| line + "\n")
-        .collect()
-}
-
-/// A name as a field of RFC 4180. Callers name models and end users, so none may become a formula or steer a terminal.
-fn field(name: &str) -> String {
-    let is_formula = |part: &str| part.starts_with(['\t', '\r']) || part.trim_start().starts_with(['=', '+', '-', '@']);
-    // Where the semicolon separates fields, a spreadsheet ignores quotes that don't begin one.
-    let parts = name.split(';').map(|part| format!("{}{}", if is_formula(part) { "'" } else { "" }, plain(part)));
-    let text = parts.collect::<Vec<_>>().join(";").replace('\n', "\\n").replace('\t', "\\t");
-    if text.contains([',', '"']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
-}
-
 /// The columns and a row, as a JSON object. A tree of a million rows would take gigabytes.
 struct Object<'a>(&'a [String], &'a Usage);
 
@@ -241,7 +173,7 @@ impl Serialize for Object<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (Self(by, row), mut map) = (self, serializer.serialize_map(None)?);
         by.iter().zip(&row.names).try_for_each(|(column, name)| map.serialize_entry(member(column), name))?;
-        FIGURES.iter().zip(figures(row)).try_for_each(|((_, name), figure)| map.serialize_entry(name, &figure))?;
+        FIGURES.iter().zip(figures(row)).try_for_each(|(name, figure)| map.serialize_entry(name, &figure))?;
         map.serialize_entry("microDollars", &row.micro_dollars)?;
         map.serialize_entry("unpricedRequests", &row.unpriced_requests)?;
         map.serialize_entry("estimatedRequests", &row.estimated_requests)?;
@@ -301,29 +233,6 @@ TOTAL      4          0       0        0            0             0.06   2      
         let document = document(&by, &found);
         assert_eq!((&document["rows"][0]["endUser"], &document["warnings"]), (&json!("a"), &json!(["w"])));
         assert_eq!(document["total"]["estimatedMicroDollars"], 20_000);
-    }
-
-    #[test]
-    fn dollars_are_exact() {
-        assert_eq!([0, 1, 1_204_110_000, 500_000].map(dollars), ["0.00", "0.000001", "1204.11", "0.50"]);
-    }
-
-    #[test]
-    fn a_name_stays_text_in_a_spreadsheet() {
-        let cases = [
-            ("gpt-5", "gpt-5"),
-            ("=1+1", "'=1+1"),
-            ("+1", "'+1"),
-            (" -1", "' -1"),
-            ("@SUM(A1,\"x\")", "\"'@SUM(A1,\"\"x\"\")\""),
-            ("\t=1", "'\\t=1"),
-            ("\r=1", "'\\u{d}=1"),
-            ("a;=1", "a;'=1"),
-            ("a\n=1\u{1b}[2J", "a\\n=1\\u{1b}[2J"),
-        ];
-        for (name, expected) in cases {
-            assert_eq!(field(name), expected);
-        }
     }
 
     #[test]
