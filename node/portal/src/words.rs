@@ -39,15 +39,42 @@ pub fn number(number: u64) -> String {
     }
 }
 
-/// Like `$1,234.50`; small amounts get four decimals.
-pub fn dollars(micro: u64) -> String {
-    match micro {
-        1..99_950 => format!("$0.{:04}", (micro + 50) / 100),
-        _ => {
-            let cents = micro.saturating_add(5_000) / 10_000;
-            format!("${}.{:02}", number(cents / 100), cents % 100)
-        }
+/// Writes amounts that stand together, all with the same number of decimals. Amounts are millionths of a dollar.
+#[derive(Clone, Copy)]
+pub struct Dollars {
+    decimals: u32,
+}
+
+impl Dollars {
+    /// Two decimals, or else four or six if the largest amount would lose its second digit.
+    pub fn fitting(amounts: impl IntoIterator<Item = u64>) -> Self {
+        let amounts: Vec<_> = amounts.into_iter().collect();
+        let is_enough = |format: &Self| {
+            amounts.iter().any(|amount| *amount >= 10 * format.unit())
+                || amounts.iter().all(|amount| amount.is_multiple_of(format.unit()))
+        };
+        [2, 4].map(|decimals| Self { decimals }).into_iter().find(is_enough).unwrap_or(Self { decimals: 6 })
     }
+
+    /// Like `$1,234.50`, or `<$0.01` for what would be rounded to nothing.
+    pub fn text(self, micro: u64) -> String {
+        let (sign, units) = match micro.saturating_add(self.unit() / 2) / self.unit() {
+            0 if micro > 0 => ("<", 1),
+            units => ("", units),
+        };
+        let (one, width) = (10_u64.pow(self.decimals), self.decimals as usize);
+        format!("{sign}${}.{:0width$}", number(units / one), units % one)
+    }
+
+    /// What the last decimal is worth.
+    fn unit(self) -> u64 {
+        10_u64.pow(6 - self.decimals)
+    }
+}
+
+/// An amount that stands alone.
+pub fn dollars(micro: u64) -> String {
+    Dollars::fitting([micro]).text(micro)
 }
 
 /// A Service's name without the default Namespace.
@@ -80,5 +107,19 @@ pub fn program(user_agent: &str) -> String {
         (program, _) => {
             program.or(user_agent.split(['/', ' ']).find(|word| !word.is_empty())).unwrap_or("Program").to_owned()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_has_one_number_of_decimals_and_no_false_zero() {
+        let list = |amounts: [u64; 3]| amounts.map(|amount| Dollars::fitting(amounts).text(amount));
+        assert_eq!(list([1_234_500_000, 15, 0]), ["$1,234.50", "<$0.01", "$0.00"]);
+        assert_eq!(list([52_000, 600, 15]), ["$0.0520", "$0.0006", "<$0.0001"]);
+        assert_eq!(list([600, 15, 0]), ["$0.000600", "$0.000015", "$0.000000"]);
+        assert_eq!([0, 600, 50_000, 999_999].map(dollars), ["$0.00", "$0.0006", "$0.05", "$1.00"]);
     }
 }

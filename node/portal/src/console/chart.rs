@@ -8,7 +8,7 @@ use std::fmt::{self, Write};
 use askama::Template;
 use octelium_api::control::{Figures, GetTrafficResponse};
 
-pub use self::plot::{Plot, Series, Shape};
+pub use self::plot::{Plot, Series, Shape, Unit};
 use crate::words;
 
 /// Markup in which all text is escaped.
@@ -84,7 +84,7 @@ fn over_time(
     };
     let ticks = times.clone().enumerate().filter(|(_, time)| time.is_multiple_of(every));
     let ticks = ticks.map(|(index, time)| (index as f64, clock(time))).collect();
-    Plot { title, shape, series, unit, steps: times.map(name).collect(), ticks }.draw()
+    Plot { title, shape, series, unit: Unit::Plain(unit), steps: times.map(name).collect(), ticks }.draw()
 }
 
 #[derive(Template)]
@@ -168,14 +168,6 @@ pub fn count(count: u64) -> String {
     }
 }
 
-/// Like `$40`, `$12.50` or `$0.00002`: round amounts are short, and tiny ones aren't rounded away.
-pub fn dollars(micro_dollars: u64) -> String {
-    match micro_dollars {
-        1..10_000 => format!("$0.{micro_dollars:06}").trim_end_matches('0').to_owned(),
-        _ => words::dollars(micro_dollars).trim_end_matches(".00").to_owned(),
-    }
-}
-
 /// Like `4.2 ms`. 0 stands for no measurement.
 pub fn micros(micros: u64) -> String {
     // Percentiles are estimates, so two digits are all that they have.
@@ -202,7 +194,6 @@ mod tests {
 
     #[test]
     fn numbers_are_short() {
-        assert_eq!([0, 20, 12_500_000, 40_000_000].map(dollars), ["$0", "$0.00002", "$12.50", "$40"]);
         assert_eq!([0, 9_999, 12_345, 999_999, 2_000_000].map(count), ["0", "9,999", "12.3k", "1M", "2M"]);
         assert_eq!(
             [0, 72, 999, 4_249, 123_000, 60_000_000].map(micros),
@@ -224,7 +215,8 @@ mod tests {
             let steps = vec![name.to_owned(); values.len()];
             let series = vec![Series { name: name.to_owned(), color: "0", total: name.to_owned(), values }];
             let html =
-                Plot { title: name, shape, series, unit: count, steps, ticks: vec![(0.0, name.to_owned())] }.draw();
+                Plot { title: name, shape, series, unit: Unit::Dollars, steps, ticks: vec![(0.0, name.to_owned())] }
+                    .draw();
             let html = format!("{html}{}{}", sparkline(&[], name), meter(1, 0, name));
             assert!(!["<script", "NaN", "inf", "style"].iter().any(|text| html.contains(text)), "{html}");
         }

@@ -8,7 +8,7 @@ use octelium_api::{
 
 use super::{
     Console, Outcome, api,
-    lists::{self, Pager, ROWS},
+    lists::{self, Excerpt, Pager, Search},
     text::{State, cut, state},
 };
 use crate::words;
@@ -17,9 +17,8 @@ use crate::words;
 #[template(path = "console/cluster.html")]
 struct Cluster {
     nodes: Option<Vec<NodeRow>>,
-    certificates: Option<Vec<CertificateRow>>,
-    certificate_count: usize,
-    tunnels: Option<(Vec<Tunnel>, Pager)>,
+    certificates: Option<Excerpt<CertificateRow>>,
+    tunnels: Option<(Vec<Tunnel>, Search, Pager)>,
 }
 
 struct NodeRow {
@@ -63,15 +62,17 @@ pub async fn show(console: &Console) -> Outcome {
     let now = console.now_unix();
     let page = Cluster {
         nodes: cluster.map(|cluster| cluster.nodes.into_iter().map(NodeRow::of).collect()),
-        certificate_count: certificates.as_ref().map_or(0, |list| list.certificates.len()),
         certificates: certificates.map(|list| {
             let mut all = list.certificates;
             all.sort_by_key(|one| (one.state() == certificate::State::Valid, one.expires_at.map(|at| at.seconds)));
-            all.iter().take(ROWS as usize).map(|one| CertificateRow::of(one, now)).collect()
+            let text = |one: &Certificate| format!("{} {} {}", one.name, one.source, one.issuer);
+            Excerpt::of(console, ("certificates-", "Search certificates"), &all, text, |one| {
+                CertificateRow::of(one, now)
+            })
         }),
         tunnels: tunnels.map(|list| {
             let rows = list.items.into_iter().map(|session| Tunnel::of(session, now));
-            (rows.collect(), Pager::of(console, list.list_response_meta))
+            (rows.collect(), Search::of(console, "", "Search tunnels"), Pager::of(console, list.list_response_meta))
         }),
     };
     Ok(console.page("Cluster", &page))

@@ -18,6 +18,8 @@ use super::{
 use crate::words;
 
 pub const ROWS: u32 = 50;
+/// Of a list that shares its page with others.
+const EXCERPT_ROWS: u32 = 12;
 pub const BY_NAME: OrderBy = OrderBy { r#type: Type::Name as i32, mode: Mode::Asc as i32 };
 pub const NEWEST_FIRST: OrderBy = OrderBy { r#type: Type::CreatedAt as i32, mode: Mode::Desc as i32 };
 
@@ -38,6 +40,64 @@ pub async fn read<Q: Message, A: Message + Default>(
     }
 }
 
+/// The page that a parameter asks for, from 0.
+pub fn page(console: &Console, parameter: &str) -> u32 {
+    console.parameter(parameter).parse::<u16>().unwrap_or_default().saturating_sub(1).into()
+}
+
+/// The form that searches a list. Its parameters are `q` and `page` after a prefix, which tells the lists of a page apart.
+#[derive(Template)]
+#[template(path = "console/search.html")]
+pub struct Search {
+    name: String,
+    pub value: String,
+    label: &'static str,
+    /// The page's other parameters.
+    kept: Vec<(String, String)>,
+}
+
+impl askama::filters::HtmlSafe for Search {}
+
+impl Search {
+    pub fn of(console: &Console, prefix: &str, label: &'static str) -> Self {
+        let kept = console.parameters().filter(|(name, _)| !matches!(name.strip_prefix(prefix), Some("q" | "page")));
+        let (name, kept) = (format!("{prefix}q"), kept.map(|(name, value)| (name.into(), value.into())).collect());
+        Self { value: console.parameter(&name), name, label, kept }
+    }
+}
+
+/// One page of a list that the API returns whole.
+pub struct Excerpt<T> {
+    pub rows: Vec<T>,
+    /// Whether there is nothing, also without a search.
+    pub is_empty: bool,
+    /// `None` where the list is too short to need them.
+    pub search: Option<Search>,
+    pub pager: Option<Pager>,
+}
+
+impl<T> Excerpt<T> {
+    /// `text` gives what a search looks at.
+    pub fn of<S>(
+        console: &Console,
+        (prefix, label): (&str, &'static str),
+        all: &[S],
+        text: impl Fn(&S) -> String,
+        row: impl Fn(&S) -> T,
+    ) -> Self {
+        let (search, parameter) = (Search::of(console, prefix, label), format!("{prefix}page"));
+        let (wanted, size) = (search.value.to_lowercase(), EXCERPT_ROWS as usize);
+        let found = Vec::from_iter(all.iter().filter(|one| text(one).to_lowercase().contains(&wanted)));
+        let page = Some(page(console, &parameter)).filter(|page| *page as usize * size < found.len()).unwrap_or(0);
+        Self {
+            rows: found.iter().copied().skip(page as usize * size).take(size).map(row).collect(),
+            is_empty: all.is_empty(),
+            search: (all.len() > size || !wanted.is_empty()).then_some(search),
+            pager: (found.len() > size).then(|| Pager::at(console, &parameter, page, EXCERPT_ROWS, found.len() as u64)),
+        }
+    }
+}
+
 /// The line below a list. A link is empty if there is no such page.
 #[derive(Template)]
 #[template(path = "console/pager.html")]
@@ -51,17 +111,22 @@ impl askama::filters::HtmlSafe for Pager {}
 
 impl Pager {
     pub fn of(console: &Console, meta: Option<ListResponseMeta>) -> Self {
-        let ListResponseMeta { page, total_count, has_more, .. } = meta.unwrap_or_default();
-        let [first, last, total] =
-            [page * ROWS + 1, total_count.min((page + 1) * ROWS), total_count].map(|count| words::number(count.into()));
+        let ListResponseMeta { page, total_count, .. } = meta.unwrap_or_default();
+        Self::at(console, "page", page, ROWS, total_count.into())
+    }
+
+    /// For the `page` that a `parameter` chooses, of `total` rows. Pages count from 0.
+    pub fn at(console: &Console, parameter: &str, page: u32, rows: u32, total: u64) -> Self {
+        let (start, end) = (u64::from(page) * u64::from(rows), u64::from(page + 1) * u64::from(rows));
+        let [first, last, all] = [start + 1, total.min(end), total].map(words::number);
         let link = |is_there: bool, page: u32| match is_there {
-            true => console.link(&[("page", &page.to_string())]),
+            true => console.link(&[(parameter, &page.to_string())]),
             false => String::new(),
         };
         Self {
-            text: format!("{first}–{last} of {total}"),
+            text: format!("{first}–{last} of {all}"),
             previous: ("Previous", link(page > 0, page)),
-            next: ("Next", link(has_more, page + 2)),
+            next: ("Next", link(end < total, page + 2)),
         }
     }
 

@@ -1,32 +1,37 @@
 //! Spending, budgets, the health of targets, and tool calls.
 
 pub mod budgets;
-mod spending;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use askama::Template;
 use chrono::{DateTime, NaiveDate};
-use octelium_api::control::{ListTargetsRequest, ListTargetsResponse, TargetState, ToolFigures};
+use octelium_api::control::{ListTargetsRequest, ListTargetsResponse, SummarizeUsageRequest, TargetState, ToolFigures};
 
-use self::{
-    budgets::Budget,
-    spending::{COLUMNS, Measure, Ranking},
-};
+use self::budgets::{Budget, LIST_RATE_LIMITS};
 use super::{
     Console, Outcome,
     api::Method,
     chart::{self, Html},
+    lists::Excerpt,
     overview::{self, Choice},
+    spending::{
+        SUMMARIZE_USAGE,
+        charts::{self, Breakdown, Measure, NAMES_MAX, Steps},
+        columns::{Column, MODEL, PROVIDER},
+    },
+    url,
 };
-use crate::words;
+use crate::{page, words};
 
 const LIST_TARGETS: Method<ListTargetsRequest, ListTargetsResponse> =
     Method::new("/octelium.control.v1.ControlService/ListTargets");
 
 /// The value of `range`, its name, and its days.
 const RANGES: [(&str, &str, i64); 3] = [("7d", "7 days", 7), ("30d", "30 days", 30), ("90d", "90 days", 90)];
-const ROWS_MAX: usize = 12;
+/// Their days are kept in a small table. The page Spending has the columns with a row for each person.
+const COLUMNS: [Column; 2] = [MODEL, PROVIDER];
+const TOOLS_SECONDS: u32 = 86_400;
 const BUDGETS_MAX: u32 = 8;
 
 /// A part is `None` if the User may not see it.
@@ -36,39 +41,20 @@ struct Models {
     lead: &'static str,
     ranges: Vec<Choice>,
     spending: Option<Spending>,
-    budgets: Option<Rows<Budget>>,
-    targets: Option<Rows<Target>>,
-    tools: Option<Rows<Tool>>,
+    /// The fullest, and how many there are.
+    budgets: Option<(Vec<Budget>, String)>,
+    targets: Option<Excerpt<Target>>,
+    /// With the time that they cover, like `in the last 24 hours`.
+    tools: Option<(Excerpt<Tool>, String)>,
 }
 
 struct Spending {
     is_empty: bool,
-    /// A name, a value and a note.
-    stats: [(&'static str, String, String); 4],
-    measure: &'static str,
+    figures: Html,
+    title: String,
     columns: Vec<Choice>,
     plot: Html,
-    rankings: Vec<Ranking>,
-}
-
-/// The first rows of a list.
-struct Rows<T> {
-    rows: Vec<T>,
-    total: usize,
-}
-
-impl<T> Rows<T> {
-    fn of<S>(all: &[S], row: impl Fn(&S) -> T) -> Self {
-        Self { rows: all.iter().take(ROWS_MAX).map(row).collect(), total: all.len() }
-    }
-
-    /// Like `12 of 40`; empty if all are shown.
-    fn part(&self) -> String {
-        match self.total > self.rows.len() {
-            true => format!("{} of {}", self.rows.len(), words::number(self.total as u64)),
-            false => String::new(),
-        }
-    }
+    rankings: Vec<(&'static str, Html)>,
 }
 
 struct Target {
@@ -86,7 +72,7 @@ struct Target {
     failures: String,
 }
 
-impl Rows<Target> {
+impl Excerpt<Target> {
     fn have_slots(&self) -> bool {
         self.rows.iter().any(|target| !target.slots.is_empty())
     }
@@ -102,15 +88,20 @@ struct Tool {
 }
 
 pub async fn show(console: &Console) -> Outcome {
+    match console.parameter("by").as_str() {
+        "payer" | "group" => return Ok(page::redirect("/console/spending?by=payer")),
+        by @ ("key" | "end-user") => return Ok(page::redirect(&url("/console/spending", &[("by", by)]))),
+        _ => {}
+    }
     let range = console.parameter("range");
     let (.., day_count) = RANGES.into_iter().find(|(value, ..)| *value == range).unwrap_or(RANGES[0]);
     let day = |back: i64| DateTime::from_timestamp(console.now_unix() - back * 86_400, 0).map(|time| time.date_naive());
     let days: Vec<_> = (0..day_count).rev().filter_map(day).collect();
     let (spending, budgets, mut targets, traffic) = tokio::join!(
         Spending::read(console, &days),
-        budgets::read(console, BUDGETS_MAX),
+        console.read(LIST_RATE_LIMITS, budgets::all(BUDGETS_MAX)),
         console.read(LIST_TARGETS, ListTargetsRequest::default()),
-        overview::read_traffic(console, 86_400),
+        overview::read_traffic(console, TOOLS_SECONDS),
     );
     if let Some(list) = &mut targets {
         list.targets.sort_by_key(|target| Reverse((target.cooling_nodes, target.attempts)));
@@ -121,72 +112,57 @@ pub async fn show(console: &Console) -> Outcome {
         lead: "Requests to language models, and calls of tools. Days are UTC.",
         ranges: RANGES.map(choice).into(),
         spending,
-        budgets: budgets.map(|list| Rows { total: list.total as usize, ..Rows::of(&list.rate_limits, Budget::of) }),
-        targets: targets.map(|list| Rows::of(&list.targets, |target| Target::of(target, list.nodes))),
-        tools: traffic.map(|traffic| Rows::of(&traffic.tools, Tool::of)),
+        budgets: budgets.map(|list| (Budget::list(&list.rate_limits), words::number(list.total))),
+        targets: targets.map(|list| {
+            let text = |one: &TargetState| format!("{} {}/{} {}", one.name, one.config, one.model, one.service);
+            Excerpt::of(console, ("targets-", "Search targets"), &list.targets, text, |one| Target::of(one, list.nodes))
+        }),
+        tools: traffic.map(|traffic| {
+            let text = |one: &ToolFigures| format!("{} {}", one.tool, one.service);
+            // A restart loses a node's figures.
+            let time = match traffic.counted_seconds {
+                seconds if seconds < u64::from(TOOLS_SECONDS) => {
+                    format!("since counting began {} ago", words::span(seconds))
+                }
+                _ => "in the last 24 hours".to_owned(),
+            };
+            (Excerpt::of(console, ("tools-", "Search tools"), &traffic.tools, text, Tool::of), time)
+        }),
     };
     Ok(console.page("Models", &models))
 }
 
 impl Spending {
     async fn read(console: &Console, days: &[NaiveDate]) -> Option<Self> {
-        let by = console.parameter("by");
-        let place = COLUMNS.iter().position(|column| column.value == by).unwrap_or_default();
-        // Three columns are ranked, and the chosen one is among them.
-        let (ranked, chosen) = ([COLUMNS[0], COLUMNS[1], COLUMNS[place.max(2)]], place.min(2));
-        // The first call has the nodes record their latest usage for the others.
-        let by_model = spending::read(console, ranked[0], days, true).await?;
-        let (second, third) = tokio::join!(
-            spending::read(console, ranked[1], days, false),
-            spending::read(console, ranked[2], days, false)
-        );
-        let total = by_model.total.clone().unwrap_or_default();
-        if total.unpriced_requests > 0 {
-            let count = chart::count(total.unpriced_requests);
-            console.warn(format!("Spending is incomplete, because {count} of the requests had no price."));
-        }
-        let today = days.last()?.to_string();
-        let spent_today =
-            by_model.rows.iter().filter(|row| row.names.first() == Some(&today)).map(|row| row.micro_dollars);
-        let spent_today = spent_today.fold(0, u64::saturating_add);
-        let mut spent_note = format!("{} today", chart::dollars(spent_today));
-        if total.estimated_micro_dollars > 0 {
-            spent_note += &format!(", {} estimated", chart::dollars(total.estimated_micro_dollars));
-        }
-        let (all, measure) = ([by_model, second?, third?], Measure::of(&total));
+        let request = |column: Column, skip_latest| SummarizeUsageRequest {
+            by: vec!["day".to_owned(), column.value.to_owned()],
+            since: days.first().map(NaiveDate::to_string).unwrap_or_default(),
+            top: NAMES_MAX,
+            skip_latest,
+            ..SummarizeUsageRequest::default()
+        };
+        // The first call has the nodes record their latest usage for the second.
+        let by_model = console.read(SUMMARIZE_USAGE, request(MODEL, false)).await?;
+        let all = [by_model, console.read(SUMMARIZE_USAGE, request(PROVIDER, true)).await?];
         let warnings: BTreeSet<_> = all.iter().flat_map(|usage| &usage.warnings).collect();
         warnings.iter().for_each(|warning| console.warn(format!("Usage: {warning}.")));
-        let choice = |column: spending::Column| Choice {
-            name: column.name,
+        let (total, today) = (all[0].total.clone().unwrap_or_default(), days.last()?.to_string());
+        let of_today = octelium_api::usage::sum(all[0].rows.iter().filter(|row| row.names.first() == Some(&today)));
+        let (steps, measure) = (&Steps::days(days), Measure::of(&total));
+        let breakdowns = [0, 1].map(|at| Breakdown { rows: &all[at].rows, column: Some(COLUMNS[at]), steps, measure });
+        let chosen = usize::from(console.parameter("by") == PROVIDER.value);
+        let choice = |column: Column| Choice {
+            name: column.by,
             link: console.link(&[("by", column.value)]),
-            is_current: column.value == ranked[chosen].value,
+            is_current: column.value == COLUMNS[chosen].value,
         };
-        let each = |amount: u64| amount / total.requests.max(1);
-        let cached = chart::percent(total.cache_read_tokens, total.input_tokens);
         Some(Self {
             is_empty: total.requests == 0,
-            stats: [
-                ("Spent", chart::dollars(total.micro_dollars), spent_note),
-                (
-                    "Requests",
-                    chart::count(total.requests),
-                    format!("{} each", chart::dollars(each(total.micro_dollars))),
-                ),
-                ("Input tokens", chart::count(total.input_tokens), format!("{cached} were cached")),
-                (
-                    "Output tokens",
-                    chart::count(total.output_tokens),
-                    format!("{} per request", chart::count(each(total.output_tokens))),
-                ),
-            ],
-            measure: measure.name,
+            figures: charts::figures(console, &total, (of_today.micro_dollars, "today")),
+            title: breakdowns[chosen].title(),
             columns: COLUMNS.map(choice).into(),
-            plot: spending::plot(&all[chosen], ranked[chosen], days, measure),
-            rankings: all
-                .iter()
-                .zip(ranked)
-                .map(|(usage, column)| spending::ranking(usage, column, days, measure))
-                .collect(),
+            plot: breakdowns[chosen].plot(),
+            rankings: COLUMNS.iter().zip(&breakdowns).map(|(column, one)| (column.by, one.ranking())).collect(),
         })
     }
 }

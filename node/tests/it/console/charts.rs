@@ -38,7 +38,7 @@ async fn empty_pages_say_what_to_do_and_then_show_traffic_spending_and_what_need
     assert_shows(&visit(&browser, "").await.text(), &["Nothing needs attention", "No requests in this time"]);
     assert_shows(
         &visit(&browser, "/models").await.text(),
-        &["No model was used", "No budget is in use", "No tool was called"],
+        &["No model was used", "There is no budget yet", "No tool was called since counting began"],
     );
 
     let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new(["shop.test".to_owned()]).unwrap());
@@ -61,27 +61,29 @@ async fn empty_pages_say_what_to_do_and_then_show_traffic_spending_and_what_need
     assert_eq!(gateway.ask(&chat("gpt-ok").max(55).with(json!({ "user": MARKUP }))).await.status, 200);
     let client = Client::connect(gateway.nodes[0].http, MODERN, Some(&gateway.ann)).await;
     client.call(&format!("m1_{MARKUP}"), json!({})).await;
-    gateway.call(get("down", "/").token(&gateway.ann)).await;
+    for _ in 0..3 {
+        gateway.call(get("down", "/").token(&gateway.ann)).await;
+    }
 
-    let late = ["Service down is failing", "is nearly spent", "for `away`"];
+    let late = ["Service down is failing", "has reached 80 %", "for <code>away</code>"];
     let has_all = |page: &String| late.iter().all(|part| page.contains(part));
     let page = until("all that needs attention", async || Some(visit(&browser, "").await.text()).filter(has_all)).await;
-    let links = ["/console/services?name=down.default", "/console/models#budgets", "q=UPSTREAM_UNREACHABLE"];
+    let links = ["/console/services?name=down.default", "/console/services?name=ai.default", "q=UPSTREAM_UNREACHABLE"];
     assert_shows(&page, &links);
     assert_shows(
         &page,
-        &["The certificate of shop.test expires in 3 days", "Requests per 5 seconds", "Errors <b>1</b>"],
+        &["The certificate of shop.test expires in 3 days", "Requests per 5 seconds", "Errors <b>3</b>"],
     );
-    assert_shows(&visit(&browser, "?range=24h").await.text(), &["Requests per 15 minutes", "Errors <b>1</b>"]);
+    assert_shows(&visit(&browser, "?range=24h").await.text(), &["Requests per 15 minutes", "Errors <b>3</b>"]);
     assert_shows(&visit(&browser, "?range=%3Ci%3Ex").await.text(), &["Requests per 5 seconds"]);
 
-    assert_shows(
-        &visit(&browser, "/models?by=end-user").await.text(),
-        &["&#60;i&#62;x <b>$0.0006</b>", "<span>staff</span>"],
-    );
-    let page = visit(&browser, "/models?range=90d&by=group").await.text();
+    assert_shows(&visit(&browser, "/models?by=end-user").await.text(), &["&#60;i&#62;x <b>$0.0006</b>"]);
+    // Ann is in two Groups, and only one of them pays.
+    let page = visit(&browser, "/models?by=group").await.text();
+    assert!(page.contains("staff <b>$0.0006</b>") && !page.contains("red <b>"), "{page}");
+    let page = visit(&browser, "/models?range=90d&by=provider").await.text();
     assert_shows(
         &page,
-        &["red <b>$0.0006</b>", "staff <b>$0.0006</b>", "gpt-ok", "50 of 60 tokens", "83%", "m1_&#60;i&#62;x", "Ready"],
+        &["oai <b>$0.0006</b>", "gpt-ok", "50 of 60 tokens", "83%", "m1_&#60;i&#62;x", "Ready"],
     );
 }

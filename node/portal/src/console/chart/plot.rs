@@ -7,6 +7,7 @@ use std::fmt::Write;
 use askama::Template;
 
 use super::{Html, scale::Scale};
+use crate::words::Dollars;
 
 /// The pixels between the lowest and the highest grid line, as in `plot.html`.
 const HEIGHT: f64 = 160.0;
@@ -15,6 +16,8 @@ const STEP: usize = 10;
 /// One error among thousands of requests must still show.
 const BAR_HEIGHT_MIN: f64 = 1.5;
 const NAME_CHARS_MAX: usize = 24;
+/// Longer labels of the vertical axis need a wider margin.
+const LABEL_BYTES_MAX: usize = 7;
 /// The pixels of a character and of a line in a tip.
 const CHAR_WIDTH: usize = 7;
 const LINE_HEIGHT: usize = 17;
@@ -25,6 +28,25 @@ pub enum Shape {
     Bars,
     /// A value of 0 is a gap.
     Lines,
+}
+
+/// How values are written.
+#[derive(Clone, Copy)]
+pub enum Unit {
+    Plain(fn(u64) -> String),
+    /// They are millionths of a dollar.
+    Dollars,
+}
+
+impl Unit {
+    /// Writes values that stand together.
+    pub fn fitting(self, values: Vec<u64>) -> impl Fn(u64) -> String {
+        let money = Dollars::fitting(values);
+        move |value| match self {
+            Self::Plain(text) => text(value),
+            Self::Dollars => money.text(value),
+        }
+    }
 }
 
 pub struct Series {
@@ -42,7 +64,7 @@ pub struct Plot<'a> {
     pub title: &'a str,
     pub shape: Shape,
     pub series: Vec<Series>,
-    pub unit: fn(u64) -> String,
+    pub unit: Unit,
     /// The name of each step.
     pub steps: Vec<String>,
     /// Labels of the horizontal axis, each at so many steps from the left.
@@ -52,6 +74,7 @@ pub struct Plot<'a> {
 #[derive(Template)]
 #[template(path = "console/plot.html", whitespace = "suppress")]
 struct Drawing<'a> {
+    class: &'static str,
     description: String,
     series: &'a [Series],
     /// The class of the shapes.
@@ -89,9 +112,19 @@ impl Plot<'_> {
             }
         };
         let [first, last] = [self.steps.first(), self.steps.last()].map(|name| name.map_or("", String::as_str));
-        let label = |tick: u64| if tick == 0 { "0".to_owned() } else { (self.unit)(tick) };
+        let values = self.series.iter().flat_map(|one| &one.values).copied().collect();
+        let (text, of_tick) = (self.unit.fitting(values), self.unit.fitting(scale.ticks.clone()));
+        // The axis has little room, so it leaves out cents that no tick has.
+        let cents = if scale.ticks.iter().skip(1).all(|tick| of_tick(*tick).ends_with(".00")) { ".00" } else { "" };
+        let label = |tick: u64| match tick {
+            0 => "0".to_owned(),
+            _ => of_tick(tick).trim_end_matches(cents).to_owned(),
+        };
+        let highest = if peak == 0 { "0".to_owned() } else { text(peak) };
+        let is_long = scale.ticks.iter().any(|tick| label(*tick).len() > LABEL_BYTES_MAX);
         Html::of(&Drawing {
-            description: format!("{} from {first} to {last}. The highest is {}.", self.title, label(peak)),
+            class: if is_long { "chart long-labels" } else { "chart" },
+            description: format!("{} from {first} to {last}. The highest is {highest}.", self.title),
             series: &self.series,
             shape,
             width: STEP * self.steps.len().max(1),
@@ -99,7 +132,7 @@ impl Plot<'_> {
             grid: scale.ticks.iter().map(|tick| (format!("{:.0}.5", y(&scale, *tick)), label(*tick))).collect(),
             ticks: self.ticks.iter().map(|(steps, label)| (self.percent(*steps), label.as_str())).collect(),
             step_width: self.percent(1.0),
-            tips: self.steps.iter().enumerate().filter_map(|(index, title)| self.tip(index, title)).collect(),
+            tips: self.steps.iter().enumerate().filter_map(|(index, title)| self.tip(index, title, &text)).collect(),
         })
     }
 
@@ -138,10 +171,10 @@ impl Plot<'_> {
     }
 
     /// `None` for a step without values.
-    fn tip<'a>(&self, step: usize, title: &'a str) -> Option<Tip<'a>> {
+    fn tip<'a>(&self, step: usize, title: &'a str, text: &dyn Fn(u64) -> String) -> Option<Tip<'a>> {
         let line = |(index, (series, value)): (usize, (&Series, u64))| {
             let name: String = series.name.chars().take(NAME_CHARS_MAX).collect();
-            ((index + 2) * LINE_HEIGHT + 2, series.color, format!("{name}: {}", (self.unit)(value)))
+            ((index + 2) * LINE_HEIGHT + 2, series.color, format!("{name}: {}", text(value)))
         };
         let lines: Vec<_> = self.at(step).filter(|(_, value)| *value > 0).enumerate().map(line).collect();
         let chars = lines.iter().map(|(.., text)| text.chars().count() + 2).max()?.max(title.len());

@@ -1,0 +1,41 @@
+//! The page of a key, or of another Credential.
+
+use octelium_api::{Kind, Object, core::credential::spec::Type, name};
+
+use super::{Link, new_name};
+use crate::console::{Console, Outcome, api, people::rows::Row, text::cut};
+
+pub async fn show(console: &Console) -> Outcome {
+    let (name, key, mut profile) = super::open(console, Kind::Credential, "key").await?;
+    if let Some(Object::Credential(key)) = key {
+        let (spec, metadata) = (key.spec.clone().unwrap_or_default(), key.metadata.clone().unwrap_or_default());
+        let Row { cells: [kind, used, expires], state, .. } = Row::key(key, console.now_unix());
+        profile.state = Some(state);
+        profile.fact("Type", [Link::plain(&kind)]);
+        profile.fact("Description", [Link::plain(&cut(&metadata.description, 2000))]);
+        profile.fact("Owner", [Link::named("/console/person", &spec.user)]);
+        profile.fact("Team", name::suffix(&name).map(|team| Link::named("/console/team", team)));
+        profile.fact("Payer", [Link::plain(&spec.payer)]);
+        profile.fact("Used", [Link::plain(&used)]);
+        profile.fact("Expires", [Link::plain(&expires)]);
+        // Records name the User, and not the key.
+        profile.link(console, "Recent calls of its owner", "/console/traffic", &[("user", &spec.user)]);
+        profile.link(console, "Changes", "/console/changes", &[("kind", "Credential"), ("name", &name)]);
+
+        let (new, update) = (new_name(&name), ("update", Kind::Credential, name.as_str()));
+        let mut buttons = Vec::new();
+        if spec.r#type() == Type::ApiKey {
+            buttons.push((update, Link::new("Rotate", "/console/rotate-key", &[("name", &name)])));
+        }
+        let budget = Link::new("Set a budget", "/console/budget", &[("key", &name)]);
+        buttons.push((("create", Kind::Budget, new.as_str()), budget));
+        buttons.push((update, Link::new("Edit", "/console/edit", &[("kind", "Credential"), ("name", &name)])));
+        if !metadata.is_system && console.may(api::DELETE_CREDENTIAL).await {
+            let revoke =
+                Link::new("Revoke", "/console/people", &[("tab", "keys"), ("action", "revoke"), ("name", &name)]);
+            buttons.push((("delete", Kind::Credential, name.as_str()), revoke));
+        }
+        profile.offer(console, buttons).await;
+    }
+    Ok(console.page_every(0, &name, &profile))
+}

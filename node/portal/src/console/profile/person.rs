@@ -1,0 +1,72 @@
+//! The page of a User.
+
+use std::collections::BTreeSet;
+
+use octelium_api::{
+    Kind, Object,
+    core::{ListCredentialOptions, ListSessionOptions, User, user::spec::Type},
+    login,
+    meta::ObjectReference,
+    name,
+};
+
+use super::{Link, List, Profile, first_items, new_name};
+use crate::console::{Console, Outcome, api, lists, people::rows::Row, text::cut};
+
+const GROUPS_MAX: usize = 100;
+
+pub async fn show(console: &Console) -> Outcome {
+    let (name, user, mut profile) = super::open(console, Kind::User, "user").await?;
+    profile.link(console, "Recent calls", "/console/traffic", &[("user", &name)]);
+    if let Some(Object::User(user)) = user {
+        profile.link(console, "Changes", "/console/changes", &[("kind", "User"), ("name", &name)]);
+        describe(console, &mut profile, &name, &user);
+        let new = new_name(&name);
+        let button = |text, path| Link::new(text, path, &[("user", &name)]);
+        let mut buttons = vec![
+            (("create", Kind::Credential, new.as_str()), button("Create a key", "/console/new-key")),
+            (("create", Kind::Budget, new.as_str()), button("Set a budget", "/console/budget")),
+        ];
+        if user.spec.is_some_and(|spec| spec.r#type() == Type::Human) {
+            buttons.push((("create", Kind::Credential, new.as_str()), button("New invitation", "/console/invite")));
+        }
+        let edit = Link::new("Edit", "/console/edit", &[("kind", "User"), ("name", &name)]);
+        buttons.push((("update", Kind::User, name.as_str()), edit));
+        let ((), lists) = tokio::join!(profile.offer(console, buttons), belongings(console, &name));
+        profile.lists = lists;
+    }
+    Ok(console.page_every(0, &name, &profile))
+}
+
+fn describe(console: &Console, profile: &mut Profile, name: &str, user: &User) {
+    let Row { cells: [kind, _, created], state, .. } = Row::user(user.clone(), console.now_unix());
+    let (spec, metadata) = (user.spec.clone().unwrap_or_default(), user.metadata.clone().unwrap_or_default());
+    let given = login::links(user).iter().flat_map(|link| &link.groups);
+    let groups = BTreeSet::from_iter(spec.groups.iter().chain(given));
+    profile.state = Some(state);
+    profile.fact("Type", [Link::plain(&kind)]);
+    profile.fact("Email", [Link::plain(&cut(&spec.email, 300))]);
+    profile.fact("Description", [Link::plain(&cut(&metadata.description, 2000))]);
+    profile.fact("Team", name::suffix(name).map(|team| Link::named("/console/team", team)));
+    profile.fact("Groups", groups.into_iter().take(GROUPS_MAX).map(|group| Link::plain(group)));
+    profile.fact("Payer", [Link::plain(&spec.payer)]);
+    profile.fact("Created", [Link::plain(&created)]);
+}
+
+async fn belongings(console: &Console, name: &str) -> Vec<List> {
+    let (user_ref, now) = (Some(ObjectReference { name: name.to_owned(), ..Default::default() }), console.now_unix());
+    let keys =
+        ListCredentialOptions { common: first_items(lists::BY_NAME), user_ref: user_ref.clone(), ..Default::default() };
+    let sessions = ListSessionOptions { common: first_items(lists::NEWEST_FIRST), user_ref, ..Default::default() };
+    let (keys, sessions) =
+        tokio::join!(console.read(api::LIST_CREDENTIAL, keys), console.read(api::LIST_SESSION, sessions));
+    let keys = keys.map(|list| {
+        let rows = list.items.into_iter().map(|key| Row::key(key, now));
+        List::of_rows(("Keys", "keys", name), rows, list.list_response_meta)
+    });
+    let sessions = sessions.map(|list| {
+        let rows = list.items.into_iter().map(|session| Row::session(session, console.caller.session, now));
+        List::of_rows(("Sessions", "sessions", name), rows, list.list_response_meta)
+    });
+    keys.into_iter().chain(sessions).collect()
+}

@@ -1,0 +1,168 @@
+//! The list of teams, and the page of one.
+
+use askama::Template;
+use octelium_api::{
+    Kind, Object,
+    control::{ListRateLimitsRequest, SummarizeUsageRequest},
+    core::{
+        ListCredentialOptions, ListNamespaceOptions, ListServiceOptions, ListUserOptions, Namespace, NamespaceList,
+        namespace::spec::{Team, team::Members},
+    },
+    meta::ObjectReference,
+};
+use tonic::Code;
+
+use super::{Link, List, first_items};
+use crate::{
+    console::{
+        Console, Outcome,
+        api::{self, Failure, Method},
+        lists::{self, Pager, Search},
+        models::budgets::{self, Budget, LIST_RATE_LIMITS},
+        people::rows::Row,
+        spending::{SUMMARIZE_USAGE, month::Month},
+        text::cut,
+    },
+    words::Dollars,
+};
+
+pub const LIST_NAMESPACE: Method<ListNamespaceOptions, NamespaceList> =
+    Method::new("/octelium.api.main.core.v1.MainService/ListNamespace");
+const BUDGETS_MAX: u32 = 1000;
+
+#[derive(Template)]
+#[template(path = "console/teams.html")]
+struct Teams {
+    search: Search,
+    may_create: bool,
+    /// Empty if the visitor may not see spending.
+    month: String,
+    has_budgets: bool,
+    rows: Vec<TeamRow>,
+    pager: Pager,
+}
+
+struct TeamRow {
+    name: Link,
+    description: String,
+    owners: String,
+    spent: String,
+    /// The fullest of those for the whole team.
+    budget: Option<Budget>,
+}
+
+pub async fn list(console: &Console) -> Outcome {
+    let request = |common, search| ListNamespaceOptions { common, search, is_team: true };
+    let list = lists::read(console, LIST_NAMESPACE, lists::BY_NAME, request).await?;
+    let (month, names) = (Month::at(console.now_unix()), list.items.iter().map(|one| name_of(one).to_owned()));
+    let by = vec!["team".to_owned()];
+    let usage = SummarizeUsageRequest { by, month: month.value(), first_names: names.collect(), ..Default::default() };
+    let limits = ListRateLimitsRequest { search: "team/".to_owned(), ..budgets::all(BUDGETS_MAX) };
+    let may_create = console.may_write("create", Kind::Namespace, "").await;
+    let (usage, limits) = match list.items.is_empty() {
+        true => (None, None),
+        false => tokio::join!(console.read(SUMMARIZE_USAGE, usage), console.read(LIST_RATE_LIMITS, limits)),
+    };
+    let spent = |name: &str| {
+        let mut rows = usage.iter().flat_map(|usage| &usage.rows);
+        rows.find(|row| row.names == [name]).map_or(0, |row| row.micro_dollars)
+    };
+    let budget = |name: &str| {
+        let mut all = limits.iter().flat_map(|list| &list.rate_limits);
+        all.find(|one| one.subject.strip_prefix("team/") == Some(name) && one.key.starts_with("total:"))
+    };
+    let names = list.items.iter().map(name_of);
+    let money = Dollars::fitting(names.flat_map(|name| [spent(name), budget(name).map_or(0, |budget| budget.limit)]));
+    let row = |namespace: &Namespace| {
+        let (name, owners) = (name_of(namespace), settings(namespace).and_then(|team| team.owners.as_ref()));
+        TeamRow {
+            name: Link::named("/console/team", name),
+            description: cut(namespace.metadata.as_ref().map_or("", |metadata| &metadata.description), 100),
+            owners: cut(&Vec::from_iter(members(owners).map(|member| member.text)).join(", "), 160),
+            spent: money.text(spent(name)),
+            budget: budget(name).map(|budget| Budget::among(budget, money)),
+        }
+    };
+    let page = Teams {
+        search: Search::of(console, "", "Search teams"),
+        may_create,
+        month: if usage.is_some() { month.short_name() } else { String::new() },
+        has_budgets: limits.is_some(),
+        rows: list.items.iter().map(row).collect(),
+        pager: Pager::of(console, list.list_response_meta),
+    };
+    Ok(console.page_every(0, "Teams", &page))
+}
+
+pub async fn show(console: &Console) -> Outcome {
+    let (name, namespace, mut profile) = super::open(console, Kind::Namespace, "team").await?;
+    profile.link(console, "Recent calls", "/console/traffic", &[("q", &format!(".{name}\""))]);
+    if let Some(Object::Namespace(namespace)) = namespace {
+        let no_team = || Failure::new(Code::NotFound, format!("the Namespace `{name}` belongs to no team"));
+        let team = settings(&namespace).ok_or_else(no_team)?;
+        let description = namespace.metadata.as_ref().map_or("", |metadata| &metadata.description);
+        profile.fact("Description", [Link::plain(&cut(description, 2000))]);
+        profile.fact("Owners", members(team.owners.as_ref()));
+        profile.fact("Viewers", members(team.viewers.as_ref()));
+        profile.fact("May call", team.shared_services.iter().map(|service| Link::plain(&service.name)));
+        profile.fact("May reach", team.upstreams.iter().map(|upstream| Link::plain(upstream)));
+
+        let new = format!("any.{name}");
+        let button = |kind, text, path| (("create", kind, new.as_str()), Link::new(text, path, &[("team", &name)]));
+        let mut buttons = vec![
+            button(Kind::Credential, "Create a key", "/console/new-key"),
+            button(Kind::Budget, "Set a budget", "/console/budget"),
+            button(Kind::Service, "Publish an API", "/console/publish"),
+        ];
+        if team.allow_people {
+            buttons.insert(0, button(Kind::User, "Invite a person", "/console/invite"));
+        }
+        let edit = Link::new("Edit", "/console/edit", &[("kind", "Namespace"), ("name", &name)]);
+        buttons.push((("update", Kind::Namespace, name.as_str()), edit));
+        let ((), lists) = tokio::join!(profile.offer(console, buttons), belongings(console, &name));
+        profile.lists = lists;
+    }
+    Ok(console.page_every(0, &name, &profile))
+}
+
+fn name_of(namespace: &Namespace) -> &str {
+    namespace.metadata.as_ref().map_or("", |metadata| &metadata.name)
+}
+
+fn settings(namespace: &Namespace) -> Option<&Team> {
+    namespace.spec.as_ref()?.team.as_ref()
+}
+
+/// People outside the team have pages that its members can't open, so these are no links.
+fn members(members: Option<&Members>) -> impl Iterator<Item = Link> {
+    let groups = members.into_iter().flat_map(|all| &all.groups).map(|group| Link::plain(&format!("Group {group}")));
+    groups.chain(members.into_iter().flat_map(|all| &all.users).map(|user| Link::plain(user)))
+}
+
+async fn belongings(console: &Console, name: &str) -> Vec<List> {
+    let (search, common, now) = (format!(".{name}"), || first_items(lists::BY_NAME), console.now_unix());
+    let namespace_ref = Some(ObjectReference { name: name.to_owned(), ..Default::default() });
+    let (users, keys, services) = tokio::join!(
+        console.read(api::LIST_USER, ListUserOptions { common: common(), team: name.to_owned(), ..Default::default() }),
+        console.read(
+            api::LIST_CREDENTIAL,
+            ListCredentialOptions { common: common(), team: name.to_owned(), ..Default::default() }
+        ),
+        console.read(api::LIST_SERVICE, ListServiceOptions { common: common(), namespace_ref, ..Default::default() }),
+    );
+    let users = users.map(|list| {
+        let rows = list.items.into_iter().map(|user| Row::user(user, now));
+        List::of_rows(("People and programs", "users", &search), rows, list.list_response_meta)
+    });
+    let keys = keys.map(|list| {
+        let rows = list.items.into_iter().map(|key| Row::key(key, now));
+        List::of_rows(("Keys", "keys", &search), rows, list.list_response_meta)
+    });
+    let services = services.map(|list| {
+        let more = Link::new(&super::all(list.list_response_meta), "/console/services", &[("q", &search)]);
+        let metadata = list.items.iter().filter_map(|service| service.metadata.as_ref());
+        let items = metadata.map(|one| (Link::named("/console/services", &one.name), cut(&one.description, 100), None));
+        List { title: "Services", more: (!list.items.is_empty()).then_some(more), items: items.collect() }
+    });
+    [users, keys, services].into_iter().flatten().collect()
+}
