@@ -1,4 +1,6 @@
-//! How long the console's pages take, and how large they are, in a large cluster with traffic.
+//! How long the pages of the console and the portal take, and how large they are, in a large cluster with traffic.
+
+mod people;
 
 use std::{
     collections::BTreeSet,
@@ -14,7 +16,7 @@ use tokio::task::JoinSet;
 use crate::{
     Options,
     client::{Target, post},
-    gateways::{DOMAIN, Node},
+    gateways::{DOMAIN, Node, reachable},
     llm::{
         self,
         chat::{self, Chat, Pace},
@@ -37,19 +39,37 @@ const TRAFFIC_FOR: Duration = Duration::from_secs(20);
 const TIME_MAX: Duration = Duration::from_millis(300);
 const BYTES_MAX: usize = 200_000;
 /// Those that no link leads to: searches that go through everything, and the longest ranges.
-const MORE_PAGES: [&str; 5] = [
+const MORE_PAGES: &[&str] = &[
+    "/",
+    "/playground",
     "/console/services?q=no-such-name",
     "/console/people?q=no-such-name",
     "/console/traffic?q=no-such-path",
     "/console?range=24h",
-    "/console/models?range=90d&by=key",
+    "/console/models?range=90d&by=provider",
+    "/console/spending?q=person-1&by=user",
+    "/console/spending?model=model-1&by=key",
+    "/console/spending?payer=group-0&by=model",
+    "/console/budgets?q=no-such-name",
+    "/console/person?name=person-0",
+    "/console/key?name=person-0-laptop",
+    "/console/team?name=team-0",
 ];
+/// The values of these parameters choose another kind of page.
+const CHOICES: [&str; 3] = ["tab", "by", "kind"];
+/// They would end the Session, or are no pages.
+const SKIPPED: [&str; 4] = ["/logout", "/login", "/assets", "/console/spending.csv"];
 
 /// Prints the table to standard output.
 pub async fn run(services: usize, options: &Options) -> Result<()> {
     let (directory, upstream, provider) = (tempfile::tempdir()?, upstream::start(0)?, login::provider::start()?);
     let (directory, sessions) = (directory.path(), services * SESSIONS_PER_SERVICE);
-    let node = login::start_node(directory, upstream, true, provider, &[]).await?;
+    let mut node = login::start_node(directory, upstream, true, provider, &[]).await?;
+    eprintln!("creating {} people with their keys, Budgets and usage", options.people);
+    people::create(&node, &directory.join("people.yaml"), options.people)?;
+    let last_month = people::spend(node.kill()?, options.people).await?;
+    node.restart()?;
+    reachable(node.address).await?;
     let target = Target { address: node.address, tls: None };
     eprintln!("creating {services} Services and {sessions} Sessions");
     node.ctl(&["apply", &configure("llm.yaml", directory, "llm.yaml", llm::provider::start()?)?])?;
@@ -64,7 +84,8 @@ pub async fn run(services: usize, options: &Options) -> Result<()> {
     browser.log_in((DOMAIN, "/console"), provider, "dev").await?.expect(200, "")?;
     let cookies = browser.cookies(DOMAIN);
     let mut connection = target.connect().await?;
-    let mut paths: Vec<String> = ["/console"].into_iter().chain(MORE_PAGES).map(str::to_owned).collect();
+    let mut paths: Vec<String> = ["/console"].iter().chain(MORE_PAGES).map(ToString::to_string).collect();
+    paths.extend(["payer", "user", "model"].map(|by| format!("/console/spending?month={last_month}&by={by}")));
     let mut kinds: BTreeSet<_> = paths.iter().map(|path| kind(path)).collect();
     let (mut next, mut misses) = (0, Vec::new());
     println!("| Page | Time, ms | Size, KB |\n|---|---|---|");
@@ -75,7 +96,8 @@ pub async fn run(services: usize, options: &Options) -> Result<()> {
             let (status, body) = connection.stream(&request, |_| ()).await?;
             times.push(started.elapsed().as_secs_f64() * 1e3);
             let text = str::from_utf8(body)?;
-            ensure!(status == 200, "{path} got status {status}: {text:.4000}");
+            ensure!(status < 400, "{path} got status {status}: {text:.4000}");
+            ensure!(path != "/console/budgets" || text.contains(">99%<"), "the Budgets aren't in use: {text:.4000}");
             bytes = body.len().max(bytes);
             paths.extend(links(text).filter(|link| kinds.insert(kind(link))));
         }
@@ -86,24 +108,29 @@ pub async fn run(services: usize, options: &Options) -> Result<()> {
         next += 1;
     }
     println!(
-        "\n{services} Services, {sessions} Sessions and {} rounds. Sizes are without compression.",
-        options.rounds
+        "\n{} people, {services} Services, {sessions} Sessions and {} rounds. Sizes are without compression.",
+        options.people, options.rounds
     );
     println!("Hardware: {}.", machine()?);
     ensure!(misses.is_empty(), "these took more than {TIME_MAX:?} or {BYTES_MAX} bytes: {}", misses.join(" "));
     Ok(())
 }
 
-/// The paths of the console that a page links to.
+/// The paths of the console and the portal that a page links to.
 fn links(page: &str) -> impl Iterator<Item = String> {
     let all = page.split("<a ").skip(1).filter_map(|anchor| anchor.split_once("href=\"")?.1.split(['"', '#']).next());
-    all.filter(|link| link.starts_with("/console")).map(|link| link.replace("&amp;", "&"))
+    let own = all.filter(|link| link.starts_with('/') && !SKIPPED.iter().any(|path| link.starts_with(path)));
+    own.map(|link| link.replace("&amp;", "&").replace("&#38;", "&"))
 }
 
-/// Links that differ only in values lead to the same kind of page, unless they choose a tab.
+/// Links that differ only in names lead to the same kind of page.
 fn kind(link: &str) -> Vec<String> {
-    let name =
-        |part: &str| part.split_once('=').filter(|(name, _)| *name != "tab").map_or(part, |(name, _)| name).to_owned();
+    let name = |part: &str| match part.split_once('=') {
+        Some((name, _)) if !CHOICES.contains(&name) => name.to_owned(),
+        Some(_) => part.to_owned(),
+        // The portal has the names of Services in its paths.
+        None => part.replace(|sign: char| sign.is_ascii_digit(), ""),
+    };
     link.split(['?', '&']).take(2).map(name).collect()
 }
 

@@ -163,8 +163,19 @@ impl Node {
 
     /// Ends it as a crash does, and starts it again.
     pub fn kill_and_restart(&mut self) -> Result<()> {
+        self.kill()?;
+        self.restart()
+    }
+
+    /// Ends it as a crash does, and returns its data directory.
+    pub fn kill(&mut self) -> Result<&Path> {
         Command::new("kill").args(["-9", &self.pid().to_string()]).status()?;
         Rc::get_mut(&mut self.process).context("a gateway still uses the node")?.wait()?;
+        Ok(&self.administrator.data)
+    }
+
+    /// Starts it again.
+    pub fn restart(&mut self) -> Result<()> {
         let arguments: Vec<_> = self.arguments.iter().map(String::as_str).collect();
         self.process = Rc::new(Process::start(&program("octelium-node")?, &arguments)?);
         Ok(())

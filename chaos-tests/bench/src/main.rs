@@ -96,6 +96,9 @@ struct Options {
     #[arg(long, group = "mode", value_name = "N", num_args = 0..=1, default_missing_value = "10000")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     console: Option<usize>,
+    /// For --console: so many people, each with a key, a Budget and 13 months of usage
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = RangedU64ValueParser::<u32>::new().range(1..))]
+    people: u32,
     /// Instead of the table: be the peer of the row `floor`, which copies bytes between callers and an upstream
     #[arg(long, group = "mode", num_args = 2, value_names = ["ADDRESS", "UPSTREAM"])]
     floor: Vec<SocketAddr>,
