@@ -1,6 +1,6 @@
 //! Endpoints that the gateway answers itself. No Service can take their place.
 
-use std::{pin::Pin, sync::Arc};
+use std::{pin::Pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use octelium_actors::{approval::Wanted, router::Routes, sessions::SessionEntry};
@@ -38,7 +38,7 @@ pub trait BuiltInEndpoints {
     /// Answers such a request.
     fn answer<'a>(
         &'a self,
-        proxy: &'a Proxy,
+        proxy: &'a Rc<Proxy>,
         exchange: &'a mut Exchange,
         routes: &'a Routes,
         now: Now,

@@ -122,6 +122,7 @@ impl Exchange {
                 protocol: Protocol::Http,
                 operation: None,
                 tool: None,
+                portal_caller: None,
                 approvals: None,
                 route: None,
                 routed: None,

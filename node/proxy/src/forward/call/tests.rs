@@ -136,6 +136,7 @@ fn callers_request() -> exchange::Request {
         routed: None,
         operation: None,
         tool: None,
+        portal_caller: None,
         approvals: None,
         upstream_session: None,
         permit: None,
