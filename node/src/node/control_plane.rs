@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use octelium_control::{Control, Hooks, callers_ca};
-use octelium_proxy::{llm::conversations::Conversations, mcp, rehearsal::Offline};
+use octelium_proxy::{llm::{content, conversations::Conversations}, mcp, rehearsal::Offline};
 
 use super::{authorities::Authorities, claim::Claimed, replicate::Replicated};
 use crate::{
@@ -33,6 +33,7 @@ pub struct ControlPlane {
     /// Shared by the workers, and reached by those of other nodes through the control plane.
     pub mcp: Arc<mcp::Memory>,
     pub conversations: Arc<Conversations>,
+    pub content: Arc<content::Store>,
 }
 
 pub async fn start(
@@ -42,7 +43,10 @@ pub async fn start(
     tasks: &mut Tasks,
 ) -> Result<ControlPlane> {
     let mcp = Arc::<mcp::Memory>::default();
-    let hooks = hooks(config, claimed, replicated, mcp.clone());
+    let content_bytes_max = config.recorded_content_bytes_max.unwrap_or_else(memory::for_recorded_content);
+    let content = Arc::new(content::Store::new(content_bytes_max, replicated.views.routes.clone()));
+    tasks.restarting("recorded_content", content.clone(), content::Store::sweep);
+    let hooks = hooks(config, claimed, replicated, mcp.clone(), content.clone());
     let Claimed { certificates: given, pod, entering, sealing, addresses, .. } = claimed;
     let Replicated { replica, server, views, .. } = replicated;
     let conversation_bytes_max = config.conversation_bytes_max.unwrap_or_else(memory::for_conversations);
@@ -97,13 +101,19 @@ pub async fn start(
         certificates::secrets::follow(given, control)
     });
     tasks.restarting("user_tokens", control.clone(), Control::end_connections);
-    Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver, mcp, conversations })
+    tasks.restarting("notifiers", control.clone(), Control::notify);
+    Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver, mcp, conversations, content })
 }
 
-fn hooks(config: &Config, claimed: &Claimed, replicated: &Replicated, mcp: Arc<mcp::Memory>) -> Hooks {
+fn hooks(config: &Config, claimed: &Claimed, replicated: &Replicated, mcp: Arc<mcp::Memory>, content: Arc<content::Store>) -> Hooks {
     let (given, egress, pool) = (claimed.certificates.clone(), config.egress.clone(), config.pool.clone());
     let client = move || SharedClient::new(egress.clone(), pool.clone());
+    let configured = given.clone();
     Hooks {
+        own_authority: Some(Box::new(move |control, host| {
+            let pem = control.open_key(callers_ca::CERTIFICATE).filter(|_| configured.of(host, || true).is_none())?;
+            Some(String::from_utf8_lossy(&pem).into_owned())
+        })),
         container_runtime: operator::container_runtime(config),
         kubernetes_namespaces: config.kubernetes.as_ref().map(|settings| settings.upstream_namespaces[..].into()),
         #[cfg(feature = "kubernetes")]
@@ -111,11 +121,13 @@ fn hooks(config: &Config, claimed: &Claimed, replicated: &Replicated, mcp: Arc<m
         linter: Some(Arc::new(CertificateLinter { certificates: given.clone(), feed: replicated.replica.watch() })),
         certificates: Some(Box::new(move |control| certificates::list::rows(control, &given))),
         user_token_client: Some(Arc::new(client())),
+        notifier_client: Some(Arc::new(client())),
         login_clients: Some(Box::new(move |control, tls| {
             Ok(Arc::new(certificates::client::with_settings(client(), control, tls)?))
         })),
         request_reader: Some(Arc::new(Offline::new(claimed.sealing.clone()))),
         for_workers: Some(Arc::new(move |question| mcp.receive(question))),
+        call_content: Some(Arc::new(move |id| content.get(id))),
         ..Hooks::default()
     }
 }

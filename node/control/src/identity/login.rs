@@ -5,6 +5,7 @@
 mod approval;
 mod back_channel;
 mod browser;
+mod budgets;
 mod cached;
 mod check;
 mod codes;
@@ -13,6 +14,7 @@ mod device_code;
 mod documentation;
 mod factors;
 pub(crate) mod issuers;
+mod offers;
 mod overview;
 mod passkeys;
 mod people;
@@ -38,12 +40,14 @@ use tonic::Code;
 pub use self::{
     approval::Callback,
     browser::{Browser, LoggedIn},
+    budgets::{Allowance, Sharers},
     codes::TotpOffer,
     console::{Borrowed, CallingToken},
     device_code::DeviceRequest,
     documentation::{Documentation, Place},
     factors::{Factor, Registered},
     issuers::{Asserted, KubernetesApi, TokenRefusal},
+    offers::{Model, ModelMode, OwnAuthority, Protocol},
     overview::Usage,
     passkeys::Challenge,
     provider::{Attempt, Begin, Finished, ProviderResponse},

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use octelium_actors::sessions::{SessionEntry, gate};
 use octelium_api::{
     Kind, Object,
-    control::{self, RateLimit, SummarizeUsageRequest},
+    control::{self, SummarizeUsageRequest},
     core::{Service, Session},
 };
 use uuid::Uuid;
 
-use super::{Holder, Logins, Reason, Refusal};
+use super::{Allowance, Holder, Logins, Reason, Refusal, budgets::Moment};
 use crate::{
     change::plan::key,
     identity::{auth::session, caller_view::CallerView},
-    reports::{rate_limits, usage},
+    reports::usage,
 };
 
 /// A person's requests to models.
@@ -24,7 +24,7 @@ pub struct Usage {
     /// In that month, by Service and model.
     pub rows: Vec<control::Usage>,
     pub total: control::Usage,
-    pub budgets: Vec<RateLimit>,
+    pub budgets: Vec<Allowance>,
 }
 
 impl Logins {
@@ -69,8 +69,8 @@ impl Logins {
         done.await.map(drop)
     }
 
-    pub async fn usage(&self, session: &SessionEntry) -> Result<Usage, Refusal> {
-        let _turn = self.0.listings.acquire().await.map_err(|error| Reason::Unavailable.because(error))?;
+    pub async fn usage(&self, session: &Arc<SessionEntry>) -> Result<Usage, Refusal> {
+        let turn = self.0.listings.acquire().await.map_err(|error| Reason::Unavailable.because(error))?;
         let time = |unix| jiff::Timestamp::from_second(unix).unwrap_or_default();
         let now = time(self.now_unix());
         // Usage is kept by name, and a deleted User's name can be given to another person.
@@ -82,9 +82,18 @@ impl Logins {
             ..SummarizeUsageRequest::default()
         };
         let summary = usage::get(&self.0, &crate::reports::scope::Scope::All, request).await?;
-        let mut budgets = rate_limits::budgets_of(&self.0, &session.user.reference.uid);
-        budgets.extend(crate::reports::budgets::of_user(&self.0, &session.user));
-        budgets.sort_by(|one, other| (&one.service, &one.plugin).cmp(&(&other.service, &other.plugin)));
+        drop(turn);
+        // Only now, since the summary has made the nodes report what was spent.
+        let (store, inner, session) = (&self.0.store, self.0.clone(), session.clone());
+        let moment = Moment {
+            state: store.replica.state(),
+            routes: self.routes(),
+            log_time: store.replica.about_log_time(),
+            unix_nanos: store.views.clock.unix_nanos(store.now().unix_nanos()),
+        };
+        let listing =
+            self.0.one_listing(move || moment.allowances(&session, |uid| inner.store.views.sessions.get(uid)));
+        let budgets = listing.await.map_err(|status| Reason::Unavailable.because(status.message()))?;
         let month = now.strftime("%B %Y").to_string();
         Ok(Usage { month, rows: summary.rows, total: summary.total.unwrap_or_default(), budgets })
     }
