@@ -6,5 +6,6 @@ mod console;
 pub mod control;
 mod front;
 mod json;
+mod playground;
 mod portal;
 mod scim;

@@ -1,13 +1,14 @@
 //! The pages at the cluster's domain: log-in, second factors, approvals, and a person's own Services, Sessions and keys. The
 //! [`console`] is there too.
 //!
-//! Pages are rendered here, and only passkeys need a script. All decisions are those of [`Logins`].
+//! Pages are rendered here, and only passkeys and the playground need a script. All decisions are those of [`Logins`].
 
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
 mod assets;
 pub mod console;
 mod flow;
+pub mod gateway;
 mod page;
 mod pages;
 mod visit;
@@ -27,7 +28,7 @@ use octelium_control::{
 pub use pages::notice::{denied, form_not_sent, refused};
 
 use self::{
-    pages::{account, apis, approvals, approve, connect, consent, factors, invite, keys, login, logout, notice},
+    pages::{account, apis, approvals, approve, connect, consent, factors, invite, keys, login, logout, notice, playground, service},
     visit::Visit,
 };
 
@@ -46,6 +47,7 @@ pub struct Request {
     /// The ID of its access record.
     pub decision: String,
     pub api: console::api::Api,
+    pub gateway: gateway::Gateway,
 }
 
 /// A response, and what its access record says.
@@ -58,6 +60,8 @@ pub struct Answer {
     pub provider: String,
     pub session: Option<Arc<SessionEntry>>,
     pub refusal: Option<Refusal>,
+    /// A call whose answer takes the place of `response`.
+    pub play: Option<Box<gateway::Play>>,
 }
 
 pub async fn answer(logins: Logins, request: Request) -> Answer {
@@ -82,6 +86,7 @@ async fn route(visit: &mut Visit) -> Outcome {
         Some(_) if visit.request.path.starts_with(CALLBACK_PREFIX) => "/connect/callback/HOST".to_owned(),
         Some(service) if octelium_api::name::is_service(service) => "/connect/SERVICE".to_owned(),
         _ if visit.request.path.starts_with(octelium_control::approvals::PATH) => "/approvals/ID".to_owned(),
+        _ if let Some(path) = service::route(&visit.request.path) => path,
         _ => apis::route(&visit.request.path).unwrap_or_else(|| visit.request.path.clone()),
     };
     macro_rules! routes {
@@ -98,6 +103,10 @@ async fn route(visit: &mut Visit) -> Outcome {
     }
     routes! {
         GET "/" => "portal" account::services,
+        GET "/services/SERVICE" => "portal" service::show,
+        GET "/services/SERVICE/ca.pem" => "portal" service::download_ca,
+        GET "/playground" => "portal" playground::show,
+        POST "/playground" => "playground" playground::call,
         GET "/apis/SERVICE" => "portal" apis::list,
         GET "/apis/SERVICE/operation" => "portal" apis::show,
         GET "/apis/SERVICE/openapi.json" => "portal" apis::download,

@@ -25,6 +25,7 @@ pub struct Frame {
     pub has_connections: bool,
     pub has_approvals: bool,
     pub has_console: bool,
+    pub has_playground: bool,
 }
 
 impl Frame {
@@ -42,6 +43,7 @@ impl Frame {
             has_connections: false,
             has_approvals: false,
             has_console: false,
+            has_playground: false,
         }
     }
 
@@ -65,6 +67,8 @@ impl Frame {
             has_approvals: tab == "/approvals"
                 || visit.browser.session.as_ref().is_some_and(|session| visit.logins.has_approvals(session)),
             has_console: visit.has_console,
+            has_playground: tab == "/playground"
+                || visit.logins.routes().hosts.values().any(|it| it.is_public && (it.llm.is_some() || it.mcp.is_some())),
             has_keys: visit.logins.personal_key_life().is_some() || has_any(),
             ..Self::of(visit, title)
         }
@@ -74,6 +78,7 @@ impl Frame {
     pub fn tabs(&self) -> Vec<(&'static str, &'static str)> {
         let all = [
             ("/", "Services"),
+            ("/playground", "Playground"),
             ("/approvals", "Approvals"),
             ("/sessions", "Sessions"),
             ("/authenticators", "Security"),
@@ -82,6 +87,7 @@ impl Frame {
             ("/usage", "Usage"),
         ];
         all.into_iter()
+            .filter(|(path, _)| self.has_playground || *path != "/playground")
             .filter(|(path, _)| self.has_approvals || *path != "/approvals")
             .filter(|(path, _)| {
                 (self.has_keys || *path != "/keys") && (self.has_connections || *path != "/connections")

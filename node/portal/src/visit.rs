@@ -14,6 +14,7 @@ use crate::{
     Answer, Outcome, Request, Response,
     console::entrance::{is_open_to, is_update},
     flow::Flow,
+    gateway::Play,
     page,
 };
 
@@ -32,6 +33,7 @@ pub struct Visit {
     pub csrf: String,
     /// Whether the tabs link to the console.
     pub has_console: bool,
+    pub play: Option<Box<Play>>,
     /// Whether the browser has sent no nonce cookie.
     is_new: bool,
     cookies: Vec<String>,
@@ -54,6 +56,7 @@ impl Visit {
             provider: String::new(),
             refusal: None,
             has_console: false,
+            play: None,
             logins,
             request,
             is_new,
@@ -166,12 +169,12 @@ impl Visit {
     }
 
     pub fn finish(self, response: Response) -> Answer {
-        let Self { mut cookies, step, provider, browser, refusal, .. } = self;
+        let Self { mut cookies, step, provider, browser, refusal, play, .. } = self;
         // A request for an icon must not replace the nonce of the page beside it.
         if refusal.as_ref().is_some_and(|refusal| matches!(refusal.reason, Reason::NotFound | Reason::Forged)) {
             cookies.clear();
         }
-        Answer { response, cookies, step, provider, session: browser.session, refusal }
+        Answer { response, cookies, step, provider, session: browser.session, refusal, play }
     }
 }
 

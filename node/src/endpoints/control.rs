@@ -1,6 +1,6 @@
 //! The paths that the gateway answers itself, on the cluster's own domain. The work is done on the control runtime.
 
-use std::{pin::Pin, sync::Arc};
+use std::{pin::Pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, StatusCode, Version, header};
@@ -34,7 +34,7 @@ use super::{front, json, portal, scim};
 use crate::{certificates::is_api_host, telemetry::own};
 
 /// The largest form that is read.
-const FORM_BYTES_MAX: usize = 100 << 10;
+pub(super) const FORM_BYTES_MAX: usize = 100 << 10;
 /// The most changes that go on after their callers have left, for each worker.
 const DETACHED_CHANGES_MAX: usize = 256;
 /// The most log-ins that a worker of a full node runs at once. It is above the number of failed ones that the control
@@ -123,7 +123,7 @@ impl ControlEndpoints {
 
     async fn respond(
         &self,
-        proxy: &Proxy,
+        proxy: &Rc<Proxy>,
         exchange: &mut Exchange,
         routes: &Routes,
         now: Now,
@@ -184,7 +184,7 @@ impl ControlEndpoints {
         endpoint: Endpoint,
         may_introspect_all: bool,
     ) -> Result<Response, Rejection> {
-        let body = read_form(exchange).await?;
+        let body = read_form(exchange, FORM_BYTES_MAX).await?;
         let control = self.control.clone();
         let headers = exchange.request.headers.to_map();
         let query = exchange.request.query().map(str::to_owned);
@@ -276,7 +276,7 @@ impl BuiltInEndpoints for ControlEndpoints {
 
     fn answer<'a>(
         &'a self,
-        proxy: &'a Proxy,
+        proxy: &'a Rc<Proxy>,
         exchange: &'a mut Exchange,
         routes: &'a Routes,
         now: Now,
@@ -285,9 +285,9 @@ impl BuiltInEndpoints for ControlEndpoints {
     }
 }
 
-pub(super) async fn read_form(exchange: &mut Exchange) -> Result<Bytes, Rejection> {
+pub(super) async fn read_form(exchange: &mut Exchange, bytes_max: usize) -> Result<Bytes, Rejection> {
     let body = std::mem::take(&mut exchange.request.body);
-    let collected = timeout(BUILT_IN_TIMEOUT, body.collect(FORM_BYTES_MAX)).await;
+    let collected = timeout(BUILT_IN_TIMEOUT, body.collect(bytes_max)).await;
     let collected = collected.map_err(|_| Rejection::new(Code::BodyBroken, "the form took too long"))?;
     collected.map_err(|error| match error {
         CollectError::TooLarge => Rejection::new(Code::BodyTooLarge, "the form is too large"),

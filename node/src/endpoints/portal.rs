@@ -1,5 +1,8 @@
 //! Hands the domain's pages to the portal, on the control runtime.
 
+use std::rc::Rc;
+
+use bytes::Bytes;
 use http::Method;
 use octelium_actors::{access::ANONYMOUS, router::Routes};
 use octelium_control::{Control, login::Reason, user_tokens::CALLBACK_PREFIX};
@@ -7,6 +10,7 @@ use octelium_http::{Body, Response};
 use octelium_portal::{
     self as portal,
     console::{api::Api, entrance},
+    gateway::Gateway,
 };
 use octelium_proxy::{
     Proxy,
@@ -19,7 +23,8 @@ use tracing::{Instrument, info_span};
 
 use super::{
     console::Calls,
-    control::{ControlEndpoints, client_of, read_form},
+    control::{ControlEndpoints, FORM_BYTES_MAX, client_of, read_form},
+    playground,
 };
 use crate::telemetry::own;
 
@@ -30,7 +35,7 @@ pub fn serves_console(path: &str, routes: &Routes) -> bool {
 
 pub async fn answer(
     endpoints: &ControlEndpoints,
-    proxy: &Proxy,
+    proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
 ) -> Result<Response, Rejection> {
     exchange.outcome.decision = Some(ANONYMOUS);
@@ -45,8 +50,9 @@ pub async fn answer(
     proxy.view_age.check()?;
     let is_post = exchange.request.method == Method::POST;
     let (api, calls) = Api::channel();
+    let (gateway, questions) = Gateway::channel(exchange.request.peer.is_tls);
     let request = portal::Request {
-        body: if is_post { read_form(exchange).await? } else { Default::default() },
+        body: if is_post { read_any_form(endpoints, exchange).await? } else { Bytes::new() },
         method: exchange.request.method.clone(),
         path: exchange.request.path().to_owned(),
         query: exchange.request.query().unwrap_or_default().to_owned(),
@@ -55,19 +61,24 @@ pub async fn answer(
         client: client_of(exchange),
         decision: exchange.request.id.to_string(),
         api,
+        gateway,
     };
     let is_update = is_console && entrance::is_update(&request.method, &request.headers);
     let span = own::within(&exchange.request.trace, info_span!(parent: None, "portal"));
     let is_change = is_post || request.path == "/callback" || request.path.starts_with(CALLBACK_PREFIX);
     let answering = endpoints.run(is_change, portal::answer(endpoints.control().logins(), request).instrument(span));
     let console = Calls { endpoints, proxy, page: &exchange.request, is_update };
-    let (answer, ()) = tokio::join!(answering, Box::pin(console.serve(calls)));
-    let portal::Answer { response, cookies, step, provider, session, refusal } =
+    let lists = Box::pin(playground::serve(proxy, &exchange.request, questions));
+    let (answer, (), ()) = tokio::join!(answering, Box::pin(console.serve(calls)), lists);
+    let portal::Answer { response, cookies, step, provider, session, refusal, play } =
         answer.map_err(|error| Rejection::new(Code::ControlUnavailable, error.to_string()))?;
     exchange.outcome.is_unrecorded = is_update && response.status().is_success() && session.is_some();
     exchange.caller = session.and_then(|session| Some(Caller { token: *session.tokens.first()?, session }));
     let reason = refusal.as_ref().map_or("", |refusal| refusal.reason.text());
     exchange.outcome.login = Some(Box::new(LoginStep { step, provider, reason, cookies, page: None }));
+    if let Some(play) = play {
+        return Ok(Box::pin(playground::play(proxy, &exchange.request, *play)).await);
+    }
     let mut response: Response = response.map(Body::full).into();
     if let Some(refusal) = refusal {
         let code = if refusal.reason == Reason::NotFound { Code::NotFound } else { Code::LoginFailed };
@@ -77,6 +88,14 @@ pub async fn answer(
         exchange.outcome.rejection = Some(Rejection::new(code, refusal.to_string()));
     }
     Ok(response)
+}
+
+async fn read_any_form(endpoints: &ControlEndpoints, exchange: &mut Exchange) -> Result<Bytes, Rejection> {
+    let is_large = entrance::takes_large_form(exchange.request.path()) && {
+        let asking = entrance::is_logged_in(endpoints.control().logins(), exchange.request.headers.to_map());
+        endpoints.run(false, asking).await.unwrap_or_default()
+    };
+    read_form(exchange, if is_large { entrance::LARGE_FORM_BYTES_MAX } else { FORM_BYTES_MAX }).await
 }
 
 pub fn notice(control: &Control, notice: Notice<'_>, decision: &str) -> Response {

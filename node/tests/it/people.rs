@@ -13,6 +13,7 @@ mod isolation;
 mod leaving;
 pub mod oauth_clients;
 mod parsers;
+mod portal;
 mod providers;
 pub mod scim;
 mod sessions;

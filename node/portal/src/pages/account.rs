@@ -3,18 +3,21 @@
 use askama::Template;
 use octelium_actors::login::last_used_unix;
 use octelium_api::{
-    control::{self, RateLimit, rate_limit::Unit},
+    control,
     core::{Service, Session, service::spec::Mode, session::status::authentication::info::Aal},
     name, openapi,
 };
 
-use super::apis;
+use super::{
+    apis, budgets,
+    service::{self, address::Address},
+};
 use crate::{
     Outcome,
     flow::Flow,
     page::{self, Frame},
     visit::Visit,
-    words,
+    words::{self, Dollars},
 };
 
 /// As many as the style sheet has.
@@ -39,7 +42,12 @@ struct Card {
     documentation: Option<String>,
     kind: &'static str,
     icon: &'static str,
+    /// What a browser opens.
     url: String,
+    /// What a program is given.
+    base_url: String,
+    /// That of its page for developers.
+    path: String,
     host: String,
     /// Chooses the color of its tile.
     hue: usize,
@@ -73,7 +81,7 @@ struct Usage {
     month: String,
     total: UsageRow,
     rows: Vec<UsageRow>,
-    budgets: Vec<Budget>,
+    budgets: Vec<budgets::Row>,
 }
 
 struct UsageRow {
@@ -87,15 +95,6 @@ struct UsageRow {
     notes: Vec<String>,
     /// Empty unless it is a Group.
     payer: String,
-}
-
-struct Budget {
-    title: String,
-    badge: String,
-    period: String,
-    used: String,
-    limit: String,
-    percent: u64,
 }
 
 fn card(visit: &Visit, domain: &str, service: Service) -> Card {
@@ -112,7 +111,11 @@ fn card(visit: &Visit, domain: &str, service: Service) -> Card {
         Mode::Mcp => ("MCP", "plug"),
         _ => ("API", "braces"),
     };
+    let address = visit.logins.routes().service(&metadata.name).map(|route| Address::of(&visit.logins, route));
+    let base_url = address.and_then(|address| address.all().into_iter().next());
     Card {
+        base_url: base_url.map_or_else(|| visit.logins.origin_of(&host), |(_, url)| url),
+        path: service::path(&metadata.name),
         initial: label.chars().take(1).flat_map(char::to_uppercase).collect(),
         hue: metadata.name.bytes().fold(0, |hue, byte| (hue * 3 + usize::from(byte)) % HUES),
         description: metadata.description,
@@ -200,10 +203,10 @@ pub async fn end_sessions(visit: &mut Visit) -> Outcome {
     Ok(page::redirect("/logout"))
 }
 
-fn usage_row(usage: &control::Usage) -> UsageRow {
+fn usage_row(usage: &control::Usage, money: Dollars) -> UsageRow {
     let name = |index: usize| usage.names.get(index).map_or("", String::as_str);
-    let estimated = (usage.estimated_micro_dollars > 0)
-        .then(|| format!("{} estimated", words::dollars(usage.estimated_micro_dollars)));
+    let estimated =
+        (usage.estimated_micro_dollars > 0).then(|| format!("{} estimated", money.text(usage.estimated_micro_dollars)));
     let unpriced = (1..usage.requests)
         .contains(&usage.unpriced_requests)
         .then(|| format!("{} of the requests unpriced", words::number(usage.unpriced_requests)));
@@ -218,29 +221,7 @@ fn usage_row(usage: &control::Usage) -> UsageRow {
         cost: if usage.unpriced_requests >= usage.requests.max(1) {
             "unpriced".to_owned()
         } else {
-            words::dollars(usage.micro_dollars)
-        },
-    }
-}
-
-fn budget(counter: RateLimit) -> Budget {
-    let (amount, unit): (fn(u64) -> String, _) = match counter.unit() {
-        Unit::MicroDollars => (words::dollars, ""),
-        _ => (words::number, " tokens"),
-    };
-    let (title, badge) = match octelium_api::budget::name_of(&counter.plugin) {
-        Some(name) => (name, if counter.key.starts_with("user:") { "yours" } else { "total" }),
-        None => (words::service(&counter.service), counter.plugin.as_str()),
-    };
-    Budget {
-        title: title.to_owned(),
-        badge: badge.to_owned(),
-        used: amount(counter.used),
-        limit: amount(counter.limit) + unit,
-        percent: (counter.used.saturating_mul(100) / counter.limit.max(1)).min(100),
-        period: match counter.period.is_empty() {
-            true => format!("in any {}", words::span(counter.window_milliseconds / 1000)),
-            false => format!("in {}", counter.period),
+            money.text(usage.micro_dollars)
         },
     }
 }
@@ -248,11 +229,12 @@ fn budget(counter: RateLimit) -> Budget {
 pub async fn usage(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to("/usage")) };
     let usage = visit.logins.usage(&session).await?;
+    let money = Dollars::fitting(usage.rows.iter().map(|row| row.micro_dollars));
     let page = Usage {
         frame: Frame::tab(visit, "Usage", "/usage"),
-        total: usage_row(&usage.total),
-        rows: usage.rows.iter().map(usage_row).collect(),
-        budgets: usage.budgets.into_iter().map(budget).collect(),
+        total: usage_row(&usage.total, money),
+        rows: usage.rows.iter().map(|row| usage_row(row, money)).collect(),
+        budgets: budgets::rows(usage.budgets),
         month: usage.month,
     };
     Ok(page::show(visit, &page))

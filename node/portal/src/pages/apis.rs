@@ -2,7 +2,7 @@
 //!
 //! All show only what the person could call. Anything else isn't found.
 
-mod curl;
+pub mod curl;
 mod index;
 mod operation;
 
@@ -128,12 +128,12 @@ fn shown(text: &str, chars_max: usize) -> String {
 }
 
 /// An author's name for something, or a summary.
-fn line(text: &str) -> String {
+pub fn line(text: &str) -> String {
     shown(text, LINE_CHARS_MAX)
 }
 
 /// An author's description.
-fn prose(text: &str) -> String {
+pub fn prose(text: &str) -> String {
     shown(text, DESCRIPTION_CHARS_MAX)
 }
 

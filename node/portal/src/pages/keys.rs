@@ -31,6 +31,8 @@ struct Keys {
     needs_proof: bool,
     /// Stored names and labels.
     services: Vec<(String, String)>,
+    /// The one whose page has led here.
+    chosen: String,
     /// The Groups that could pay; empty if no Service has models.
     payers: Vec<String>,
     /// The token of the key that was just made.
@@ -88,6 +90,7 @@ async fn page(visit: &Visit, session: &Arc<SessionEntry>, token: Option<String>)
         life: visit.logins.personal_key_life().map(|life| words::span(life.as_secs())),
         needs_proof: !visit.has_recent_proof(session),
         services: services.iter().map(|(name, _)| (name.clone(), words::service(name).to_owned())).collect(),
+        chosen: visit.parameter("service").unwrap_or_default(),
         payers: session.user.group_names().filter(|_| has_models).map(str::to_owned).collect(),
         token,
     };

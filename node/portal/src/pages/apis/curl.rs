@@ -69,7 +69,8 @@ fn word(bytes: &[u8]) -> String {
     plain(bytes).map_or_else(|| format!("\"$({})\"", printf(bytes)), quoted)
 }
 
-fn quoted(text: &str) -> String {
+/// One word, for a text without invisible characters.
+pub fn quoted(text: &str) -> String {
     let (mut word, mut signs) = (String::from("'"), text.chars().peekable());
     while let Some(sign) = signs.next() {
         match (sign, signs.peek()) {

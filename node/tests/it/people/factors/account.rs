@@ -144,12 +144,12 @@ async fn the_usage_page_has_a_persons_own_requests_and_budgets() {
     let page = until("the usage", async || {
         let page = portal(&browser, "/usage").await;
         let has_all = between(&page, "<dd>", "<") == ["$0.0012", "2", "200", "100"];
-        (has_all && page.text().contains("$0.0012 of $0.50 in any 24 hours")).then_some(page)
+        (has_all && page.text().contains("Counts the last 24 hours · $0.0012 used")).then_some(page)
     })
     .await;
     assert_eq!(between(&page, r#"<th scope="row">"#, "</small>"), ["gpt-ok<small>ai · paid by staff"]);
-    assert_eq!(between(&page, r#"<span class="badge">"#, "<"), ["yours", "daily"]);
-    assert!(page.text().contains("$0.0012 of $3.00 in 20"));
+    assert_eq!(between(&page, r#"<span class="badge">"#, "<"), ["yours", "yours", "set by the service", "everyone"]);
+    assert!(page.text().contains("$3.00 left of $3.00"));
 }
 
 #[tokio::test]

@@ -1,0 +1,308 @@
+//! The page that gets a developer started with one Service: its URLs, a key, snippets, and the models or tools that they may use.
+
+pub mod address;
+mod snippets;
+
+use askama::Template;
+use http::{HeaderValue, StatusCode, header};
+use octelium_actors::router::Access;
+use octelium_api::name;
+use octelium_control::login::{Model, ModelMode, Reason, Refusal};
+use octelium_openapi::visible;
+use serde_json::Value;
+use url::form_urlencoded;
+
+use self::{address::Address, snippets::Snippet};
+use super::apis::{self, line};
+use crate::{
+    Outcome,
+    flow::Flow,
+    gateway::{Problem, Target},
+    page::{self, Frame},
+    visit::Visit,
+    words::{self, Dollars},
+};
+
+/// Is followed by a Service's name.
+const PATH: &str = "/services/";
+const ROWS_PER_PAGE: usize = 25;
+/// Links repeat the search and the names, so this bounds the size of a page.
+pub const NAME_BYTES_MAX: usize = 256;
+
+pub fn path(service: &str) -> String {
+    [PATH, words::service(service)].concat()
+}
+
+/// The Service that a path names, and what follows it.
+fn split(path: &str) -> Option<(&str, &str)> {
+    let rest = path.strip_prefix(PATH)?;
+    Some(rest.split_at(rest.find('/').unwrap_or(rest.len()))).filter(|(service, _)| name::is_service(service))
+}
+
+/// The path as the portal's table has it.
+pub fn route(path: &str) -> Option<String> {
+    split(path).map(|(_, rest)| format!("{PATH}SERVICE{rest}"))
+}
+
+/// A path with those parameters that have a value.
+pub fn link(path: &str, parameters: &[(&str, &str)]) -> String {
+    let given = parameters.iter().filter(|(_, value)| !value.is_empty());
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish();
+    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
+}
+
+/// Leads back to this very page after a log-in.
+pub fn return_here(visit: &Visit) -> Flow {
+    let crate::Request { path, query, .. } = &visit.request;
+    Flow::to(&if query.is_empty() { path.clone() } else { format!("{path}?{query}") })
+}
+
+/// The visitor at one of their Services; `None` if they have to log in.
+pub fn target(visit: &Visit, service: &str) -> Result<Option<Target>, Refusal> {
+    let Some(session) = visit.member()? else { return Ok(None) };
+    let Some(&token) = session.tokens.first() else { return Ok(None) };
+    let route = visit.logins.offered(&session, &name::canonical_service(service))?;
+    Ok(Some(Target { session, token, route }))
+}
+
+/// What a Service has for the visitor.
+#[derive(Default)]
+pub struct Offer {
+    pub models: Vec<Model>,
+    pub tools: Vec<Value>,
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Why it gave no list, as `obstacle.html` shows it.
+pub struct Obstacle {
+    pub message: String,
+    pub id: String,
+    /// The label and the URL of what helps.
+    pub remedy: Option<(&'static str, String)>,
+}
+
+/// The log-in that meets a Service's `minAAL` and `maxAge`, and comes back here.
+pub fn step_up(visit: &Visit, target: &Target) -> String {
+    Flow { service: target.route.fqdn.to_string(), ..return_here(visit) }.at("/login")
+}
+
+impl Offer {
+    pub async fn of(visit: &Visit, target: &Target, wants_tools: bool) -> Result<Self, Refusal> {
+        let mut listed = match visit.request.gateway.list(target, wants_tools).await {
+            Ok(listed) => listed,
+            Err(Problem { message, id, code, link }) => {
+                let remedy = match code {
+                    "STEP_UP_REQUIRED" => Some(("Log in again", step_up(visit, target))),
+                    _ if link.is_empty() => None,
+                    "CONNECTION_REQUIRED" => Some(("Connect your account", link)),
+                    _ => Some(("Open the approval", link)),
+                };
+                return Ok(Self { obstacle: Some(Obstacle { message, id, remedy }), ..Self::default() });
+            }
+        };
+        listed.models.retain(|name| name.len() <= NAME_BYTES_MAX);
+        listed.tools.retain(|tool| text(tool, "name").len() <= NAME_BYTES_MAX);
+        let models = visit.logins.describe_models(target.route.clone(), listed.config, listed.models).await?;
+        Ok(Self { models, tools: listed.tools, obstacle: None })
+    }
+}
+
+/// A member of a tool's definition.
+pub fn text<'a>(tool: &'a Value, member: &str) -> &'a str {
+    tool[member].as_str().unwrap_or_default()
+}
+
+pub fn can_chat(model: &Model) -> bool {
+    matches!(model.mode, ModelMode::Chat | ModelMode::Unknown)
+}
+
+#[derive(Template)]
+#[template(path = "service.html")]
+struct Page {
+    frame: Frame,
+    path: String,
+    /// As people write it.
+    service: String,
+    description: String,
+    /// Who needs each URL, and the URL.
+    urls: Vec<(&'static str, String)>,
+    documentation: Option<String>,
+    /// Where the person makes a key, if they can.
+    new_key: Option<String>,
+    needs_key: bool,
+    has_own_ca: bool,
+    /// Whether the command line needs the cluster's CA.
+    api_has_own_ca: bool,
+    /// The options of `octeliumctl login`.
+    login: String,
+    user: String,
+    /// The model that the snippets ask for.
+    example: String,
+    snippets: Vec<Snippet>,
+    /// `models`, `tools`, or empty if it has neither.
+    list: &'static str,
+    /// The same for its other list, if it has both.
+    other_list: &'static str,
+    obstacle: Option<Obstacle>,
+    search: String,
+    /// How many the person may use.
+    count: usize,
+    rows: Vec<Row>,
+    range: String,
+    previous: Option<String>,
+    next: Option<String>,
+}
+
+#[derive(Default)]
+struct Row {
+    name: String,
+    about: String,
+    /// A model's input, output and context.
+    figures: Vec<String>,
+    /// The links to the playground and to the snippets; empty if they are of no use.
+    trial: String,
+    example: String,
+}
+
+fn model_rows(models: &[&Model], service: &str, search: &str) -> Vec<Row> {
+    // Prices aren't rounded to cents, so their fractions of one decide.
+    let money = Dollars::fitting(models.iter().filter_map(|model| model.rates).flatten().map(|rate| rate % 10_000));
+    let row = |model: &&Model| {
+        let rate = |index: usize| model.rates.map_or_else(|| "unknown".to_owned(), |rates| money.text(rates[index]));
+        let context = model.context.map_or_else(|| "unknown".to_owned(), |tokens| words::number(tokens.into()));
+        let notes = [
+            (model.mode == ModelMode::Embedding, "For embeddings"),
+            (model.mode == ModelMode::Other, "Not for chats"),
+            (model.has_other_rates, "The price depends on which provider answers"),
+        ];
+        let chosen = ("model", model.name.as_str());
+        let has_example = model.mode != ModelMode::Other && snippets::can_name(&model.name);
+        Row {
+            name: visible(&model.name).into_owned(),
+            about: notes.iter().filter(|(holds, _)| *holds).map(|(_, note)| *note).collect::<Vec<_>>().join(" · "),
+            figures: vec![rate(0), rate(1), context],
+            trial: if can_chat(model) { link("/playground", &[("service", service), chosen]) } else { String::new() },
+            example: if has_example { link(&path(service), &[chosen, ("q", search)]) } else { String::new() },
+        }
+    };
+    models.iter().map(row).collect()
+}
+
+fn tool_row(tool: &Value, service: &str) -> Row {
+    Row {
+        name: visible(text(tool, "name")).into_owned(),
+        about: line(text(tool, "description")),
+        trial: link("/playground", &[("service", &format!("{service}/tools")), ("tool", text(tool, "name"))]),
+        ..Row::default()
+    }
+}
+
+/// The model that the query asks for, or else the first that is known to chat.
+fn example<'a>(models: &'a [Model], asked: &str) -> Option<&'a Model> {
+    let usable = models.iter().filter(|model| model.mode != ModelMode::Other && snippets::can_name(&model.name));
+    usable.min_by_key(|model| (model.name != asked, !can_chat(model), model.rates.is_none()))
+}
+
+/// The CA that callers of a host must trust, if it is the cluster's own.
+fn authority(visit: &Visit, host: &str) -> Option<String> {
+    visit.logins.own_authority(host).filter(|_| visit.request.gateway.is_tls)
+}
+
+fn api_host(visit: &Visit) -> String {
+    format!("{}.{}", name::API_NAMESPACE, visit.logins.routes().domain)
+}
+
+fn login_options(visit: &Visit, api_has_own_ca: bool) -> String {
+    let origin = visit.logins.origin_of(&api_host(visit));
+    let address = origin.strip_prefix("https://").filter(|address| address.contains(':'));
+    let address = address.map(|address| format!(" --address {address}")).unwrap_or_default();
+    let ca = if api_has_own_ca { " --ca-file ca.pem" } else { "" };
+    format!("--domain {}{address}{ca}", visit.logins.routes().domain)
+}
+
+pub async fn show(visit: &mut Visit) -> Outcome {
+    visit.flow = return_here(visit);
+    let Some(target) = target(visit, split(&visit.request.path).unwrap_or_default().0)? else {
+        return visit.continue_with(&visit.flow);
+    };
+    let parameter = |name| visit.parameter(name).filter(|text| text.len() <= NAME_BYTES_MAX).unwrap_or_default();
+    let (route, search, asked) = (&*target.route, parameter("q"), parameter("model"));
+    let (list, other_list) = match (route.llm.is_some(), route.mcp.is_some()) {
+        (true, true) if parameter("list") == "tools" => ("tools", "models"),
+        (true, true) => ("models", "tools"),
+        (true, false) => ("models", ""),
+        (false, true) => ("tools", ""),
+        (false, false) => ("", ""),
+    };
+    let offer = if list.is_empty() { Offer::default() } else { Offer::of(visit, &target, list == "tools").await? };
+
+    let (service, wanted) = (words::service(&route.reference.name), search.to_lowercase());
+    let matches = |text: &str| {
+        let text = text.to_lowercase();
+        wanted.split_whitespace().all(|word| text.contains(word))
+    };
+    let models: Vec<_> = offer.models.iter().filter(|model| matches(&model.name)).collect();
+    let about = |tool: &Value| [text(tool, "name"), text(tool, "description")].join(" ");
+    let tools: Vec<_> = offer.tools.iter().filter(|tool| matches(&about(tool))).collect();
+    let found = models.len() + tools.len();
+    let last = found.div_ceil(ROWS_PER_PAGE).max(1);
+    let number = parameter("page").parse().unwrap_or(1_usize).clamp(1, last);
+    let (start, end) = ((number - 1) * ROWS_PER_PAGE, found.min(number * ROWS_PER_PAGE));
+    let mut rows = model_rows(models.get(start..end).unwrap_or_default(), service, &search);
+    rows.extend(tools.get(start..end).unwrap_or_default().iter().map(|tool| tool_row(tool, service)));
+    let turn = |to: usize| {
+        let list = if other_list.is_empty() { "" } else { list };
+        link(&path(service), &[("list", list), ("model", &asked), ("q", &search), ("page", &to.to_string())])
+    };
+
+    let (address, example) = (Address::of(&visit.logins, route), example(&offer.models, &asked));
+    let metadata = route.service.stored().object.metadata().cloned().unwrap_or_default();
+    let title = if metadata.display_name.is_empty() { service } else { &metadata.display_name };
+    let api_has_own_ca = authority(visit, &api_host(visit)).is_some();
+    let page = Page {
+        frame: Frame::tab(visit, title, "/"),
+        path: path(service),
+        service: service.to_owned(),
+        description: metadata.description.clone(),
+        urls: address.all(),
+        documentation: route.openapi.as_ref().map(|_| apis::path(service)),
+        new_key: visit.logins.personal_key_life().map(|_| link("/keys", &[("service", &route.reference.name)])),
+        needs_key: route.access == Access::Session,
+        has_own_ca: authority(visit, &address.host).is_some(),
+        api_has_own_ca,
+        login: login_options(visit, api_has_own_ca),
+        user: target.session.user.reference.name.clone(),
+        example: example.map(|model| model.name.clone()).unwrap_or_default(),
+        snippets: snippets::of(route, &address, list, example),
+        list,
+        other_list,
+        count: offer.models.len() + offer.tools.len(),
+        range: if last > 1 {
+            format!("{} to {end} of {}", start + 1, words::number(found as u64))
+        } else {
+            String::new()
+        },
+        previous: (number > 1).then(|| turn(number - 1)),
+        next: (number < last).then(|| turn(number + 1)),
+        search: search.clone(),
+        rows,
+        obstacle: offer.obstacle,
+    };
+    Ok(page::show(visit, &page))
+}
+
+pub async fn download_ca(visit: &mut Visit) -> Outcome {
+    let Some(target) = target(visit, split(&visit.request.path).unwrap_or_default().0)? else {
+        return visit.continue_with(&return_here(visit));
+    };
+    let pem = authority(visit, &Address::of(&visit.logins, &target.route).host);
+    let pem = pem.or_else(|| authority(visit, &api_host(visit)));
+    let pem = pem.ok_or_else(|| Reason::NotFound.because("the certificates are from another CA"))?;
+    let mut response = page::protected(StatusCode::OK, pem);
+    response.headers_mut().extend([
+        (header::CONTENT_TYPE, HeaderValue::from_static("application/x-pem-file")),
+        (header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment; filename=\"ca.pem\"")),
+        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+    ]);
+    Ok(response)
+}
