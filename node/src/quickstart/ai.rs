@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::screen::Screen;
 use self::{local::Local, providers::Account};
-use super::{apply, as_root, demo_shop, parse, stored, write_private};
+use super::{apply, as_root, demo_shop, login, parse, stored, write_private};
 use crate::{config::Config, node::Node, outbound::SharedClient};
 
 /// The Service that has the models.
@@ -33,6 +33,8 @@ pub const SERVICE: &str = "ai.default";
 pub const TOOLS: &str = "tools.default";
 /// The name of the User of the manifest, and of its key.
 const AGENT: &str = "ai-agent";
+/// The Group that may use the models and the tools.
+const GROUP: &str = "ai-users";
 const KEY_LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Files in the client's home.
@@ -53,6 +55,8 @@ struct Memory {
     urls: BTreeMap<String, Option<String>>,
     local: Option<Local>,
     key: Option<Key>,
+    /// Whether the quickstart's person was put into the Group that may use models and tools.
+    has_admitted_person: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -138,6 +142,10 @@ pub async fn start(node: &Node, config: &Config, home: &Path, url: Option<&str>)
         memory.apply(node, &objects).await.context("applying the manifest of the MCP gateway")?;
         write_private(&home.join(TOOLS_MANIFEST), text)?;
     }
+    if !memory.has_admitted_person {
+        admit_person(node).await.context("letting the quickstart's person use the AI gateway")?;
+        memory.has_admitted_person = true;
+    }
     if memory.key.is_none()
         && stored(node, Kind::Credential, AGENT).is_none()
         && stored(node, Kind::User, AGENT).is_some()
@@ -160,6 +168,18 @@ pub async fn start(node: &Node, config: &Config, home: &Path, url: Option<&str>)
     let tools_url = stored(node, Kind::Service, TOOLS).map(|_| format!("{tools_base}/mcp"));
     let has_first_budget = memory.is_untouched(node, Kind::Budget, "daily-budget");
     Ok(Screen::new(&screen::Facts { has_first_budget, base, tools_url, manifest_file, notes, models, call, key }))
+}
+
+/// Lets whoever opens the invitation use the playground.
+async fn admit_person(node: &Node) -> Result<()> {
+    let user = stored(node, Kind::User, login::USER).filter(|_| stored(node, Kind::Group, GROUP).is_some());
+    let Some(Object::User(mut user)) = user.map(|stored| stored.object.clone()) else { return Ok(()) };
+    let groups = &mut user.spec.get_or_insert_default().groups;
+    if groups.iter().all(|group| group != GROUP) {
+        groups.push(GROUP.to_owned());
+        apply(node, &[user.into()]).await?;
+    }
+    Ok(())
 }
 
 /// It has the demo shop, unless the data is older than that, or the user has taken it away.

@@ -17,7 +17,7 @@ use super::{DOMAIN, apply, as_root, parse, stored, write_private};
 use crate::node::Node;
 
 const FILE: (&str, &str) = ("docs/quickstart/4-login.yaml", include_str!("../../../docs/quickstart/4-login.yaml"));
-const USER: &str = "admin";
+pub const USER: &str = "admin";
 const PAGE: &str = "welcome";
 const CREDENTIAL: &str = "admin-invitation";
 const INVITATION_LIFE: Duration = Duration::from_secs(24 * 60 * 60);
