@@ -108,6 +108,10 @@ pub mod namespace {
             /// How much it can have.
             #[prost(message, optional, tag = "10")]
             pub quota: ::core::option::Option<team::Quota>,
+            /// Lets its Users be HUMAN, so that its owners can invite people. These log in only by passkey, and are confined like
+            /// its other Users. Default: false. Since level 13.
+            #[prost(bool, tag = "11")]
+            pub allow_people: bool,
         }
         /// Nested message and enum types in `Team`.
         pub mod team {
@@ -177,7 +181,7 @@ pub mod namespace {
             /// How much the team can have.
             #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct Quota {
-                /// Services, Secrets, Configs, Policies, Users, Credentials and Budgets together. Default: 1000.
+                /// Services, Secrets, Configs, Policies, Users, Credentials, Budgets and Notifiers together. Default: 1000.
                 #[prost(uint32, optional, tag = "1")]
                 pub resources: ::core::option::Option<u32>,
                 /// The size of these and of its Users' Sessions, in MiB. Default: 16.
@@ -3862,6 +3866,10 @@ pub mod service {
                 /// What each caller may take. Default: no limit. Since level 11.
                 #[prost(message, optional, tag = "10022")]
                 pub callers: ::core::option::Option<llm::Callers>,
+                /// Keeps prompts and answers for up to 24 hours in the memory of the node that served them, as guards left them. Reading
+                /// them needs the method ReadCallContent. `spec.config` only. Default: false. Since level 13.
+                #[prost(bool, tag = "10023")]
+                pub record_content: bool,
             }
             /// Nested message and enum types in `LLM`.
             pub mod llm {
@@ -11697,6 +11705,9 @@ pub struct ListUserOptions {
     /// Only those whose name or email contains this text, in any case of its letters.
     #[prost(string, tag = "10000")]
     pub search: ::prost::alloc::string::String,
+    /// Only those of the team with this name.
+    #[prost(string, tag = "10001")]
+    pub team: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListUserOptions {
     const NAME: &'static str = "ListUserOptions";
@@ -11709,11 +11720,17 @@ impl ::prost::Name for ListUserOptions {
     }
 }
 /// Which Namespaces to list.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListNamespaceOptions {
     /// Page and order.
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
+    /// Only those that belong to a team.
+    #[prost(bool, tag = "10001")]
+    pub is_team: bool,
 }
 impl ::prost::Name for ListNamespaceOptions {
     const NAME: &'static str = "ListNamespaceOptions";
@@ -11781,11 +11798,14 @@ impl ::prost::Name for ListSessionOptions {
     }
 }
 /// Which Secrets to list.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSecretOptions {
     /// Page and order.
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListSecretOptions {
     const NAME: &'static str = "ListSecretOptions";
@@ -11809,6 +11829,9 @@ pub struct ListCredentialOptions {
     /// Only those whose name or User's name contains this text, in any case of its letters.
     #[prost(string, tag = "10000")]
     pub search: ::prost::alloc::string::String,
+    /// Only those of the team with this name.
+    #[prost(string, tag = "10001")]
+    pub team: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListCredentialOptions {
     const NAME: &'static str = "ListCredentialOptions";
@@ -11821,11 +11844,14 @@ impl ::prost::Name for ListCredentialOptions {
     }
 }
 /// Which Groups to list.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupOptions {
     /// Page and order.
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListGroupOptions {
     const NAME: &'static str = "ListGroupOptions";
@@ -11858,11 +11884,14 @@ impl ::prost::Name for ListDeviceOptions {
     }
 }
 /// Which Configs to list.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListConfigOptions {
     /// Page and order.
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListConfigOptions {
     const NAME: &'static str = "ListConfigOptions";
@@ -12402,11 +12431,14 @@ impl ::prost::Name for Policy {
     }
 }
 /// Which Policies to list.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPolicyOptions {
     /// Page and order.
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListPolicyOptions {
     const NAME: &'static str = "ListPolicyOptions";
@@ -15013,11 +15045,14 @@ impl ::prost::Name for AccessLog {
     }
 }
 /// Which IdentityProviders to list.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListIdentityProviderOptions {
     /// Page and order.
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListIdentityProviderOptions {
     const NAME: &'static str = "ListIdentityProviderOptions";
@@ -20765,11 +20800,14 @@ impl ::prost::Name for Budget {
     }
 }
 /// Which Budgets to list.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBudgetOptions {
     /// Page and order.
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListBudgetOptions {
     const NAME: &'static str = "ListBudgetOptions";
@@ -20802,6 +20840,397 @@ impl ::prost::Name for BudgetList {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.api.main.core.v1.BudgetList".into()
+    }
+}
+/// Something that needs attention, for as long as it does. Since level 13.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Event {
+    /// The same on every node, for as long as the event lasts. Keys that differ only after `#` are stages of one problem.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// What has happened.
+    #[prost(enumeration = "event::Type", tag = "2")]
+    pub r#type: i32,
+    /// How urgent it is.
+    #[prost(enumeration = "event::Severity", tag = "3")]
+    pub severity: i32,
+    /// The team that may see it. Empty if only the cluster's administrators may.
+    #[prost(string, tag = "4")]
+    pub team: ::prost::alloc::string::String,
+    /// The name of the Budget, Service, key, certificate or node.
+    #[prost(string, tag = "5")]
+    pub subject: ::prost::alloc::string::String,
+    /// One line of plain text.
+    #[prost(string, tag = "6")]
+    pub title: ::prost::alloc::string::String,
+    /// What was found and what to do, as plain text.
+    #[prost(string, tag = "7")]
+    pub detail: ::prost::alloc::string::String,
+    /// The page of the console or portal that deals with it.
+    #[prost(string, tag = "8")]
+    pub url: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Event`.
+pub mod event {
+    /// What has happened.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Type {
+        /// No event has it.
+        Unset = 0,
+        /// A budget has reached one of its `warnAt`, by default 80 %.
+        BudgetWarning = 1,
+        /// A budget is spent.
+        BudgetSpent = 2,
+        /// A provider of models fails, or refuses the gateway's key.
+        ProviderFailing = 3,
+        /// A Service's requests fail, or one of its endpoints is left out.
+        UpstreamFailing = 4,
+        /// A key expires soon, or has just expired.
+        KeyExpiring = 5,
+        /// A certificate expires soon, has expired, or can't be renewed.
+        CertificateExpiring = 6,
+        /// A node doesn't answer.
+        NodeLost = 7,
+        /// A node has a full disk or a wrong clock, lags or isn't ready, or the cluster can't make changes.
+        NodeUnhealthy = 8,
+        /// Telemetry doesn't reach its collector.
+        ExportFailing = 9,
+        /// A request waits for a person's approval.
+        ApprovalPending = 10,
+        /// An MCP server's tool differs from its pin.
+        ToolChanged = 11,
+    }
+    impl Type {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "TYPE_UNSET",
+                Self::BudgetWarning => "BUDGET_WARNING",
+                Self::BudgetSpent => "BUDGET_SPENT",
+                Self::ProviderFailing => "PROVIDER_FAILING",
+                Self::UpstreamFailing => "UPSTREAM_FAILING",
+                Self::KeyExpiring => "KEY_EXPIRING",
+                Self::CertificateExpiring => "CERTIFICATE_EXPIRING",
+                Self::NodeLost => "NODE_LOST",
+                Self::NodeUnhealthy => "NODE_UNHEALTHY",
+                Self::ExportFailing => "EXPORT_FAILING",
+                Self::ApprovalPending => "APPROVAL_PENDING",
+                Self::ToolChanged => "TOOL_CHANGED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "TYPE_UNSET" => Some(Self::Unset),
+                "BUDGET_WARNING" => Some(Self::BudgetWarning),
+                "BUDGET_SPENT" => Some(Self::BudgetSpent),
+                "PROVIDER_FAILING" => Some(Self::ProviderFailing),
+                "UPSTREAM_FAILING" => Some(Self::UpstreamFailing),
+                "KEY_EXPIRING" => Some(Self::KeyExpiring),
+                "CERTIFICATE_EXPIRING" => Some(Self::CertificateExpiring),
+                "NODE_LOST" => Some(Self::NodeLost),
+                "NODE_UNHEALTHY" => Some(Self::NodeUnhealthy),
+                "EXPORT_FAILING" => Some(Self::ExportFailing),
+                "APPROVAL_PENDING" => Some(Self::ApprovalPending),
+                "TOOL_CHANGED" => Some(Self::ToolChanged),
+                _ => None,
+            }
+        }
+    }
+    /// How urgent it is.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Severity {
+        /// No event has it.
+        Unset = 0,
+        /// Somebody should look at it soon.
+        Warning = 1,
+        /// Requests fail because of it, or are about to.
+        Critical = 2,
+    }
+    impl Severity {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "SEVERITY_UNSET",
+                Self::Warning => "WARNING",
+                Self::Critical => "CRITICAL",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SEVERITY_UNSET" => Some(Self::Unset),
+                "WARNING" => Some(Self::Warning),
+                "CRITICAL" => Some(Self::Critical),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for Event {
+    const NAME: &'static str = "Event";
+    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.core.v1.Event".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.core.v1.Event".into()
+    }
+}
+/// Sends a message when something needs attention, and another when that is over. A team's Notifier gets only its events. Since level 13.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Notifier {
+    /// Always `core/v1`. The server sets it.
+    #[prost(string, tag = "1")]
+    pub api_version: ::prost::alloc::string::String,
+    /// Always `Notifier`.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// Name, labels and history.
+    #[prost(message, optional, tag = "3")]
+    pub metadata: ::core::option::Option<super::super::meta::v1::Metadata>,
+    /// What is wanted of the Notifier.
+    #[prost(message, optional, tag = "4")]
+    pub spec: ::core::option::Option<notifier::Spec>,
+    /// How delivery is going. It is computed for each read, and not stored.
+    #[prost(message, optional, tag = "5")]
+    pub status: ::core::option::Option<notifier::Status>,
+}
+/// Nested message and enum types in `Notifier`.
+pub mod notifier {
+    /// Where messages go, and which.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Spec {
+        /// The receiver. Required.
+        #[prost(message, optional, tag = "1")]
+        pub webhook: ::core::option::Option<spec::Webhook>,
+        /// The types of events that it gets. Default: all.
+        #[prost(enumeration = "super::event::Type", repeated, tag = "2")]
+        pub events: ::prost::alloc::vec::Vec<i32>,
+    }
+    /// Nested message and enum types in `Spec`.
+    pub mod spec {
+        /// A receiver of HTTP POST requests.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Webhook {
+            /// The form of a request's body. Default: SLACK for Slack's hosts, and otherwise STANDARD.
+            #[prost(enumeration = "webhook::Format", tag = "3")]
+            pub format: i32,
+            /// Signs each request with the header `webhook-signature`. Default: unsigned.
+            #[prost(message, optional, tag = "4")]
+            pub signing_secret: ::core::option::Option<webhook::SigningSecret>,
+            #[prost(oneof = "webhook::Type", tags = "1, 2")]
+            pub r#type: ::core::option::Option<webhook::Type>,
+        }
+        /// Nested message and enum types in `Webhook`.
+        pub mod webhook {
+            /// Names a Secret.
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+            pub struct SigningSecret {
+                /// Name of the Secret that holds the key: `whsec_` and Base64, or any other text. Required.
+                #[prost(string, tag = "1")]
+                pub from_secret: ::prost::alloc::string::String,
+            }
+            impl ::prost::Name for SigningSecret {
+                const NAME: &'static str = "SigningSecret";
+                const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                fn full_name() -> ::prost::alloc::string::String {
+                    "octelium.api.main.core.v1.Notifier.Spec.Webhook.SigningSecret"
+                        .into()
+                }
+                fn type_url() -> ::prost::alloc::string::String {
+                    "/octelium.api.main.core.v1.Notifier.Spec.Webhook.SigningSecret"
+                        .into()
+                }
+            }
+            /// The form of a request's body.
+            #[derive(
+                Clone,
+                Copy,
+                Debug,
+                PartialEq,
+                Eq,
+                Hash,
+                PartialOrd,
+                Ord,
+                ::prost::Enumeration
+            )]
+            #[repr(i32)]
+            pub enum Format {
+                /// SLACK for `hooks.slack.com` and `hooks.slack-gov.com`, and otherwise STANDARD.
+                Unset = 0,
+                /// Standard Webhooks: JSON with `type`, `timestamp` and `data`, and a plain `text`.
+                Standard = 1,
+                /// A message for Slack's incoming webhooks.
+                Slack = 2,
+            }
+            impl Format {
+                /// String value of the enum field names used in the ProtoBuf definition.
+                ///
+                /// The values are not transformed in any way and thus are considered stable
+                /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+                pub fn as_str_name(&self) -> &'static str {
+                    match self {
+                        Self::Unset => "FORMAT_UNSET",
+                        Self::Standard => "STANDARD",
+                        Self::Slack => "SLACK",
+                    }
+                }
+                /// Creates an enum from field names used in the ProtoBuf definition.
+                pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                    match value {
+                        "FORMAT_UNSET" => Some(Self::Unset),
+                        "STANDARD" => Some(Self::Standard),
+                        "SLACK" => Some(Self::Slack),
+                        _ => None,
+                    }
+                }
+            }
+            #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+            pub enum Type {
+                /// The receiver's http or https URL. Whoever may read the Notifier sees it.
+                #[prost(string, tag = "1")]
+                Url(::prost::alloc::string::String),
+                /// Name of the Secret that holds the URL, for one that is a credential, as Slack's is.
+                #[prost(string, tag = "2")]
+                FromSecret(::prost::alloc::string::String),
+            }
+        }
+        impl ::prost::Name for Webhook {
+            const NAME: &'static str = "Webhook";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Notifier.Spec.Webhook".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Notifier.Spec.Webhook".into()
+            }
+        }
+    }
+    impl ::prost::Name for Spec {
+        const NAME: &'static str = "Spec";
+        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.api.main.core.v1.Notifier.Spec".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.api.main.core.v1.Notifier.Spec".into()
+        }
+    }
+    /// How delivery is going.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Status {
+        /// How many messages wait for delivery.
+        #[prost(uint32, tag = "1")]
+        pub waiting: u32,
+        /// When the receiver last accepted a message. Tests don't count.
+        #[prost(message, optional, tag = "2")]
+        pub last_delivery_at: ::core::option::Option<::prost_types::Timestamp>,
+        /// Why delivery fails. Empty once a message has been accepted.
+        #[prost(string, tag = "3")]
+        pub last_error: ::prost::alloc::string::String,
+        /// Since when it has been failing.
+        #[prost(message, optional, tag = "4")]
+        pub failing_since: ::core::option::Option<::prost_types::Timestamp>,
+        /// The receiver's host, unless a Secret holds the URL.
+        #[prost(string, tag = "5")]
+        pub host: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Status {
+        const NAME: &'static str = "Status";
+        const PACKAGE: &'static str = "octelium.api.main.core.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.api.main.core.v1.Notifier.Status".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.api.main.core.v1.Notifier.Status".into()
+        }
+    }
+}
+impl ::prost::Name for Notifier {
+    const NAME: &'static str = "Notifier";
+    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.core.v1.Notifier".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.core.v1.Notifier".into()
+    }
+}
+/// Which Notifiers to list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNotifierOptions {
+    /// Page and order.
+    #[prost(message, optional, tag = "1")]
+    pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only those whose name contains this text, in any case of its letters.
+    #[prost(string, tag = "10000")]
+    pub search: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ListNotifierOptions {
+    const NAME: &'static str = "ListNotifierOptions";
+    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.core.v1.ListNotifierOptions".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.core.v1.ListNotifierOptions".into()
+    }
+}
+/// One page of Notifiers.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NotifierList {
+    /// Always `core/v1`.
+    #[prost(string, tag = "1")]
+    pub api_version: ::prost::alloc::string::String,
+    /// Always `NotifierList`.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// The Notifiers of this page.
+    #[prost(message, repeated, tag = "3")]
+    pub items: ::prost::alloc::vec::Vec<Notifier>,
+    /// Which page it is, and whether more follow.
+    #[prost(message, optional, tag = "4")]
+    pub list_response_meta: ::core::option::Option<
+        super::super::meta::v1::ListResponseMeta,
+    >,
+}
+impl ::prost::Name for NotifierList {
+    const NAME: &'static str = "NotifierList";
+    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.core.v1.NotifierList".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.core.v1.NotifierList".into()
     }
 }
 /// What the conditions of log-ins see as `ctx`.
@@ -21369,6 +21798,39 @@ pub mod main_service_server {
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Budget>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn create_notifier(
+            &self,
+            request: tonic::Request<super::Notifier>,
+        ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn list_notifier(
+            &self,
+            request: tonic::Request<super::ListNotifierOptions>,
+        ) -> std::result::Result<tonic::Response<super::NotifierList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn update_notifier(
+            &self,
+            request: tonic::Request<super::Notifier>,
+        ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn delete_notifier(
+            &self,
+            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::meta::v1::OperationResult>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn get_notifier(
+            &self,
+            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         async fn create_config(
@@ -24413,6 +24875,233 @@ pub mod main_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetBudgetSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.api.main.core.v1.MainService/CreateNotifier" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateNotifierSvc<T: MainService>(pub Arc<T>);
+                    impl<T: MainService> tonic::server::UnaryService<super::Notifier>
+                    for CreateNotifierSvc<T> {
+                        type Response = super::Notifier;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Notifier>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MainService>::create_notifier(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateNotifierSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.api.main.core.v1.MainService/ListNotifier" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListNotifierSvc<T: MainService>(pub Arc<T>);
+                    impl<
+                        T: MainService,
+                    > tonic::server::UnaryService<super::ListNotifierOptions>
+                    for ListNotifierSvc<T> {
+                        type Response = super::NotifierList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListNotifierOptions>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MainService>::list_notifier(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListNotifierSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.api.main.core.v1.MainService/UpdateNotifier" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateNotifierSvc<T: MainService>(pub Arc<T>);
+                    impl<T: MainService> tonic::server::UnaryService<super::Notifier>
+                    for UpdateNotifierSvc<T> {
+                        type Response = super::Notifier;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Notifier>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MainService>::update_notifier(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateNotifierSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.api.main.core.v1.MainService/DeleteNotifier" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteNotifierSvc<T: MainService>(pub Arc<T>);
+                    impl<
+                        T: MainService,
+                    > tonic::server::UnaryService<
+                        super::super::super::meta::v1::DeleteOptions,
+                    > for DeleteNotifierSvc<T> {
+                        type Response = super::super::super::meta::v1::OperationResult;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::meta::v1::DeleteOptions,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MainService>::delete_notifier(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteNotifierSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.api.main.core.v1.MainService/GetNotifier" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetNotifierSvc<T: MainService>(pub Arc<T>);
+                    impl<
+                        T: MainService,
+                    > tonic::server::UnaryService<
+                        super::super::super::meta::v1::GetOptions,
+                    > for GetNotifierSvc<T> {
+                        type Response = super::Notifier;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::meta::v1::GetOptions,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MainService>::get_notifier(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetNotifierSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

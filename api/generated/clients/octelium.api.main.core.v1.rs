@@ -2038,6 +2038,161 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        pub async fn create_notifier(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::api::main::core::v1::Notifier,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::api::main::core::v1::Notifier>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.api.main.core.v1.MainService/CreateNotifier",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.api.main.core.v1.MainService",
+                        "CreateNotifier",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_notifier(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::api::main::core::v1::ListNotifierOptions,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::api::main::core::v1::NotifierList>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.api.main.core.v1.MainService/ListNotifier",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.api.main.core.v1.MainService",
+                        "ListNotifier",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn update_notifier(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::api::main::core::v1::Notifier,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::api::main::core::v1::Notifier>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.api.main.core.v1.MainService/UpdateNotifier",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.api.main.core.v1.MainService",
+                        "UpdateNotifier",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn delete_notifier(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::api::main::meta::v1::DeleteOptions,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::api::main::meta::v1::OperationResult>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.api.main.core.v1.MainService/DeleteNotifier",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.api.main.core.v1.MainService",
+                        "DeleteNotifier",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_notifier(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::api::main::meta::v1::GetOptions,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::api::main::core::v1::Notifier>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.api.main.core.v1.MainService/GetNotifier",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.api.main.core.v1.MainService",
+                        "GetNotifier",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn create_config(
             &mut self,
             request: impl tonic::IntoRequest<

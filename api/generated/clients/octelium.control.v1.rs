@@ -1088,6 +1088,35 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// What needs attention now, which is also what Notifiers send. It has only what the caller could read with other methods.
+        pub async fn list_events(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListEventsRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::ListEventsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ListEvents",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("octelium.control.v1.ControlService", "ListEvents"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// The tools that a User would see at an MCP Service. Not a read: it asks the servers, with that User's credentials.
         pub async fn preview_tools(
             &mut self,
@@ -1143,6 +1172,38 @@ pub mod control_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("octelium.control.v1.ControlService", "CheckModels"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends a test message to a Notifier's receiver, once and ahead of those that wait. RESOURCE_EXHAUSTED after ten in a minute.
+        pub async fn check_notifier(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::CheckNotifierRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::CheckNotifierResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/CheckNotifier",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "CheckNotifier",
+                    ),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -1365,6 +1426,39 @@ pub mod control_service_client {
                     GrpcMethod::new(
                         "octelium.control.v1.ControlService",
                         "ExplainRequest",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// The prompt and the answer of a recent call to a Service with `recordContent`. Not a read: no other method shows them, so it is a right of
+        /// its own. Its access record names the call.
+        pub async fn read_call_content(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ReadCallContentRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::CallContent>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ReadCallContent",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "ReadCallContent",
                     ),
                 );
             self.inner.unary(req, path, codec).await

@@ -257,6 +257,13 @@ impl control::control_service_server::ControlService for Cluster {
         Err(Status::unimplemented("tested with a real node"))
     }
 
+    async fn list_events(
+        &self,
+        _: Request<control::ListEventsRequest>,
+    ) -> Result<Response<control::ListEventsResponse>, Status> {
+        Err(Status::unimplemented("tested with a real node"))
+    }
+
     async fn get_cache_stats(
         &self,
         _: Request<control::GetCacheStatsRequest>,

@@ -314,6 +314,10 @@ spec:
                     description: "Lets its Services have `isAnonymous`. Default: false."
                     nullable: true
                     type: boolean
+                  allowPeople:
+                    description: "Lets its Users be HUMAN, so that its owners can invite people. These log in only by passkey, and are confined like its other Users. Default: false. Since level 13."
+                    nullable: true
+                    type: boolean
                   hostnames:
                     description: "What its Services may have in `hostnames`: a name or `*.domain`. At most 100. Default: none."
                     items:
@@ -390,7 +394,7 @@ spec:
                         nullable: true
                         type: integer
                       resources:
-                        description: "Services, Secrets, Configs, Policies, Users, Credentials and Budgets together. Default: 1000."
+                        description: "Services, Secrets, Configs, Policies, Users, Credentials, Budgets and Notifiers together. Default: 1000."
                         nullable: true
                         type: integer
                     type: object

@@ -3867,6 +3867,10 @@ spec:
                             x-kubernetes-int-or-string: true
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
+                      recordContent:
+                        description: "Keeps prompts and answers for up to 24 hours in the memory of the node that served them, as guards left them. Reading them needs the method ReadCallContent. `spec.config` only. Default: false. Since level 13."
+                        nullable: true
+                        type: boolean
                       timeouts:
                         description: >-
                           Time limits beside those of each model. Targets inherit those that they don't
@@ -8369,6 +8373,9 @@ spec:
                                   x-kubernetes-int-or-string: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            recordContent:
+                              nullable: true
+                              type: boolean
                             timeouts:
                               nullable: true
                               properties:
