@@ -60,6 +60,8 @@ class Cluster:
             "KUBECONFIG": str(self.state / "admin.kubeconfig"),
             "KUBECACHEDIR": str(self.state / "cache"),
             "OCTELIUM_TESTENV_STATE": str(self.state),
+            # Go's programs then spend memory instead of CPU time on collecting garbage.
+            "GOGC": "400",
         }
 
     @classmethod

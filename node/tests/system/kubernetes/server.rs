@@ -160,6 +160,8 @@ impl Server {
         command.env_clear().env("HOME", self.directory.path()).env("KUBECONFIG", self.file("admin.kubeconfig"));
         // `kubectl diff` runs `diff`.
         command.env("PATH", "/usr/bin:/bin");
+        // They end too soon for collecting garbage to be worth its time.
+        command.env("GOGC", "off");
         command.args(["--namespace", namespace]);
         command
     }
