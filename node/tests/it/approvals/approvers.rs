@@ -7,10 +7,10 @@ use tonic::Code;
 use super::{Decision, REFUND, Shop, approve, asked, asking, decide, key, orders, pending, refund, show};
 use crate::{
     support::{
-        llm::person,
+        llm::{person, with},
         manifest::{only, resource, workload},
     },
-    teams::Teams,
+    teams::{Teams, open_service, team},
 };
 
 #[tokio::test]
@@ -90,4 +90,20 @@ async fn whoever_has_made_a_teams_key_does_not_approve_its_requests() {
     for owner in [&teams.ann, &lea] {
         assert_eq!(approve(owner, &id).await, Err(Code::PermissionDenied));
     }
+
+    // Owners can log in as the team's people, who so agree only for the team's own rules at its own Services.
+    let own_person = only(&[asking("true", json!({}))]);
+    let shared = open_service("shared", &teams.search.url(), own_person.clone());
+    api.apply(&[shared, teams.orders(own_person)]).await;
+    teams.permit(json!({ "allowPeople": true, "sharedServices": [{ "name": "shared" }] })).await;
+    let dana = person(api, "dana.payments", &[]).await;
+    assert_eq!(
+        approve(&api.with(&dana), &ask(&key(api, "agent.payments", "dana.payments").await).await).await,
+        Ok(State::Approved)
+    );
+    let call = async |host| teams.cluster.call(&crate::support::http::get(host, "/").token(&dana)).await;
+    assert_eq!(call("shared").await.short(), (403, "APPROVAL_UNAVAILABLE"));
+    let settings = json!({ "allowPeople": true, "upstreams": [teams.payments.address] });
+    api.apply(&[with(team("payments", settings), json!({ "spec": only(&[asking("true", json!({}))]) }))]).await;
+    assert_eq!(call(host).await.short(), (403, "APPROVAL_UNAVAILABLE"));
 }

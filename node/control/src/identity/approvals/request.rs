@@ -6,13 +6,14 @@ use octelium_actors::approval::Wanted;
 use octelium_api::{
     Kind,
     core::user::spec::Type,
-    duration, kubernetes,
+    duration, kubernetes, team,
     user::{
         Approval,
         approval::{State as Stage, Step},
     },
 };
 use octelium_consensus::{State, Write};
+use octelium_policy::Origin;
 use octelium_tokens::browser::derive;
 use prost::Message;
 use prost_types::Timestamp;
@@ -52,7 +53,8 @@ pub enum RequestError {
     #[error("too many requests of {0} wait for approval; try again when some are decided or have expired")]
     SharedLimit(&'static str),
     #[error(
-        "a rule asks the caller's own person, but a WORKLOAD User has none; ask an administrator to give the rule an `approval.group`"
+        "a rule asks the caller's own person, but a WORKLOAD User has none, and a team's person counts only for the team's own rules at its \
+         own Services; ask an administrator to give the rule an `approval.group`"
     )]
     NoPerson,
     #[error(
@@ -217,8 +219,27 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Whether the caller has a person who can agree for a rule from there. A team's owners can log in as any of its people, so those
+    /// count only where the owners could as well remove the rule.
+    fn has_person(&self, origin: &Origin) -> bool {
+        let Wanted { session, call, .. } = self.wanted;
+        let of_rule = match origin {
+            Origin::Named(policy) => team::namespace_by_name(Kind::Policy, &policy.name),
+            Origin::Inline { owner, .. } => {
+                owner.kind.parse().ok().and_then(|kind| team::namespace_by_name(kind, &owner.name))
+            }
+            Origin::BuiltIn(_) => None,
+        };
+        let of_service = team::namespace_by_name(Kind::Service, &call.service);
+        session.user.kind == Type::Human
+            && session.user.team().is_none_or(|own| [of_rule, of_service] == [Some(own); 2])
+    }
+
     fn check_possible(&self, logins: &Logins) -> Result<(), RequestError> {
-        if self.wanted.session.user.kind != Type::Human && self.steps.iter().any(|step| step.group.is_empty()) {
+        // Not by the steps: one of them stands for all rules that ask the same.
+        let mut personal =
+            self.wanted.rules.iter().filter(|it| it.approval.as_ref().is_some_and(|it| it.group.is_empty()));
+        if personal.any(|rule| !self.has_person(&rule.origin)) {
             Err(RequestError::NoPerson)
         } else if self.steps.iter().any(|step| step.require_passkey) && !logins.takes_passkeys() {
             Err(RequestError::NoPasskeys)

@@ -66,6 +66,7 @@ pub async fn log_in(
         if session::is_off(&verified.user) {
             return Err(LoginError::UserDisabled);
         }
+        session::check_team(plan.state(), &verified.user).map_err(LoginError::InvalidCredentials)?;
         let kind = match verified.credential.spec.clone().unwrap_or_default().session_type() {
             core::session::status::Type::Unknown => session::kind_for(client),
             chosen => chosen,

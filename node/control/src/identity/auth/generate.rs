@@ -70,6 +70,9 @@ pub async fn credential_token(
         if let Some((rights, user)) = actor.rights.as_ref().zip(plan.by_name(Kind::User, &spec.user)) {
             rights.check_maker(&inner.store, plan.state(), user, path)?;
         }
+        if let Some(Object::User(user)) = plan.by_name(Kind::User, &spec.user) {
+            session::check_team(plan.state(), user).map_err(|cause| Rejection::at(path, cause))?;
+        }
         let status = credential.status.get_or_insert_default();
         let reason = match () {
             () if spec.is_disabled => Some("disabled"),

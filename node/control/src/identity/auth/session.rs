@@ -350,6 +350,17 @@ pub fn is_off(user: &User) -> bool {
         || octelium_api::login::is_deactivated(user)
 }
 
+/// Refuses a person of a team that may no longer have people. They get no new log-in, token or key.
+pub fn check_team(state: &State, user: &User) -> Result<(), String> {
+    let name = user.metadata.as_ref().map_or("", |metadata| &metadata.name);
+    let is_person = user.spec.as_ref().is_some_and(|spec| spec.r#type() == user::spec::Type::Human);
+    let team = octelium_api::name::suffix(name).and_then(|team| state.team(team));
+    if is_person && team.is_some_and(|team| !team.spec.allow_people) {
+        return Err(format!("the team of User `{name}` no longer has `allowPeople`"));
+    }
+    Ok(())
+}
+
 /// The kind of Session that a client gets where the Credential doesn't say.
 pub fn kind_for(client: &ClientInfo) -> session::status::Type {
     match client.user_agent.starts_with(CLI) {

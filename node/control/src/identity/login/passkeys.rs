@@ -14,7 +14,7 @@ use octelium_api::{
         session::status::authentication::info::authenticator::Mode,
         user,
     },
-    login, name,
+    login,
 };
 use octelium_login::passkey::{self, Assertion, Ceremony, Key, RelyingParty};
 use octelium_tokens::{TokenKind, seal};
@@ -111,8 +111,8 @@ fn check_user(plan: &Plan, user: &User) -> Result<(), Refusal> {
         Err(Reason::NotOffered.because("`authenticator.enablePasskeyLogin` isn't set"))
     } else if session::is_off(user) || user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Human) {
         Err(Reason::Blocked.because(format!("User `{name}` is disabled, locked or not HUMAN")))
-    } else if name::suffix(name).and_then(|team| plan.state().team(team)).is_some_and(|team| !team.spec.allow_people) {
-        Err(Reason::Blocked.because(format!("the team of User `{name}` no longer has `allowPeople`")))
+    } else if let Err(cause) = session::check_team(plan.state(), user) {
+        Err(Reason::Blocked.because(cause))
     } else if let Some(link) = login::links(user).first() {
         // The passkey would outlive their account there.
         Err(Reason::ProviderNeeded.because(format!("User `{name}` is linked to `{}`", login::provider_of(link))))

@@ -69,6 +69,7 @@ impl Logins {
             let life =
                 life(plan.state()).ok_or_else(|| Reason::NotOffered.because("`personalKeyDuration` isn't set"))?;
             let holder = Holder::complete(plan, session)?.recent(plan.now())?;
+            session::check_team(plan.state(), &holder.user).map_err(|cause| Reason::Blocked.because(cause))?;
             if keys_of(plan.state(), session).iter().filter(|key| key::is_personal(key)).count() >= PER_USER_MAX {
                 return Err(Reason::LimitReached.because(format!("the User has {PER_USER_MAX} personal keys")));
             }

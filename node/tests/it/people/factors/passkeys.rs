@@ -17,8 +17,13 @@ use crate::{
         scim::client::{Scim, account},
         support::{application, manifests, provider::Provider},
     },
-    support::{api::Api, http::get, llm::Gateway, manifest::resource},
-    teams::open_service,
+    support::{
+        api::Api,
+        http::get,
+        llm::{Gateway, model},
+        manifest::{only, resource, rule},
+    },
+    teams::{self, invalid, open_service},
 };
 
 const ACCEPT: &str = "/invite/accept";
@@ -63,7 +68,7 @@ async fn a_teams_person_stays_within_the_team_while_it_may_have_people() {
     let keys = json!({ "personalKeyDuration": { "days": 1 } });
     configure(api, json!({ "authenticator": { "enablePasskeyLogin": true }, "authentication": keys })).await;
     let team = |allows: bool| {
-        let settings = json!({ "allowPeople": allows, "upstreams": [office.upstream.address] });
+        let settings = json!({ "allowPeople": allows, "upstreams": [office.upstream.address], "sharedServices": [{ "name": "ai" }] });
         resource("Namespace", "payments", json!({ "team": settings }))
     };
     let orders = open_service("orders.payments", &office.upstream.url(), json!({}));
@@ -82,9 +87,34 @@ async fn a_teams_person_stays_within_the_team_while_it_may_have_people() {
         "{stored:?}"
     );
 
+    let program = resource("User", "dana.payments", json!({ "type": "WORKLOAD" }));
+    assert!(invalid(api, &program, "spec.type").await.contains("can't be changed"));
+
+    let models = json!({
+        "mode": "LLM", "isPublic": true, "authorization": only(&[rule("ALLOW", "true")])["authorization"],
+        "config": { "llm": { "models": [model("gpt-ok", &["own"])] } },
+        "dynamicConfig": { "configs": [{ "name": "own", "upstream": { "url": office.upstream.url() } }] },
+    });
+    api.apply(&[
+        resource("Service", "ai", models),
+        resource("Budget", "of-all", json!({ "every": "DAY", "total": 777, "perUser": 555 })),
+        resource("Budget", "of-team", json!({ "every": "MONTH", "total": 9, "for": { "team": "payments" } })),
+        resource("Credential", "cli.payments", json!({ "type": "AUTH_TOKEN", "user": "dana.payments" })),
+    ])
+    .await;
+    let usage = portal(&browser, "/usage").await.text();
+    assert!(["of-all", "Daily, renews in", "$9.00 left of $9.00"].iter().all(|text| usage.contains(text)), "{usage}");
+    assert!(!usage.contains("$777") && !usage.contains("$555") && usage.matches("<meter").count() == 1, "{usage}");
+
+    let credential_token::Type::AuthenticationToken(earlier) = api.generate("cli.payments").await else { panic!() };
+    api.try_log_in(&earlier.authentication_token, &[]).await.unwrap();
+    let (invitation, form) = (invite(api, "dana.payments").await, portal(&browser, "/keys").await);
     api.apply(&[team(false)]).await;
-    let refused = open(&office.browser(), &invite(api, "dana.payments").await).await;
-    assert!(office.cause_of(&refused).await.contains("allowPeople"), "{refused:?}");
+    for refused in [open(&office.browser(), &invitation).await, browser.submit(&form, "/keys", &fields).await] {
+        assert!(office.cause_of(&refused).await.contains("allowPeople"), "{refused:?}");
+    }
+    assert!(api.try_log_in(&earlier.authentication_token, &[]).await.is_err());
+    assert!(teams::token(api, "cli.payments").await.unwrap_err().message().contains("allowPeople"));
 }
 
 #[tokio::test]
