@@ -32,7 +32,7 @@ const ROOMS: [(&str, &[&str]); 30] = [
     ("api/tunnel", &[]),
     ("chaos-tests", &["actors", "api", "consensus"]),
     // Runs whole processes and links none of them. The guards alone are also measured by themselves.
-    ("chaos-tests/bench", &["guard"]),
+    ("chaos-tests/bench", &["consensus", "guard"]),
     (
         "chaos-tests/fuzz",
         &[
@@ -72,6 +72,7 @@ const ROOMS: [(&str, &[&str]); 30] = [
             "http1",
             "http2",
             "k8s",
+            "llm",
             "login",
             "openapi",
             "policy",
@@ -86,7 +87,7 @@ const ROOMS: [(&str, &[&str]); 30] = [
     ("node/http1", &["http"]),
     ("node/http2", &["http", "http1"]),
     ("node/login", &["api", "http"]),
-    ("node/portal", &["actors", "api", "control", "mcp", "openapi", "tokens"]),
+    ("node/portal", &["actors", "api", "control", "files", "mcp", "openapi", "tokens"]),
     (
         "node/proxy",
         &[
@@ -194,7 +195,7 @@ const LAYERS: &str = "data_dir join_token tasks startup outbound config system c
                       endpoints served files listener pod admin node quickstart policy_test";
 
 /// The modules of `node/control/src`, lowest first.
-const CONTROL_LAYERS: &str = "change resources reports identity cluster explain rpc";
+const CONTROL_LAYERS: &str = "change resources reports identity cluster events notify explain rpc";
 
 /// The path, layer and code of each file of a library, except its root. Comments are left out.
 fn layered_files(top: &str, layers: &str) -> Vec<(PathBuf, usize, String)> {

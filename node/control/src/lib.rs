@@ -3,15 +3,17 @@
 //! Nothing here is kept in memory alone: every change goes through the replicated log (see [`change::store`]), and every answer
 //! is read from the state that it led to.
 //!
-//! The layers, lowest first, are `change`, `resources`, `reports`, `identity`, `cluster`, `explain` and `rpc`.
+//! The layers, lowest first, are `change`, `resources`, `reports`, `identity`, `cluster`, `events`, `explain` and `rpc`.
 //! Each uses only lower ones and the types defined in this file. The re-exports are for other crates.
 
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
 mod change;
 mod cluster;
+pub mod events;
 mod explain;
 mod identity;
+pub mod notify;
 mod reports;
 mod resources;
 mod rpc;
@@ -39,11 +41,12 @@ pub use crate::{
         lint, lockout,
         rejection::{Rejection, Violation},
         rights::FORBIDDEN,
+        version::manifest_version,
     },
     cluster::{callers_ca, expiry, gossip_keys, key_rotation, nodes, rescue::Rescued, sweep},
     explain::{models::ModelsQuestion, policy_test, tools::ToolsQuestion, why},
     identity::{approvals, auth::PrivateCause, connect, login, oauth2, scim, user_tokens},
-    reports::access_log,
+    reports::{access_log, content},
     resources::{certificates, containers, history, owned},
     rpc::grpc::{Grpc, prepare},
 };
@@ -96,12 +99,18 @@ pub struct Hooks {
     pub linter: Option<Arc<dyn lint::Linter>>,
     /// Answers `ListCertificates`.
     pub certificates: Option<certificates::Lister>,
+    /// Tells the portal which hosts have a certificate of the cluster's own CA.
+    pub own_authority: Option<login::OwnAuthority>,
     /// Reach identity providers.
     pub login_clients: Option<login::HttpClients>,
     /// Reaches the providers of `userToken`.
     pub user_token_client: Option<Arc<dyn HttpClient>>,
+    /// Reaches the receivers of Notifiers.
+    pub notifier_client: Option<Arc<dyn HttpClient>>,
     /// Reads requests as the request path does, for explanations.
     pub request_reader: Option<Arc<dyn Reader>>,
+    /// Answers `ReadCallContent`.
+    pub call_content: Option<content::Source>,
     /// Answers the questions of [`Control::ask_nodes`], and returns `None` for any other.
     pub for_workers: Option<Answerer>,
 }
@@ -125,6 +134,8 @@ pub(crate) struct Inner {
     listings: Semaphore,
     usage_reports: Arc<Semaphore>,
     trials: Arc<Semaphore>,
+    /// Teams take this turn before they wait for one of `trials`, so an administrator waits for one of them at most.
+    team_trials: Arc<Semaphore>,
     pages: Arc<paging::Pages>,
     recent: Arc<OnceLock<Box<dyn access_log::Source>>>,
     silent_nodes: tokio::sync::Mutex<access_log::SilentNodes>,
@@ -133,9 +144,11 @@ pub(crate) struct Inner {
     login: login::Memory,
     approvals: approvals::Memory,
     user_tokens: user_tokens::Memory,
+    notify: notify::Memory,
     scim_calls: scim::Calls,
     explanations: Arc<Semaphore>,
     rotation: key_rotation::Memory,
+    events: events::Memory,
 }
 
 type Answerer = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
@@ -176,7 +189,7 @@ impl Control {
         let rotation = key_rotation::Memory::default();
         replica.inspected_by({
             let (feed, sealing, progress) = (replica.watch(), sealing.clone(), rotation.progress.clone());
-            let for_workers = hooks.for_workers.clone();
+            let (for_workers, call_content) = (hooks.for_workers.clone(), hooks.call_content.clone());
             let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
             let node = replica.node_id();
             move |question| {
@@ -184,7 +197,9 @@ impl Control {
                 access_log::answer(recent.get().map(Box::as_ref), &scope, &within, (clock.wall)())
                     .or_else(|| traffic::answer(&views, node, recent.get().map(Box::as_ref), &scope, &within))
                     .or_else(|| models::answer(&views, &scope, &within))
+                    .or_else(|| content::answer(call_content.as_ref(), &scope, &within))
                     .or_else(|| cache::answer(&views, question))
+                    .or_else(|| events::answer(&views, node, recent.get().map(Box::as_ref), question))
                     .or_else(|| {
                         let state = feed.borrow().clone();
                         key_rotation::answer(&state, &sealing, &progress, question)
@@ -208,6 +223,7 @@ impl Control {
                 listings: Semaphore::new(2),
                 usage_reports: Arc::new(Semaphore::new(2)),
                 trials: Arc::new(Semaphore::new(1)),
+                team_trials: Arc::new(Semaphore::new(1)),
                 pages: Arc::default(),
                 recent,
                 silent_nodes: tokio::sync::Mutex::default(),
@@ -215,9 +231,11 @@ impl Control {
                 login: login::Memory::default(),
                 approvals: approvals::Memory::default(),
                 user_tokens: user_tokens::Memory::default(),
+                notify: notify::Memory::default(),
                 scim_calls: scim::Calls::default(),
                 explanations: Arc::new(Semaphore::new(why::TURNS)),
                 rotation,
+                events: events::Memory::default(),
             }),
         }
     }

@@ -8,7 +8,11 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use octelium_control::{Control, Hooks, callers_ca};
-use octelium_proxy::{llm::{content, conversations::Conversations}, mcp, rehearsal::Offline};
+use octelium_proxy::{
+    llm::{content, conversations::Conversations},
+    mcp,
+    rehearsal::Offline,
+};
 
 use super::{authorities::Authorities, claim::Claimed, replicate::Replicated};
 use crate::{
@@ -105,7 +109,13 @@ pub async fn start(
     Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver, mcp, conversations, content })
 }
 
-fn hooks(config: &Config, claimed: &Claimed, replicated: &Replicated, mcp: Arc<mcp::Memory>, content: Arc<content::Store>) -> Hooks {
+fn hooks(
+    config: &Config,
+    claimed: &Claimed,
+    replicated: &Replicated,
+    mcp: Arc<mcp::Memory>,
+    content: Arc<content::Store>,
+) -> Hooks {
     let (given, egress, pool) = (claimed.certificates.clone(), config.egress.clone(), config.pool.clone());
     let client = move || SharedClient::new(egress.clone(), pool.clone());
     let configured = given.clone();

@@ -236,7 +236,7 @@ async fn services_tools_certificates_and_exports_are_shown_only_to_those_who_cou
 }
 
 #[tokio::test]
-async fn a_key_that_was_made_to_last_is_warned_of_until_it_is_rotated_or_deleted() {
+async fn a_key_that_was_made_to_last_is_warned_of_until_it_is_extended_or_deleted() {
     let Some(library) = tool("faketime/libfaketimeMT.so.1") else { return };
     let directory = tempfile::tempdir().unwrap();
     let clock = directory.path().join("clock");
@@ -267,6 +267,8 @@ async fn a_key_that_was_made_to_last_is_warned_of_until_it_is_rotated_or_deleted
     assert_eq!([&events[0].team, &events[1].team], ["shop", ""]);
     assert!(events[0].url.ends_with("/console/rotate-key?name=due.shop"), "{events:?}");
 
+    // The rotation comes first, so a reading without the deleted key has seen it.
+    api.generate("due.shop").await;
     api.core().delete_credential(deletion("over")).await.unwrap();
     expect(&api, Type::KeyExpiring, &titles[..1]).await;
     api.apply(&[key("due.shop", "app.shop", 100)]).await;

@@ -27,7 +27,8 @@ async fn users(api: &Api, common: CommonListOptions) -> Result<(Vec<String>, Lis
 }
 
 async fn groups(api: &Api, common: CommonListOptions) -> Result<Vec<String>, Status> {
-    let list = api.core().list_group(ListGroupOptions { common: Some(common), ..Default::default() }).await?.into_inner();
+    let list =
+        api.core().list_group(ListGroupOptions { common: Some(common), ..Default::default() }).await?.into_inner();
     Ok(list.items.into_iter().map(|group| group.metadata.unwrap().name).collect())
 }
 

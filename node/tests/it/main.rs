@@ -26,6 +26,7 @@ mod cors;
 mod direct;
 mod documents;
 mod doors;
+mod events;
 mod examples;
 #[cfg(feature = "ext-proc")]
 mod ext_proc;
@@ -57,6 +58,7 @@ mod metrics;
 mod mirrors;
 mod moving;
 mod nodes;
+mod notifiers;
 mod oauth2;
 mod octeliumctl;
 #[cfg(feature = "opa")]

@@ -141,6 +141,14 @@ impl Rights {
         self.caller.as_ref().map(|caller| Self::of(store, session, caller.call.clone())).unwrap_or_default()
     }
 
+    /// Those that the caller would have in a call of this method of the `ControlService`.
+    pub(crate) fn in_call_of(&self, store: &Store, method: &str) -> Self {
+        let of = |Caller { access, call, .. }: &Caller| {
+            Self::of(store, access.session.clone(), Arc::new(call.calling(methods::named(CONTROL, method))))
+        };
+        self.caller.as_ref().map(of).unwrap_or_default()
+    }
+
     /// Whether policies allow the present call, whatever resources it is about.
     pub fn is_whole(&self) -> bool {
         self.caller.as_ref().is_some_and(|caller| caller.verdict == Verdict::Allowed && !caller.reads_api)

@@ -50,12 +50,14 @@ pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
     }
 }
 
-/// When its token ends and whose it is, if that token was made to last.
-fn end_of(Credential { spec, status, .. }: &Credential) -> Option<(i64, &str)> {
+/// When its token ends and whose it is, if it has one and was made to last.
+fn end_of(Credential { metadata, spec, status, .. }: &Credential) -> Option<(i64, &str)> {
     let (spec, status) = spec.as_ref().zip(status.as_ref())?;
     if spec.is_disabled || status.is_locked || spec.r#type() == credential::spec::Type::Invitation {
         return None;
     }
     let end = spec.expires_at.iter().chain(&status.token_expires_at).map(|at| at.seconds).min()?;
-    (end - status.last_rotation_at?.seconds >= LIFE_SECONDS_MIN).then_some((end, spec.user.as_str()))
+    // Counted from the last rotation, a key that is rotated shortly before its end would pass for a short-lived one.
+    let made = metadata.as_ref()?.created_at?.seconds;
+    (status.last_rotation_at.is_some() && end - made >= LIFE_SECONDS_MIN).then_some((end, spec.user.as_str()))
 }

@@ -13,7 +13,7 @@ const PAGE: &str = "/console/cluster";
 /// Log entries that a node may lack.
 const LAG_MAX: u64 = 1000;
 const SKEW_MILLISECONDS_MAX: u64 = 5000;
-/// The faults in the keys of a node that answers.
+/// The faults in the keys of a node that answers, the worst first.
 const FAULTS: [&str; 4] = ["disk", "lag", "unready", "clock"];
 
 pub(super) async fn read(inner: &Inner) -> Found {
@@ -32,8 +32,8 @@ pub(super) async fn read(inner: &Inner) -> Found {
     }
     for node in &cluster.nodes {
         let Some((fault, is_critical, state, detail)) = fault_of(node) else { continue };
-        // The worst fault hides the others.
-        found.absent.extend(FAULTS.map(|hidden| (format!("node/{}/{hidden}", node.id), Outcome::Unknown)));
+        let unknown = |hidden| (format!("node/{}/{hidden}", node.id), Outcome::Unknown);
+        found.absent.extend(hidden_by(fault).iter().map(unknown));
         found.add(Problem {
             kind: if node.is_reachable { Type::NodeUnhealthy } else { Type::NodeLost },
             key: format!("node/{}/{fault}", node.id),
@@ -46,6 +46,11 @@ pub(super) async fn read(inner: &Inner) -> Found {
         });
     }
     found
+}
+
+/// Only a node's worst fault is reported, so nothing is known of the lesser ones.
+fn hidden_by(fault: &str) -> &'static [&'static str] {
+    &FAULTS[FAULTS.iter().position(|it| *it == fault).map_or(0, |at| at + 1)..]
 }
 
 /// The fault's name, whether it is critical, its words in a title, and the detail.
@@ -75,4 +80,18 @@ fn fault_of(node: &Node) -> Option<(&'static str, bool, &'static str, String)> {
         }
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_hides_only_lesser_ones() {
+        let hidden = |node: &Node| hidden_by(fault_of(node).unwrap().0);
+        let skewed = Node { is_reachable: true, clock_skew_milliseconds: Some(9000), ..Node::default() };
+        assert!(hidden(&skewed).is_empty());
+        assert_eq!(hidden(&Node { is_disk_full: true, ..skewed }), ["lag", "unready", "clock"]);
+        assert_eq!(hidden(&Node::default()), FAULTS);
+    }
 }

@@ -1,9 +1,12 @@
 //! What testing policies and replaying records share: the caller's rights, a turn, and a thread with the planned state.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use octelium_api::control::Change;
-use tokio::task::JoinHandle;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    task::JoinHandle,
+};
 use tonic::Code;
 
 use crate::{
@@ -27,6 +30,13 @@ pub fn require(rights: &Rights, methods: &[&str], purpose: &str) -> Result<(), R
     }
 }
 
+/// # Errors
+/// RESOURCE_EXHAUSTED, if none of `turns` is free in time.
+pub async fn turn(turns: &Arc<Semaphore>, within: Duration) -> Result<OwnedSemaphorePermit, Rejection> {
+    let turn = tokio::time::timeout(within, turns.clone().acquire_owned()).await.ok().and_then(Result::ok);
+    turn.ok_or_else(|| Rejection::new(Code::ResourceExhausted, "other tests and replays are under way; try again"))
+}
+
 /// Plans `changes` on the newest state, and starts `work` on a blocking thread. A trial holds compiled copies of all
 /// Services, so a node runs one at a time.
 ///
@@ -38,9 +48,7 @@ pub async fn start<T: Send + 'static>(
     changes: Vec<Change>,
     work: impl FnOnce(Planned) -> Result<T, Rejection> + Send + 'static,
 ) -> Result<JoinHandle<Result<T, Rejection>>, Rejection> {
-    let Ok(Ok(turn)) = tokio::time::timeout(TURN_WITHIN, inner.trials.clone().acquire_owned()).await else {
-        return Err(Rejection::new(Code::ResourceExhausted, "other tests and replays are under way; try again"));
-    };
+    let turn = turn(&inner.trials, TURN_WITHIN).await?;
     inner.store.catch_up().await?;
     // Nothing is changed, so nobody is locked out.
     let plan = inner.store.plan(&Actor { allows_lockout: true, ..actor });

@@ -156,9 +156,16 @@ impl Round<'_> {
 
     fn end(&mut self, open: &HashMap<u64, &Event>) {
         let input = self.input;
-        // A problem isn't over while it has a stage that is critical, or that this Notifier will hear of.
-        let lasts = |event: &Event| input.wants(event) || event.severity() == Severity::Critical;
-        let lasting: HashSet<_> = open.iter().filter(|(_, event)| lasts(event)).map(|(it, _)| problem(*it)).collect();
+        // A problem isn't over while it has a stage that this Notifier will hear of, or a critical one. If it won't hear of
+        // that, the record of the earlier stage stays, so that the end is told.
+        let (mut lasting, mut untold) = (HashSet::new(), HashSet::new());
+        for (fingerprint, event) in open {
+            if input.wants(event) {
+                lasting.insert(problem(*fingerprint));
+            } else if event.severity() == Severity::Critical {
+                untold.insert(problem(*fingerprint));
+            }
+        }
         let mut stages = HashMap::<u64, usize>::new();
         for fingerprint in input.told.values().flat_map(|told| &told.fingerprints) {
             *stages.entry(problem(*fingerprint)).or_default() += 1;
@@ -170,7 +177,7 @@ impl Round<'_> {
                 if input.wants(event) {
                     // What was critical lasts while it is still a warning.
                     let is_open = open.contains_key(&fingerprint) || open.contains_key(&(fingerprint & !1));
-                    if is_open || outcome == Outcome::Unknown {
+                    if is_open || untold.contains(&problem(fingerprint)) || outcome == Outcome::Unknown {
                         continue;
                     }
                     let is_recurring = self.planner.ended_at.contains_key(&fingerprint);
@@ -255,7 +262,8 @@ impl Round<'_> {
         }
         let waited: Vec<_> = due.iter().map(|due| due.waited).collect();
         let pace = self.planner.paces.entry((lane, is_resolved)).or_default();
-        let Some(size) = pace.take(&waited, now) else { return false };
+        let is_urgent = lane.0 == i32::from(Type::ApprovalPending) && !is_resolved;
+        let Some(size) = pace.take(&waited, now, is_urgent) else { return false };
         let events: Vec<_> = due.iter().map(|due| due.event).collect();
         let messages = events.chunks(size).map(|part| Message::about(part, is_resolved, page, unix));
         self.changes.messages.extend(messages);

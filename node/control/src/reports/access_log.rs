@@ -34,7 +34,7 @@ const WINDOW_MILLISECONDS: u64 = 60_000;
 /// A node that didn't answer isn't asked for this long, or every page would wait for it.
 pub(crate) const SKIP_SILENT: Duration = Duration::from_secs(10);
 const NO_RECORDS: &str = "a node keeps no recent records: with `accessLog: off`, set `recentRecordsBytesMax`";
-const NO_ID: &str = "a decision ID has 32 hexadecimal digits in lower case";
+pub(super) const NO_ID: &str = "a decision ID has 32 hexadecimal digits in lower case";
 const LEFT_THE_RING: &str = "no node has the record of this decision. It has left the ring of recent records, which a restart \
                              empties, or its request hasn't ended yet. Look for it in the access log's file or at your \
                              collector, and raise `recentRecordsBytesMax` to keep more";
@@ -153,7 +153,7 @@ pub(crate) async fn find(inner: &Inner, scope: &Scope, id: &str) -> Result<Strin
     Err(Rejection::new(code, [message.to_owned()].into_iter().chain(warnings).collect::<Vec<_>>().join("; ")))
 }
 
-fn is_id(text: &str) -> bool {
+pub(super) fn is_id(text: &str) -> bool {
     text.len() == 32 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 

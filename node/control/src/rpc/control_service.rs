@@ -28,7 +28,7 @@ use crate::{
         why::{self, Rights},
     },
     identity::{login::Logins, user_tokens},
-    reports::{access_log, batches, cache, models, prices, rate_limits, scope, traffic, usage},
+    reports::{access_log, batches, cache, content, models, prices, rate_limits, scope, traffic, usage},
     resources::{apply, certificates, history, lock, price_table, wait},
     rpc::{call::actor, serve::serve},
 };
@@ -63,8 +63,8 @@ serve!(impl ControlService for ControlApi {
         request: Request<api::ReplayAccessLogRequest>,
     ) -> Result<Response<api::ReplayAccessLogResponse>, Status> {
         let actor = actor(&request, SERVICE, "ReplayAccessLog")?;
-        let rights = Rights::of(&actor);
-        Ok(Response::new(impact::replay(&self.0, actor, rights, request.into_inner()).await?))
+        let (rights, scope) = (Rights::of(&actor), scope::of(&actor, Role::Owner));
+        Ok(Response::new(impact::replay(&self.0, actor, rights, scope, request.into_inner()).await?))
     }
 
     async fn wait_for_index(
@@ -306,12 +306,28 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(traffic::health::list(&self.0, &scope, request.get_ref()).await?))
     }
 
+    async fn list_events(
+        &self,
+        request: Request<api::ListEventsRequest>,
+    ) -> Result<Response<api::ListEventsResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ListEvents")?;
+        Ok(Response::new(Box::pin(crate::events::list(&self.0, &actor, request.into_inner())).await?))
+    }
+
     async fn check_models(
         &self,
         request: Request<api::CheckModelsRequest>,
     ) -> Result<Response<api::CheckModelsResponse>, Status> {
         let scope = scope::of(&actor(&request, SERVICE, "CheckModels")?, Role::Owner);
         Ok(Response::new(crate::explain::models::check(&self.0, &scope, request).await?))
+    }
+
+    async fn check_notifier(
+        &self,
+        request: Request<api::CheckNotifierRequest>,
+    ) -> Result<Response<api::CheckNotifierResponse>, Status> {
+        let scope = scope::of(&actor(&request, SERVICE, "CheckNotifier")?, Role::Owner);
+        Ok(Response::new(crate::notify::check(&self.0, &scope, &request.get_ref().name).await?))
     }
 
     async fn preview_tools(
@@ -358,6 +374,15 @@ serve!(impl ControlService for ControlApi {
     ) -> Result<Response<api::Explanation>, Status> {
         let actor = actor(&request, SERVICE, "ExplainDecision")?;
         Ok(Response::new(why::decision(&self.0, &actor, &request).await?))
+    }
+
+    async fn read_call_content(
+        &self,
+        request: Request<api::ReadCallContentRequest>,
+    ) -> Result<Response<api::CallContent>, Status> {
+        let scope = scope::of(&actor(&request, SERVICE, "ReadCallContent")?, Role::Owner);
+        let (id, asked) = (&request.get_ref().id, request.extensions().get());
+        Ok(Response::new(content::read(&self.0, &scope, id, asked).await?))
     }
 
     async fn explain_request(

@@ -19,12 +19,13 @@ use crate::{
     Inner,
     change::{
         draft::Draft,
-        list,
+        list::{self, contains},
         plan::{Actor, Mode},
         rejection::Rejection,
         rights::Verb,
     },
     identity::auth::{generate, token_end},
+    notify,
     reports::budgets::{self, Read},
     resources::paging::Query,
     rpc::{
@@ -57,21 +58,33 @@ trait Narrow {
     }
 }
 
-impl Narrow for ListNamespaceOptions {}
+impl Narrow for ListNamespaceOptions {
+    fn wants(&self, object: &Object) -> bool {
+        contains(object.name(), &self.search) && (!self.is_team || octelium_api::team::Team::of(object).is_some())
+    }
+}
+
 impl Narrow for ListUserOptions {
     fn wants(&self, object: &Object) -> bool {
         let Object::User(User { spec: Some(spec), .. }) = object else { return self.search.is_empty() };
-        contains(object.name(), &self.search) || contains(&spec.email, &self.search)
+        is_of_team(object, &self.team) && (contains(object.name(), &self.search) || contains(&spec.email, &self.search))
     }
 }
-impl Narrow for ListGroupOptions {}
-impl Narrow for ListBudgetOptions {}
-impl Narrow for ListPolicyOptions {}
-impl Narrow for ListSecretOptions {}
-
-impl Narrow for ListConfigOptions {}
-impl Narrow for ListIdentityProviderOptions {}
 impl Narrow for ListRegionOptions {}
+
+/// Lists that can be searched by name.
+macro_rules! search {
+    ($($options:ident),*) => {
+        $(impl Narrow for $options {
+            fn wants(&self, object: &Object) -> bool {
+                contains(object.name(), &self.search)
+            }
+        })*
+    };
+}
+
+search!(ListGroupOptions, ListBudgetOptions, ListPolicyOptions, ListSecretOptions);
+search!(ListConfigOptions, ListIdentityProviderOptions, ListNotifierOptions);
 
 /// Lists that can be narrowed to what belongs to one resource.
 macro_rules! narrow {
@@ -126,18 +139,18 @@ fn wants_service(options: &ListServiceOptions, object: &Object) -> bool {
 }
 
 fn wants_credential(options: &ListCredentialOptions, object: &Object) -> bool {
-    contains(object.name(), &options.search)
-        || matches!(object, Object::Credential(Credential { spec: Some(spec), .. }) if contains(&spec.user, &options.search))
+    let has_user = || matches!(object, Object::Credential(Credential { spec: Some(spec), .. }) if contains(&spec.user, &options.search));
+    is_of_team(object, &options.team) && (contains(object.name(), &options.search) || has_user())
+}
+
+/// Any resource is, if `team` is empty.
+fn is_of_team(object: &Object, team: &str) -> bool {
+    team.is_empty() || octelium_api::name::suffix(object.name()) == Some(team)
 }
 
 fn wants_session(options: &ListSessionOptions, object: &Object) -> bool {
     let is_connected = || matches!(object, Object::Session(Session { status: Some(it), .. }) if it.is_connected);
     (!options.is_connected || is_connected()) && contains(object.name(), &options.search)
-}
-
-/// In any case of their letters.
-fn contains(text: &str, part: &str) -> bool {
-    part.is_empty() || text.as_bytes().windows(part.len()).any(|window| window.eq_ignore_ascii_case(part.as_bytes()))
 }
 
 impl CoreApi {
@@ -184,6 +197,7 @@ impl CoreApi {
         }
         let mut object = token_end::shown(&state, &stored.object);
         budgets::add_statuses(&self.0, std::slice::from_mut(&mut object), Read::One).await;
+        notify::add_statuses(&self.0, std::slice::from_mut(&mut object));
         Ok(object)
     }
 
@@ -229,6 +243,12 @@ fn overlap(metadata: &MetadataMap) -> Result<Option<Duration>, Rejection> {
     let Some(value) = metadata.get("overlap") else { return Ok(None) };
     let overlap = value.to_str().ok().and_then(duration::parse);
     overlap.map(Some).ok_or_else(|| Rejection::at("overlap", "must be a duration, such as 90s, 24h or 7d"))
+}
+
+fn if_rotations(metadata: &MetadataMap) -> Result<Option<u32>, Rejection> {
+    let Some(value) = metadata.get("if-rotations") else { return Ok(None) };
+    let count = value.to_str().ok().and_then(|text| text.parse().ok());
+    count.map(Some).ok_or_else(|| Rejection::at("if-rotations", "must be the Credential's `status.totalRotations`"))
 }
 
 fn answer<K: TryFrom<Object>>(object: Object) -> Result<Response<K>, Status> {
@@ -285,6 +305,7 @@ macro_rules! service {
                 let mut items: Vec<_> = page.items().iter().map(|it| token_end::shown(&newest, &it.object)).collect();
                 let read = if common.page == 0 { Read::FirstPage } else { Read::LaterPage };
                 budgets::add_statuses(&self.0, &mut items, read).await;
+                notify::add_statuses(&self.0, &mut items);
                 Ok(Response::new($page {
                     api_version: octelium_api::API_VERSION.to_owned(),
                     kind: stringify!($page).to_owned(),
@@ -311,11 +332,13 @@ macro_rules! service {
                 request: Request<GenerateCredentialTokenRequest>,
             ) -> Result<Response<CredentialToken>, Status> {
                 let actor = actor(&request, SERVICE, "GenerateCredentialToken")?;
-                // Whether the Sessions that the old token made end too.
-                let end_sessions = flag(request.metadata(), "end-sessions")?;
-                let overlap = overlap(request.metadata())?;
+                let options = generate::Options {
+                    end_sessions: flag(request.metadata(), "end-sessions")?,
+                    overlap: overlap(request.metadata())?,
+                    if_rotations: if_rotations(request.metadata())?,
+                };
                 let reference = request.into_inner().credential_ref.unwrap_or_default();
-                Ok(Response::new(generate::credential_token(&self.0, &reference, end_sessions, overlap, &actor).await?))
+                Ok(Response::new(generate::credential_token(&self.0, &reference, options, &actor).await?))
             }
         });
     };
@@ -328,6 +351,7 @@ service! {
         create_user: User,
         create_group: Group,
         create_budget: Budget,
+        create_notifier: Notifier,
         create_policy: Policy,
         create_credential: Credential,
         create_secret: Secret,
@@ -340,6 +364,7 @@ service! {
         update_user: User,
         update_group: Group,
         update_budget: Budget,
+        update_notifier: Notifier,
         update_policy: Policy,
         update_credential: Credential,
         update_secret: Secret,
@@ -356,6 +381,7 @@ service! {
         get_user: User,
         get_group: Group,
         get_budget: Budget,
+        get_notifier: Notifier,
         get_policy: Policy,
         get_credential: Credential,
         get_secret: Secret,
@@ -373,6 +399,7 @@ service! {
         list_user: User(ListUserOptions) -> UserList,
         list_group: Group(ListGroupOptions) -> GroupList,
         list_budget: Budget(ListBudgetOptions) -> BudgetList,
+        list_notifier: Notifier(ListNotifierOptions) -> NotifierList,
         list_policy: Policy(ListPolicyOptions) -> PolicyList,
         list_credential: Credential(ListCredentialOptions) -> CredentialList,
         list_secret: Secret(ListSecretOptions) -> SecretList,
@@ -390,6 +417,7 @@ service! {
         delete_user: User,
         delete_group: Group,
         delete_budget: Budget,
+        delete_notifier: Notifier,
         delete_policy: Policy,
         delete_credential: Credential,
         delete_secret: Secret,

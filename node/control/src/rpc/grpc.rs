@@ -159,7 +159,9 @@ impl Grpc {
             Some("octelium.control.v1.LoginService") => self.login.call(request),
             Some("octelium.api.main.user.v1.MainService") => self.user.call(request),
             Some("octelium.control.v1.ControlService") if has_changes => self.changes.call(request),
-            Some("octelium.control.v1.ControlService") if matches!(path, Some((_, "ListPermissions" | "ListEvents"))) => {
+            Some("octelium.control.v1.ControlService")
+                if matches!(path, Some((_, "ListPermissions" | "ListEvents"))) =>
+            {
                 self.control.clone().max_decoding_message_size(QUESTIONS_BYTES_MAX).call(request)
             }
             Some("octelium.control.v1.ControlService") => self.control.call(request),

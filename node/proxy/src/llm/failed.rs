@@ -106,8 +106,8 @@ impl Failed {
         failed.asked = asked.filter(|_| matches!(cause, Cause::RateLimited | Cause::Overloaded));
         (failed.body, failed.error) = (body.clone().unwrap_or_default(), Some(Box::new(error)));
         // SDKs would take a 401 for their own, and follow a redirect with the caller's token.
-        if let Some(body) =
-            body.filter(|_| !matches!(cause, Cause::Credential | Cause::Overloaded) && !response.status.is_redirection())
+        if let Some(body) = body
+            .filter(|_| !matches!(cause, Cause::Credential | Cause::Overloaded) && !response.status.is_redirection())
         {
             let [error, message] = Json::new(&body).pick(["error", "message"]);
             call.meter.borrow_mut().message =

@@ -98,7 +98,16 @@ impl Candidate {
         let output_max = prompt.output_max.map(|max| max.max(least)).or(target.output_default);
         let is_output_limited =
             target.output_max.or(route.llm.as_ref().and_then(|service| service.output_max())).is_some();
-        Ok(Self { target: target.clone(), model, provider, price, output_max, is_output_limited, way, is_cooling: false })
+        Ok(Self {
+            target: target.clone(),
+            model,
+            provider,
+            price,
+            output_max,
+            is_output_limited,
+            way,
+            is_cooling: false,
+        })
     }
 
     pub fn label(&self) -> String {

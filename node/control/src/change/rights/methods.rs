@@ -12,7 +12,7 @@ pub(super) enum Need {
     Resources(Role),
     /// It keeps to the caller's [`Scope`](super::Scope), and needs this role in any team.
     Report(Role),
-    /// It only tells callers about themselves.
+    /// It only tells callers about themselves, or what other methods would tell them.
     Session,
 }
 
@@ -35,7 +35,8 @@ pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
         (CONTROL, "PurgeCache" | "ResetRateLimits" | "ReleaseRateLimits" | "PreviewTools" | "CheckModels") => {
             Need::Report(Role::Owner)
         }
-        (CONTROL, "ListPermissions") => Need::Session,
+        (CONTROL, "CheckNotifier" | "ReadCallContent" | "ReplayAccessLog") => Need::Report(Role::Owner),
+        (CONTROL, "ListPermissions" | "ListEvents") => Need::Session,
         _ => return None,
     })
 }

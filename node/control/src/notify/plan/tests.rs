@@ -87,7 +87,8 @@ fn each_stage_is_told_once_and_so_is_the_end() {
     assert_eq!(bench.minute(&near), ["budget.warning 1"], "it can recur");
 
     let mut picky = Bench { types: vec![Type::BudgetWarning.into()], ..Bench::default() };
-    assert_eq!([picky.minute(&near), picky.minute(&spent(1)), picky.minute(&[])].concat(), ["budget.warning 1"]);
+    assert_eq!([picky.minute(&near), picky.minute(&spent(1))].concat(), ["budget.warning 1"]);
+    assert_eq!(picky.minute(&[]), ["budget.warning.resolved 1"]);
     let mut picky = Bench { types: vec![Type::BudgetSpent.into()], ..Bench::default() };
     assert_eq!([picky.minute(&spent(1)), picky.minute(&near)].concat(), ["budget.spent 1", "budget.spent.resolved 1"]);
 }
@@ -116,6 +117,12 @@ fn ten_thousand_budgets_become_summaries() {
     let other = [all.clone(), vec![event(Type::KeyExpiring, "key")]].concat();
     assert_eq!(bench.rounds(1, 2, &other), ["key.expiring 1"], "other types don't wait");
     assert_eq!(bench.rounds(3, 10, &other[10_000..]), ["budget.spent.resolved 10000"]);
+
+    let asked: Vec<_> = (0..7).map(|number| event(Type::ApprovalPending, &format!("approval/{number}"))).collect();
+    let mut bench = Bench::default();
+    assert_eq!(bench.rounds(2, 10, &asked[..6]), ["approval.pending 6"]);
+    assert_eq!(bench.rounds(2, 10, &asked), NOTHING);
+    assert_eq!(bench.rounds(1, 10, &asked), ["approval.pending 1"], "an approval can't wait for minutes");
 
     // One every ten seconds, for an hour.
     let mut bench = Bench::default();
