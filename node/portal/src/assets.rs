@@ -8,13 +8,25 @@ use http::{HeaderValue, header};
 use crate::Response;
 
 const ASSETS: [(&str, &str, &str); 7] = [
-    ("/assets/portal.css", "text/css; charset=utf-8", concat!(include_str!("../assets/portal.css"), include_str!("../assets/developer.css"))),
+    (
+        "/assets/portal.css",
+        "text/css; charset=utf-8",
+        concat!(include_str!("../assets/portal.css"), include_str!("../assets/developer.css")),
+    ),
     ("/assets/playground.js", "text/javascript; charset=utf-8", include_str!("../assets/playground.js")),
     ("/assets/portal.js", "text/javascript; charset=utf-8", include_str!("../assets/portal.js")),
     (
         "/assets/console.css",
         "text/css; charset=utf-8",
-        concat!(include_str!("../assets/console.css"), include_str!("../assets/charts.css"), include_str!("../assets/editor.css"), include_str!("../assets/forms.css"), include_str!("../assets/notifications.css"), include_str!("../assets/spending.css"), include_str!("../assets/call.css")),
+        concat!(
+            include_str!("../assets/console.css"),
+            include_str!("../assets/charts.css"),
+            include_str!("../assets/editor.css"),
+            include_str!("../assets/forms.css"),
+            include_str!("../assets/notifications.css"),
+            include_str!("../assets/spending.css"),
+            include_str!("../assets/call.css")
+        ),
     ),
     ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
     // By this name, its requests stay out of the traffic that the console shows.

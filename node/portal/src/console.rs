@@ -5,8 +5,8 @@
 
 pub mod api;
 mod apply;
-mod call;
 mod budgets;
+mod call;
 mod changes;
 mod chart;
 mod cluster;
@@ -80,7 +80,8 @@ impl Console {
         request: Q,
         metadata: HeaderMap,
     ) -> Result<A, Failure> {
-        let answer = self.api.send_with(self.caller, method.path, request.encode_to_vec(), Need::Answer, metadata).await?;
+        let answer =
+            self.api.send_with(self.caller, method.path, request.encode_to_vec(), Need::Answer, metadata).await?;
         A::decode(answer).map_err(|error| Failure::new(Code::Internal, error))
     }
 

@@ -28,7 +28,10 @@ use octelium_control::{
 pub use pages::notice::{denied, form_not_sent, refused};
 
 use self::{
-    pages::{account, apis, approvals, approve, connect, consent, factors, invite, keys, login, logout, notice, playground, service},
+    pages::{
+        account, apis, approvals, approve, connect, consent, factors, invite, keys, login, logout, notice, playground,
+        service,
+    },
     visit::Visit,
 };
 

@@ -68,7 +68,12 @@ impl Frame {
                 || visit.browser.session.as_ref().is_some_and(|session| visit.logins.has_approvals(session)),
             has_console: visit.has_console,
             has_playground: tab == "/playground"
-                || visit.logins.routes().hosts.values().any(|it| it.is_public && (it.llm.is_some() || it.mcp.is_some())),
+                || visit
+                    .logins
+                    .routes()
+                    .hosts
+                    .values()
+                    .any(|it| it.is_public && (it.llm.is_some() || it.mcp.is_some())),
             has_keys: visit.logins.personal_key_life().is_some() || has_any(),
             ..Self::of(visit, title)
         }

@@ -2,7 +2,10 @@
 
 mod charts;
 mod chromium;
+mod editor;
 mod entrance;
+mod forms;
+mod spending;
 pub mod support;
 
 use std::collections::BTreeSet;
@@ -26,7 +29,20 @@ use crate::{
     },
 };
 
-const PAGES: [&str; 8] = ["", "/services", "/traffic", "/why", "/models", "/people", "/cluster", "/changes"];
+const PAGES: [&str; 12] = [
+    "",
+    "/services",
+    "/traffic",
+    "/why",
+    "/models",
+    "/spending",
+    "/people",
+    "/teams",
+    "/notifications",
+    "/resources",
+    "/cluster",
+    "/changes",
+];
 
 /// The Groups `support` and `operators`.
 fn manual() -> &'static str {
@@ -73,7 +89,10 @@ async fn a_visitor_sees_only_what_they_may_call() {
 
     let lister = open_as(&cluster, &api.caller_of("lister", allowed("'ListService', 'GetCluster'")).await).await;
     let page = visit(&lister, "").await;
-    assert_eq!((page.url.path(), navigation(&page)), ("/console/services", vec!["Services".into(), "Cluster".into()]));
+    assert_eq!(
+        (page.url.path(), navigation(&page)),
+        ("/console/services", vec!["Services".into(), "Resources".into(), "Cluster".into()])
+    );
     assert!(page.text().contains("payroll") && !page.text().contains("Requests"), "{page:?}");
     assert_eq!(visit(&lister, "/services?name=payroll").await.status, 403);
     let nodes = visit(&lister, "/cluster").await.text();

@@ -49,7 +49,8 @@ pub fn takes_large_form(path: &str) -> bool {
 pub async fn is_logged_in(logins: Logins, headers: HeaderMap) -> bool {
     let cookie = |name| find_cookie(headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes), name);
     let (borrowed, own) = (cookie(COOKIE).unwrap_or_default(), cookie(LOGIN_COOKIE).unwrap_or_default());
-    matches!(logins.borrowed_session(borrowed).await, Ok(Some(_))) || matches!(logins.idle_session(own).await, Ok(Some(_)))
+    matches!(logins.borrowed_session(borrowed).await, Ok(Some(_)))
+        || matches!(logins.idle_session(own).await, Ok(Some(_)))
 }
 
 /// Whether any page of the console is for this Session.

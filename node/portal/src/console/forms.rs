@@ -15,6 +15,7 @@ mod page;
 mod place;
 pub mod provider;
 pub mod publish;
+pub mod secret;
 mod token;
 
 use askama::Template;

@@ -1,6 +1,6 @@
 //! The first page: what needs attention, and the traffic of the last hours.
 
-mod attention;
+pub mod attention;
 
 use askama::Template;
 use octelium_api::control::{Cause, Figures, GetTrafficRequest, GetTrafficResponse, ServiceFigures};
@@ -81,9 +81,7 @@ struct CauseRow {
 }
 
 pub async fn show(console: &Console) -> Outcome {
-    let (traffic, mut attention) =
-        tokio::join!(read_traffic(console, range_seconds(console)), Attention::gather(console));
-    attention.add_exports(traffic.as_ref());
+    let (traffic, attention) = tokio::join!(read_traffic(console, range_seconds(console)), Attention::gather(console));
     let services = traffic.iter().flat_map(|traffic| &traffic.services).filter(|of| !of.service.is_empty());
     let causes = traffic.as_ref().map_or(&[][..], |traffic| &traffic.causes);
     let most = causes.first().map_or(0, |cause| cause.requests);

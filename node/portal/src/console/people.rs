@@ -1,6 +1,6 @@
 //! Users, Sessions and keys, with the buttons that lock and revoke them.
 
-mod rows;
+pub mod rows;
 
 use askama::Template;
 use octelium_api::{
@@ -29,6 +29,8 @@ struct Tab {
     /// What one of them is called.
     noun: &'static str,
     list: &'static str,
+    /// The path of the page of one; empty if there is none.
+    page: &'static str,
     columns: [&'static str; 4],
     /// What it takes to have one.
     hint: (&'static str, &'static str),
@@ -44,6 +46,7 @@ static TABS: [Tab; 3] = [
         kind: Kind::User,
         noun: "User",
         list: api::LIST_USER.path,
+        page: "/console/person",
         columns: ["User", "Type", "Groups", "Created"],
         hint: ("Describe one in a manifest, and apply it:", "octeliumctl apply users.yaml"),
         locking: "All its Sessions and keys are refused and their open streams are closed, until you unlock it.",
@@ -55,6 +58,7 @@ static TABS: [Tab; 3] = [
         kind: Kind::Session,
         noun: "Session",
         list: api::LIST_SESSION.path,
+        page: "",
         columns: ["Session", "Program", "Last log-in or use", "Expires"],
         hint: ("A Session begins when a person or a program logs in:", "octeliumctl login"),
         locking: "Its requests are refused and its open streams are closed, until you unlock it.",
@@ -66,6 +70,7 @@ static TABS: [Tab; 3] = [
         kind: Kind::Credential,
         noun: "key",
         list: api::LIST_CREDENTIAL.path,
+        page: "/console/key",
         columns: ["Key", "Type", "Used", "Expires"],
         hint: ("Give a User an API key:", "octeliumctl create key NAME --user USER"),
         locking: "It is refused, with the Sessions that it has made, until you unlock it.",
@@ -137,7 +142,9 @@ fn describe(tab: &Tab, action: &str, name: &str) -> Result<(&'static str, &'stat
 }
 
 /// Does what was confirmed, and shows the list.
-pub async fn act(console: &Console, action: &str, name: &str) -> Outcome {
+pub async fn act(console: &Console) -> Outcome {
+    let (action, name) = (console.field("action"), console.field("name"));
+    let (action, name) = (action.as_str(), name.as_str());
     let (open, tab) = tabs(console).await;
     describe(tab, action, name)?;
     let done = if action == "revoke" {
@@ -165,7 +172,7 @@ async fn list(console: &Console, open: &[&'static Tab], tab: &'static Tab) -> Ou
     let now = console.now_unix();
     let (rows, meta, may_revoke): (Vec<_>, _, _) = match tab.kind {
         Kind::User => {
-            let request = |common, search| ListUserOptions { common, search };
+            let request = |common, search| ListUserOptions { common, search, ..Default::default() };
             let list = lists::read(console, api::LIST_USER, lists::BY_NAME, request).await?;
             (list.items.into_iter().map(|user| Row::user(user, now)).collect(), list.list_response_meta, false)
         }

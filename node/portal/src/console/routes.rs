@@ -62,6 +62,8 @@ routes! {
     POST "/console/provider" in "/console/models" => forms::provider::answer,
     GET "/console/check-models" in "/console/models" => forms::checks::models,
     POST "/console/check-models" in "/console/models" => forms::checks::models,
+    GET "/console/replace-secret" in "/console/resources" => forms::secret::replace,
+    POST "/console/replace-secret" in "/console/resources" => forms::secret::replace,
     GET "/console/publish" in "/console/services" => forms::publish::answer,
     POST "/console/publish" in "/console/services" => forms::publish::answer (large),
     GET "/console/notifier" in "/console/notifications" => forms::notifier::answer,

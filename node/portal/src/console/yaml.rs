@@ -32,7 +32,7 @@ impl Yaml {
 /// A resource as people write it.
 pub fn manifest(object: &Object) -> String {
     let note = if object.kind().has_data() {
-        "# Its data is never shown. Without `data`, the stored data stays.\n"
+        "# Its data is never shown. Without `data`, the stored data stays. To replace it, write:\n# data: {value: …}\n"
     } else {
         ""
     };

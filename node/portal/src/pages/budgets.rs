@@ -41,7 +41,9 @@ fn row(budget: &Allowance) -> Row {
         Period::Calendar { every: Every::Week, .. } => format!("Weekly, renews in {span}"),
         Period::Calendar { every: Every::Month, .. } => format!("Monthly, renews in {span}"),
     }];
-    terms.extend(budget.used.filter(|used| *used > 0 && !budget.is_foreign).map(|used| format!("{} used", amount(used))));
+    terms.extend(
+        budget.used.filter(|used| *used > 0 && !budget.is_foreign).map(|used| format!("{} used", amount(used))),
+    );
     if !budget.services.is_empty() {
         terms.push(format!("at {}", names(budget.services.iter().map(|name| words::service(name)))));
     }
@@ -66,7 +68,9 @@ fn row(budget: &Allowance) -> Row {
             None => format!("At most {all}; each response tells what is left"),
         },
         terms: terms.join(" · "),
-        percent: left.filter(|_| !budget.is_foreign).map(|left| 100 - (left.saturating_mul(100).div_ceil(limit.max(1))).min(100)),
+        percent: left
+            .filter(|_| !budget.is_foreign)
+            .map(|left| 100 - (left.saturating_mul(100).div_ceil(limit.max(1))).min(100)),
         effect: match left {
             Some(0) => SPENT,
             Some(left) if left < limit / NEARLY_SPENT_ONE_IN => "Nearly used up: it refuses larger requests",

@@ -1,10 +1,10 @@
 //! Editing manifests in the console, and rolling back.
 
 use octelium_api::{
-    control::{ListRevisionsRequest, Revision, SetLockRequest},
+    control::{ListRevisionsRequest, ReplayAccessLogRequest, Revision, SetLockRequest, impact::Effect},
     meta::ObjectReference,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::support::{CONSOLE, open, visit};
 use crate::{
@@ -16,11 +16,11 @@ use crate::{
         api::{Api, by_name},
         cluster::Cluster,
         http::get,
-        manifest::{resource, secret, service, workload},
+        manifest::{inline, only, read, resource, rule, secret, service, workload},
         until,
         upstream::Upstream,
     },
-    teams::Teams,
+    teams::{Teams, denied, key, open_service},
 };
 
 async fn browser(cluster: &Cluster, api: &Api) -> Browser {
@@ -158,7 +158,8 @@ async fn nobody_overwrites_what_they_have_not_seen() {
         |text: &str| manifest(&first).replace("metadata:\n", &format!("metadata:\n  description: {text}\n"));
     let hers = press(&ann, &first, "preview", &described("By Ann")).await;
     let his = press(&admin, &second, "preview", &described("By the admin")).await;
-    assert_page(&hers, 200, &["+   description: By Ann", "ReplayAccessLog"]);
+    assert_page(&hers, 200, &["+   description: By Ann", "no recent requests"]);
+    an_owner_replays_only_the_teams_part(&teams).await;
 
     // A lock changes only the status.
     let r#ref = Some(ObjectReference { name: "bot.payments".to_owned(), ..Default::default() });
@@ -193,6 +194,41 @@ async fn nobody_overwrites_what_they_have_not_seen() {
     assert_page(&press(&ann, &asked, "confirm-delete", "").await, 200, &["User bot.payments deleted"]);
     assert_page(&press(&admin, &second, "apply", &described("Late")).await, 409, &["was deleted by ann meanwhile"]);
     assert!(api.core().get_user(by_name("bot.payments")).await.is_err());
+}
+
+async fn an_owner_replays_only_the_teams_part(teams: &Teams) {
+    let (cluster, api) = (&teams.cluster, &teams.cluster.api);
+    let foreign = open_service("wiki", &teams.search.url(), json!({}));
+    api.apply(&[teams.orders(json!({})), foreign.clone()]).await;
+    let own_key = key(&teams.ann, "shop.payments", json!({})).await.unwrap();
+    cluster.call(&get("wiki", "/").token(&own_key)).await;
+    for service in ["wiki", "orders.payments"] {
+        assert_eq!(cluster.call(&get(service, "/").token(&teams.tokens[2])).await.status, 200);
+    }
+    let replay = async |api: &Api, document: &Value, take_over| {
+        let changes = read(&document.to_string()).unwrap();
+        api.control().replay_access_log(ReplayAccessLogRequest { changes, take_over, ..Default::default() }).await
+    };
+    let closed = service("orders.payments", &teams.payments.url(), only(&[rule("DENY", "true")]));
+    let seen = until("the record", async || {
+        Some(replay(&teams.ann, &closed, false).await.unwrap().into_inner()).filter(|seen| seen.requests > 0)
+    })
+    .await;
+    let [impact] = &seen.impacts[..] else { panic!("{seen:?}") };
+    assert_eq!((seen.requests, impact.effect(), &*impact.user), (1, Effect::Denied, "bea"));
+    assert_eq!(impact.example.as_ref().unwrap().summary, "");
+
+    denied(replay(&teams.ann, &foreign, false).await, "may not create or update");
+    denied(replay(&teams.bea, &closed, false).await, "may not create or update");
+    denied(replay(&teams.ann, &closed, true).await, "administrator");
+    denied(replay(&teams.vic, &closed, false).await, "");
+    let own = open_service("find.search", &teams.search.url(), json!({}));
+    assert_eq!(replay(&teams.bea, &own, false).await.unwrap().into_inner().requests, 0);
+    for (method, refusal) in [("Apply", "may not create or update"), ("ReadAccessLog", "ReadAccessLog")] {
+        let rules = inline(&[rule("DENY", &format!("ctx.request.grpc.method == '{method}'"))]);
+        api.apply(&[resource("Group", "search-leads", json!({ "authorization": rules }))]).await;
+        denied(replay(&teams.bea, &own, false).await, refusal);
+    }
 }
 
 #[tokio::test]

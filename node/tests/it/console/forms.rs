@@ -63,6 +63,7 @@ async fn an_owner_publishes_an_api_and_manages_its_key_and_budget() {
     assert_eq!(api.versions().await, before);
     let done = double_click(&ann, &page, &fields[..3]).await;
     assert_eq!(done.element("product"), "https://orders.payments.octelium.test");
+    assert!(ann.click(&done, "Replace the token").await.text().contains("orders-token.payments"));
     let again = send(&ann, &visit(&ann, "/publish").await, &fields[..2]).await;
     assert!(again.status == 409 && again.text().contains("exists already"), "{again:?}");
 
@@ -94,6 +95,9 @@ async fn an_owner_publishes_an_api_and_manages_its_key_and_budget() {
     let third = send(&ann, &visit(&ann, "/rotate-key?name=shop.payments").await, &[]).await.element("product");
     assert_eq!(send(&ann, &rotation, &[("overlap", "1h"), ("days", "365")]).await.status, 409);
     assert_eq!([status(&teams, &second).await, status(&teams, &third).await], [401, 200]);
+    assert!(rotation.text().contains(r#"value="" selected>As before"#), "{rotation:?}");
+    send(&ann, &visit(&ann, "/rotate-key?name=shop.payments").await, &[("days", "7")]).await;
+    assert!(visit(&ann, "/rotate-key?name=shop.payments").await.text().contains("selected>In 90 days"));
 
     let (form, stale) =
         (visit(&ann, "/budget?key=shop.payments").await, visit(&administrator, "/budget?name=shop.payments").await);
@@ -104,6 +108,16 @@ async fn an_owner_publishes_an_api_and_manages_its_key_and_budget() {
     let budget = api.core().get_budget(by_name("shop.payments")).await.unwrap().into_inner();
     let wanted = json!({ "for": { "key": "shop.payments" }, "every": "DAY", "total": "50", "warnAt": [50, 90], "autoDelete": true });
     assert_eq!(manifest::to_json(&Object::from(budget))["spec"], wanted);
+
+    let exceptions: Vec<_> = (10..32).map(|it| json!({ "user": format!("u{it}"), "amount": "2" })).collect();
+    let each = json!({ "every": "DAY", "perUser": "1", "perEndUser": "1", "exceptions": exceptions });
+    api.apply(&[resource("Budget", "each", each)]).await;
+    let form = visit(&administrator, "/budget?name=each").await;
+    assert!(form.text().contains("Edit all 22 exceptions") && !form.text().contains("exception-u30"), "{form:?}");
+    double_click(&administrator, &form, &[("per-end-user", "3"), ("exception-u10", ""), ("exception-u11", "$9")]).await;
+    let spec = api.core().get_budget(by_name("each")).await.unwrap().into_inner().spec.unwrap();
+    let first = &spec.exceptions[0];
+    assert_eq!((&*spec.per_end_user, spec.exceptions.len(), &*first.user, &*first.amount), ("3", 21, "u11", "9"));
 
     // The administrator's Budget for the team isn't the team's own.
     double_click(&administrator, &visit(&administrator, "/budget?team=payments").await, &[("total", "500")]).await;
@@ -141,7 +155,18 @@ async fn an_owner_adds_providers_and_a_notifier_and_tries_them() {
     let done = double_click(&ann, &form, &fields).await;
     let checked = ann.submit(&done, "/console/check-models", &[("model", "vllm/ok")]).await;
     assert!(checked.text().contains("The chat failed"), "{checked:?}");
-    assert_eq!(send(&ann, &visit(&ann, "/provider").await, &fields).await.status, 409);
+    let taken = send(&ann, &visit(&ann, "/provider").await, &fields).await;
+    assert!(taken.status == 409 && taken.text().contains("needs a new Secret"), "{taken:?}");
+    assert!(
+        ann.click(&taken, "Open the Secret vllm-ai-payments-key.payments").await.text().contains("# data: {value:")
+    );
+    assert!(ann.click(&checked, "Edit the Service").await.text().contains("<textarea"));
+    let (form, stale) = (ann.click(&checked, "Replace the key").await, ann.click(&done, "Replace the key").await);
+    let replaced = double_click(&ann, &form, &[("value", SECRET)]).await;
+    assert!(!replaced.text().contains(SECRET), "{replaced:?}");
+    assert_eq!(send(&ann, &stale, &[("value", "older")]).await.status, 409);
+    let checked = ann.submit(&replaced, "/console/check-models", &[("model", "ok")]).await;
+    assert!(checked.text().contains("Worked: chat, stream"), "{checked:?}");
     let chat = json!({ "model": "custom/ok", "messages": [{ "role": "user", "content": "Hi" }] }).to_string();
     for (token, status) in [(&teams.tokens[0], 200), (&teams.tokens[2], 403)] {
         let call = post("ai.payments", "/v1/chat/completions", &chat).header("Content-Type", "application/json");
@@ -164,6 +189,14 @@ async fn an_owner_adds_providers_and_a_notifier_and_tries_them() {
             .count(),
         1
     );
+    let form = ann
+        .click(&ann.open("https://octelium.test/console/check-notifier?name=alerts.payments").await, "Replace the URL")
+        .await;
+    assert_eq!(send(&ann, &form, &[("value", "no URL")]).await.status, 400);
+    assert!(send(&ann, &form, &[("value", &format!("{hook}-2"))]).await.text().contains("Delivered"));
+    assert!(teams.payments.seen().iter().any(|seen| seen.target == "/hook-token-2"));
+    let viewer = browser(&teams, &teams.vic).await;
+    assert_eq!(viewer.open(form.url.as_str()).await.status, 403);
 }
 
 #[tokio::test]

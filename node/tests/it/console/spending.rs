@@ -218,4 +218,13 @@ async fn a_team_sees_only_its_part_and_only_owners_get_buttons() {
         let buttons = [">Raise<", ">Rotate<", ">Revoke<", ">Edit<", "new-key", "/console/budget?", "name=ann"];
         assert_shows(&visit(&viewer, rest).await, &["shop.payments", "$0.0006"], &buttons);
     }
+
+    // A thousand accounts for each person come before the total.
+    let each = json!({ "every": "MONTH", "for": { "team": "search" }, "perUser": "1" });
+    let mut crowd: Vec<_> =
+        (0..1000).map(|number| resource("Budget", &format!("each-{number}"), each.clone())).collect();
+    crowd.push(monthly("whole", json!({ "team": "search" }), "77"));
+    gateway.apply(&crowd).await;
+    let listed = rows(&visit(&root, "/teams").await);
+    assert!(listed[1].contains("of $77"), "{listed:?}");
 }

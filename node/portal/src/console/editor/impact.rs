@@ -51,7 +51,7 @@ impl Impact {
             Ok(replay) if replay.requests > 0 => return Self::replayed(console, &replay),
             Ok(_) => "there are no recent requests to try it on".to_owned(),
             Err(failure) if failure.code == Code::PermissionDenied => {
-                "it takes the right to read the requests of the whole cluster, with `ReplayAccessLog`".to_owned()
+                "it takes the right to call `ReplayAccessLog` and `ReadAccessLog`".to_owned()
             }
             Err(failure) => failure.message,
         };

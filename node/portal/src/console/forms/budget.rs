@@ -17,15 +17,18 @@ use super::{
     place::Place,
 };
 use crate::{
-    console::{Console, Outcome, api::Failure, apply, owner::Owner, url},
+    console::{Console, Outcome, api::Failure, apply, editor, owner::Owner, url},
     page,
 };
 
 /// The percentage at which a new Budget warns.
 pub const WARN_AT: u32 = 80;
+/// The most exceptions that get a field.
+const EXCEPTIONS_MAX: usize = 20;
 const PATHS: Paths = &[
     ("spec.total", "total"),
     ("spec.perUser", "per-user"),
+    ("spec.perEndUser", "per-end-user"),
     ("spec.every", "every"),
     ("spec.warnAt", "warn-at"),
     ("spec.services", "services"),
@@ -138,6 +141,9 @@ async fn change(console: &Console, name: &str) -> Outcome {
     let verb = if Owner::of(&stored).is_some() { "" } else { "Save the budget" };
     let mut form = Form::new(console, "Change a budget", verb, &lead);
     add_amounts(&mut form, spec);
+    if spec.exceptions.len() > EXCEPTIONS_MAX {
+        form.link(format!("Edit all {} exceptions", spec.exceptions.len()), editor::link(Kind::Budget, name));
+    }
     let version = form.add(Field::hidden("version", &apply::version(&stored)));
     form.update(&stored, wanted.into(), &version, PATHS);
     finish(form, name).await
@@ -162,6 +168,16 @@ fn add_amounts(form: &mut Form<'_>, spec: &mut Spec) {
     }
     let field = Field::text("per-user", "Amount for each person or program").value(&spec.per_user);
     spec.per_user = form.add_dollars(if spec.per_user.is_empty() { field.rare() } else { field });
+    for exception in spec.exceptions.iter_mut().take(EXCEPTIONS_MAX) {
+        let field = Field::text(&format!("exception-{}", exception.user), &format!("Amount for {}", exception.user));
+        let until = if exception.until.is_empty() { String::new() } else { format!(" until {}", exception.until) };
+        let hint = format!("It replaces the amount for each person{until}. Leave it empty to end this exception.");
+        exception.amount = form.add_dollars(field.value(&exception.amount).hint(&hint));
+    }
+    spec.exceptions.retain(|exception| !exception.amount.is_empty());
+    let field = Field::text("per-end-user", "Amount for each end user").value(&spec.per_end_user);
+    let field = field.hint("For each customer that a program names in its calls.");
+    spec.per_end_user = form.add_dollars(if spec.per_end_user.is_empty() { field.rare() } else { field });
     let field = Field::text("services", "Only for these Services").value(&spec.services.join(", "));
     let field = field.hint("Names with commas between them. By default, calls to all Services count.");
     spec.services = access::list(&form.add(if spec.services.is_empty() { field.rare() } else { field }));

@@ -1,12 +1,14 @@
 //! Tries a provider's models or a Notifier. Both reach other servers, so only a POST does it, and only once.
 
 use askama::Template;
-use octelium_api::control::{
-    CheckModelsRequest, CheckModelsResponse, CheckNotifierRequest, CheckNotifierResponse, TargetCheck,
+use octelium_api::{
+    Kind,
+    control::{CheckModelsRequest, CheckModelsResponse, CheckNotifierRequest, CheckNotifierResponse, TargetCheck},
+    manifest,
 };
 use tonic::Code;
 
-use super::done::Done;
+use super::{done::Done, secret::Purpose};
 use crate::{
     console::{
         Console, Outcome,
@@ -76,19 +78,21 @@ impl Finding {
     }
 }
 
-/// The page at `?service=`. With `provider`, only that one's models are checked.
+/// The page at `?service=`. With `provider`, only that one's models are checked, and `secret` names the Secret with its key.
 pub async fn models(console: &Console) -> Outcome {
     require(console, CHECK_MODELS).await?;
     let (service, is_sent) = (console.parameter("service"), !console.field("request").is_empty());
-    let check = Some(models_panel(console, &service, &console.parameter("provider"), is_sent).await);
+    let (prefix, secret) = (console.parameter("provider"), console.parameter("secret"));
+    let check = Some(models_panel(console, &service, &prefix, &secret, is_sent).await);
     let mut next = vec![("Show the Service", url("/console/services", &[("name", &service)]))];
     if !console.surroundings.is_borrowed {
         next.insert(0, ("Chat in the playground", url("/playground", &[("service", words::service(&service))])));
     }
+    next.extend(Purpose::Provider { service: &service, prefix: &prefix }.corrections(console, &secret).await);
     Ok(console.page_every(0, "Check models", &Done { check, next, ..Done::default() }))
 }
 
-pub(super) async fn models_panel(console: &Console, service: &str, provider: &str, runs: bool) -> Html {
+pub(super) async fn models_panel(console: &Console, service: &str, provider: &str, secret: &str, runs: bool) -> Html {
     let model = console.field("model");
     let asked = match model.strip_prefix(&format!("{provider}/")).unwrap_or(&model) {
         _ if provider.is_empty() => model.clone(),
@@ -117,7 +121,7 @@ pub(super) async fn models_panel(console: &Console, service: &str, provider: &st
         title: "Does it work?",
         about: "The gateway sends the provider a few tiny requests, which may cost a fraction of a cent.",
         findings,
-        action: url("/console/check-models", &[("service", service), ("provider", provider)]),
+        action: url("/console/check-models", &[("service", service), ("provider", provider), ("secret", secret)]),
         hidden: console.hidden_fields(),
         model: Some(text::cut(&model, 256)),
         verb: if runs { "Check again" } else { "Check" },
@@ -128,19 +132,26 @@ pub(super) async fn models_panel(console: &Console, service: &str, provider: &st
 pub async fn notifier(console: &Console) -> Outcome {
     require(console, CHECK_NOTIFIER).await?;
     let name = console.parameter("name");
-    let mut panel = test_of(console, &name);
-    if !console.field("request").is_empty() {
-        console.once().await?;
-        let CheckNotifierResponse { problem, .. } =
-            console.call(CHECK_NOTIFIER, CheckNotifierRequest { name: name.clone() }).await?;
-        let (tone, label, detail) = match problem.as_str() {
-            "" => ("good", "Delivered", "the receiver has accepted the message"),
-            problem => ("bad", "Failed", problem),
-        };
-        panel.findings.push(Finding { tone, label, subject: name, details: vec![text::sentence(detail)] });
-    }
-    let next = vec![("All notifications", "/console/notifications".to_owned())];
-    Ok(console.page_every(0, "Test a Notifier", &Done { check: Some(Html::of(&panel)), next, ..Done::default() }))
+    let is_sent = !console.field("request").is_empty();
+    let check = Some(if is_sent { notifier_test(console, &name).await? } else { notifier_panel(console, &name) });
+    let stored = console.find(Kind::Notifier, &name).await.map(|it| manifest::to_json(&it)).unwrap_or_default();
+    let secret = stored["spec"]["webhook"]["fromSecret"].as_str().unwrap_or_default();
+    let mut next = vec![("All notifications", "/console/notifications".to_owned())];
+    next.extend(Purpose::Notifier { name: &name }.corrections(console, secret).await);
+    Ok(console.page_every(0, "Test a Notifier", &Done { check, next, ..Done::default() }))
+}
+
+/// Sends a test, and returns the panel with its result.
+pub(super) async fn notifier_test(console: &Console, name: &str) -> Result<Html, Failure> {
+    console.once().await?;
+    let CheckNotifierResponse { problem, .. } =
+        console.call(CHECK_NOTIFIER, CheckNotifierRequest { name: name.to_owned() }).await?;
+    let (tone, label, detail) = match problem.as_str() {
+        "" => ("good", "Delivered", "the receiver has accepted the message"),
+        problem => ("bad", "Failed", problem),
+    };
+    let findings = vec![Finding { tone, label, subject: name.to_owned(), details: vec![text::sentence(detail)] }];
+    Ok(Html::of(&Panel { findings, ..test_of(console, name) }))
 }
 
 pub(super) fn notifier_panel(console: &Console, name: &str) -> Html {

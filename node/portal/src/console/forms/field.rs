@@ -28,7 +28,7 @@ pub struct Choice {
 pub struct Field {
     pub control: Control,
     pub name: String,
-    pub label: &'static str,
+    pub label: String,
     pub hint: Prose,
     /// The default, until the form is sent. Of a secret, its sealed form.
     pub value: String,
@@ -48,11 +48,11 @@ pub struct Field {
 impl askama::filters::HtmlSafe for Field {}
 
 impl Field {
-    pub fn new(control: Control, name: &str, label: &'static str) -> Self {
-        Self { control, name: name.to_owned(), label, ..Self::default() }
+    pub fn new(control: Control, name: &str, label: &str) -> Self {
+        Self { control, name: name.to_owned(), label: label.to_owned(), ..Self::default() }
     }
 
-    pub fn text(name: &str, label: &'static str) -> Self {
+    pub fn text(name: &str, label: &str) -> Self {
         Self::new(Control::Text, name, label)
     }
 

@@ -12,7 +12,7 @@ use super::{
     access, budget,
     done::{Done, Product},
     field::Field,
-    page::{Form, Step},
+    page::{DAY, Form, Step},
     place::Place,
     token,
 };
@@ -23,6 +23,8 @@ use crate::{
 
 const LIVES: [(&str, &str); 4] = [("7", "In 7 days"), ("30", "In 30 days"), ("90", "In 90 days"), ("365", "In a year")];
 const SUGGESTIONS_MAX: u32 = 100;
+/// With less time left, a rotation proposes a new expiry.
+const LEFT_SECONDS_MIN: i64 = 14 * DAY;
 
 pub async fn create(console: &Console) -> Outcome {
     let known = console.parameter("user");
@@ -98,8 +100,9 @@ pub async fn rotate(console: &Console) -> Outcome {
     let field = Field::select("overlap", "The old key stops working", overlaps);
     let overlap = form.add(field.hint("Leave time to deploy the new one, unless the old one has leaked."));
     let unchanged = format!("As before ({})", words::when(spec.expires_at.map(|at| at.seconds), console.now_unix()));
-    let days =
-        form.add(Field::select("days", "The new key expires", [("", unchanged.as_str())].into_iter().chain(LIVES)));
+    let field = Field::select("days", "The new key expires", [("", unchanged.as_str())].into_iter().chain(LIVES));
+    let ends_soon = spec.expires_at.is_some_and(|at| at.seconds - console.now_unix() < LEFT_SECONDS_MIN);
+    let days = form.add(if ends_soon { field.value("90") } else { field });
     let version = form.add(Field::hidden("version", &apply::version(&stored)));
     let seen = form.add(Field::hidden("rotations", &rotations));
     // With another count, this form has acted already, or is about to be refused.

@@ -10,6 +10,7 @@ use super::{
     field::{Control, Field},
     page::{Form, Step},
     place::Place,
+    secret::Purpose,
 };
 use crate::console::{Console, Outcome};
 
@@ -29,9 +30,7 @@ pub async fn answer(console: &Console) -> Outcome {
     let format = form.add(Field::select("format", "Format", formats));
     let field = Field::new(Control::Secret, "signing", "Signing secret").rare();
     let signing = form.add(field.hint("With it, the receiver can verify the header `webhook-signature`."));
-    if !Url::parse(&address).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) {
-        form.refuse("url", "this must be a URL that begins with `https://` or `http://`");
-    }
+    require_url(&mut form, "url", &address);
 
     let secret = place.derived(&name, "-webhook");
     let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": address } });
@@ -51,10 +50,14 @@ pub async fn answer(console: &Console) -> Outcome {
     if let Step::Show(page) = form.submit().await? {
         return Ok(page);
     }
-    let done = Done {
-        check: Some(checks::notifier_panel(console, &name)),
-        next: vec![("All notifications", "/console/notifications".to_owned())],
-        ..Done::default()
-    };
+    let mut next = vec![("All notifications", "/console/notifications".to_owned())];
+    next.extend(Purpose::Notifier { name: &name }.corrections(console, &secret).await);
+    let done = Done { check: Some(checks::notifier_panel(console, &name)), next, ..Done::default() };
     Ok(done.show(&form, "Notifier", &format!("the Notifier `{name}` is added")))
+}
+
+pub(super) fn require_url(form: &mut Form<'_>, field: &str, address: &str) {
+    if !Url::parse(address).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) {
+        form.refuse(field, "this must be a URL that begins with `https://` or `http://`");
+    }
 }

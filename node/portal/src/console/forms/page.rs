@@ -21,6 +21,7 @@ use crate::{
         api::Failure,
         apply::{self, Refused},
         chart::Html,
+        editor,
         form::DOCUMENT_BYTES_MAX,
         frame,
         owner::Owned,
@@ -43,6 +44,8 @@ pub struct Form<'c> {
     verb: &'static str,
     lead: Prose,
     places: Vec<Link>,
+    /// The texts and URLs of pages that can do what this form can't.
+    links: Vec<(String, String)>,
     fields: Vec<Field>,
     /// Whether the visitor has set one of the options that are folded away.
     shows_rare: bool,
@@ -64,6 +67,7 @@ pub enum Step {
 #[template(path = "console/forms/form.html")]
 struct Page<'a> {
     places: &'a [Link],
+    links: &'a [(String, String)],
     action: String,
     back: &'a str,
     hidden: Html,
@@ -79,7 +83,7 @@ struct Page<'a> {
 
 impl<'c> Form<'c> {
     pub fn new(console: &'c Console, title: &'static str, verb: &'static str, lead: &str) -> Self {
-        let (places, fields, objects, changes, owned) = Default::default();
+        let (places, links, fields, objects, changes, owned) = Default::default();
         let lead = text::prose(lead);
         Self {
             console,
@@ -87,6 +91,7 @@ impl<'c> Form<'c> {
             verb,
             lead,
             places,
+            links,
             fields,
             shows_rare: false,
             objects,
@@ -99,6 +104,11 @@ impl<'c> Form<'c> {
     /// Lets the visitor choose among their teams.
     pub fn at(self, place: &Place) -> Self {
         Self { places: place.links(self.console), ..self }
+    }
+
+    /// Adds a link above the form.
+    pub fn link(&mut self, text: String, url: String) {
+        self.links.push((text, url));
     }
 
     pub fn is_sent(&self) -> bool {
@@ -276,7 +286,20 @@ impl<'c> Form<'c> {
         }
         for problem in problems {
             let paths = problem.index.and_then(|index| self.changes.get(index)).map_or(&[][..], |(_, paths)| *paths);
-            self.refuse_at(paths, &problem.path, &problem.message);
+            // The visitor hasn't named these, so they need to be told what they are.
+            let mut derived = self.objects.iter().filter(|it| it.kind().has_data()).map(|it| (it.kind(), it.name()));
+            let taken =
+                derived.find(|(kind, name)| problem.message.contains(&format!("{kind} `{name}` exists already")));
+            let message = match taken {
+                Some((kind, name)) => {
+                    self.links.push((format!("Open the {kind} {name}"), editor::link(kind, name)));
+                    format!(
+                        "this needs a new {kind} `{name}`, but that exists already; change this, or open it with the link above to edit or delete it"
+                    )
+                }
+                None => problem.message,
+            };
+            self.refuse_at(paths, &problem.path, &message);
         }
         let is_outdated = matches!(failure.code, Code::Aborted | Code::OutOfRange)
             && self.fields.iter().all(|field| field.error.is_empty());
@@ -292,6 +315,7 @@ impl<'c> Form<'c> {
         let (rare, fields): (Vec<_>, Vec<_>) = self.fields.iter().partition(|field| field.is_rare);
         let page = Page {
             places: &self.places,
+            links: &self.links,
             action: console.link(&[]),
             back: console.section,
             hidden: console.hidden_fields(),

@@ -22,6 +22,7 @@ use super::{
     field::{Control, Field},
     page::{Form, Paths, Step},
     place::Place,
+    secret::Purpose,
 };
 use crate::{
     console::{Console, Outcome, api, lists, owner::Owner, url},
@@ -140,13 +141,14 @@ pub async fn answer(console: &Console) -> Outcome {
         ("Invite a person", url("/console/invite", &[("team", &place.team)])),
         ("Set a budget", url("/console/budget", &[("service", short), ("team", &place.team)])),
     ]);
+    next.extend(Purpose::Provider { service: &name, prefix: &prefix }.corrections(console, &secret).await);
     let done = Done {
         product: Product::new(
             "Base URL",
             base,
             &format!("Give it to an OpenAI SDK, and ask for a model as `{prefix}/MODEL`."),
         ),
-        check: Some(checks::models_panel(console, &name, &prefix, true).await),
+        check: Some(checks::models_panel(console, &name, &prefix, &secret, true).await),
         next,
         yaml: None,
     };

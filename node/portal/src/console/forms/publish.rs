@@ -10,6 +10,7 @@ use super::{
     field::{Control, Field},
     page::{Form, Step},
     place::Place,
+    secret::Purpose,
 };
 use crate::console::{Console, Outcome, url};
 
@@ -32,8 +33,8 @@ pub async fn answer(console: &Console) -> Outcome {
         .add(field.hint("YAML or JSON. People then get documentation, and requests that don't fit it are refused."));
 
     let mut config = json!({ "upstream": { "url": address } });
+    let secret = if key.is_empty() { String::new() } else { place.derived(&name, "-token") };
     if !key.is_empty() {
-        let secret = place.derived(&name, "-token");
         let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": key } });
         form.create(Kind::Secret, &manifest, &[("data", "key"), ("", "name")]);
         config["http"]["auth"] = match header.is_empty() {
@@ -71,16 +72,18 @@ pub async fn answer(console: &Console) -> Outcome {
 
     let around = &console.surroundings;
     let public = origin_of(&name::hosts(&name, &around.domain).public_fqdn, &around.origin);
+    let mut next = vec![
+        ("Create a key", url("/console/new-key", &[("team", &place.team)])),
+        ("Show the Service", url("/console/services", &[("name", &name)])),
+    ];
+    next.extend(Purpose::Api { service: &name }.corrections(console, &secret).await);
     let done = Done {
         product: Product::new(
             "Its URL",
             public,
             "Programs call it with a key, in the header `Authorization: Bearer KEY`.",
         ),
-        next: vec![
-            ("Create a key", url("/console/new-key", &[("team", &place.team)])),
-            ("Show the Service", url("/console/services", &[("name", &name)])),
-        ],
+        next,
         ..Done::default()
     };
     Ok(done.show(&form, "Published API", &format!("`{name}` is published")))

@@ -1,9 +1,10 @@
 //! The list of teams, and the page of one.
 
 use askama::Template;
+use futures_util::future::join_all;
 use octelium_api::{
     Kind, Object,
-    control::{ListRateLimitsRequest, SummarizeUsageRequest},
+    control::{ListRateLimitsRequest, RateLimit, RateLimitSelector, SummarizeUsageRequest},
     core::{
         ListCredentialOptions, ListNamespaceOptions, ListServiceOptions, ListUserOptions, Namespace, NamespaceList,
         namespace::spec::{Team, team::Members},
@@ -57,20 +58,16 @@ pub async fn list(console: &Console) -> Outcome {
     let (month, names) = (Month::at(console.now_unix()), list.items.iter().map(|one| name_of(one).to_owned()));
     let by = vec!["team".to_owned()];
     let usage = SummarizeUsageRequest { by, month: month.value(), first_names: names.collect(), ..Default::default() };
-    let limits = ListRateLimitsRequest { search: "team/".to_owned(), ..budgets::all(BUDGETS_MAX) };
     let may_create = console.may_write("create", Kind::Namespace, "").await;
     let (usage, limits) = match list.items.is_empty() {
         true => (None, None),
-        false => tokio::join!(console.read(SUMMARIZE_USAGE, usage), console.read(LIST_RATE_LIMITS, limits)),
+        false => tokio::join!(console.read(SUMMARIZE_USAGE, usage), totals(console, &list.items)),
     };
     let spent = |name: &str| {
         let mut rows = usage.iter().flat_map(|usage| &usage.rows);
         rows.find(|row| row.names == [name]).map_or(0, |row| row.micro_dollars)
     };
-    let budget = |name: &str| {
-        let mut all = limits.iter().flat_map(|list| &list.rate_limits);
-        all.find(|one| one.subject.strip_prefix("team/") == Some(name) && one.key.starts_with("total:"))
-    };
+    let budget = |name: &str| limits.iter().flatten().find(|one| is_total_of(one, name));
     let names = list.items.iter().map(name_of);
     let money = Dollars::fitting(names.flat_map(|name| [spent(name), budget(name).map_or(0, |budget| budget.limit)]));
     let row = |namespace: &Namespace| {
@@ -92,6 +89,28 @@ pub async fn list(console: &Console) -> Outcome {
         pager: Pager::of(console, list.list_response_meta),
     };
     Ok(console.page_every(0, "Teams", &page))
+}
+
+/// Budgets among which is each team's fullest total; `None` if the visitor may see none.
+async fn totals(console: &Console, teams: &[Namespace]) -> Option<Vec<RateLimit>> {
+    let request = ListRateLimitsRequest { search: "team/".to_owned(), ..budgets::all(BUDGETS_MAX) };
+    let list = console.read(LIST_RATE_LIMITS, request).await?;
+    let mut all = list.rate_limits;
+    // The accounts of a team's people match that search too, and may have taken the places.
+    if list.total > all.len() as u64 {
+        let mut asking = Vec::new();
+        for team in teams.iter().map(name_of).filter(|team| !all.iter().any(|one| is_total_of(one, team))) {
+            let selector = Some(RateLimitSelector { key: format!("total:{team}"), ..Default::default() });
+            let request = ListRateLimitsRequest { selector, applies_to: format!("team/{team}"), ..budgets::all(1) };
+            asking.push(console.read(LIST_RATE_LIMITS, request));
+        }
+        all.extend(join_all(asking).await.into_iter().flatten().flat_map(|list| list.rate_limits));
+    }
+    Some(all)
+}
+
+fn is_total_of(budget: &RateLimit, team: &str) -> bool {
+    budget.subject.strip_prefix("team/") == Some(team) && budget.key.starts_with("total:")
 }
 
 pub async fn show(console: &Console) -> Outcome {
