@@ -3,19 +3,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { AXE, DOMAIN, PORTAL, ctl, fetchFromNode, launch } from "./setup.mjs";
+import { DESKTOP, audit, watch } from "./audit.mjs";
+import { DOMAIN, PORTAL, ctl, fetchFromNode, launch } from "./setup.mjs";
 
 const refusals = JSON.parse(process.env.INPUT);
-const [DESKTOP, PHONE] = [{ width: 1280, height: 800 }, { width: 375, height: 700 }];
 const [browser, link] = await Promise.all([launch(false), ctl("console")]);
 const key = await ctl("create", "key", "nightly", "--user", "ci", "--expire-in", "1d");
 const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: DESKTOP });
 page.setDefaultTimeout(30_000);
 
-/** What pages have written to the browser's console, which includes violations of their CSP. */
 const complaints = [];
-page.on("pageerror", (error) => complaints.push(String(error)));
-page.on("console", (message) => ["error", "warning"].includes(message.type()) && complaints.push(message.text()));
+watch(page, complaints);
 
 const open = (rest) => page.goto(`${PORTAL}/console${rest}`);
 const order = async (path) => (await fetchFromNode(`https://orders.${DOMAIN}${path}`, { headers: { authorization: `Bearer ${key}` } })).status;
@@ -25,19 +23,6 @@ const step = (name, steps) =>
     await steps();
     assert.deepEqual(complaints.splice(0), []);
   });
-
-/** Checks the page that is open in the light, and then in the dark on a phone. */
-async function audit() {
-  await page.evaluate(AXE);
-  for (const [colorScheme, viewport, runOnly] of [["light", DESKTOP], ["dark", PHONE, ["color-contrast", "target-size", "link-in-text-block"]]]) {
-    await Promise.all([page.emulateMedia({ colorScheme }), page.setViewportSize(viewport)]);
-    const { violations } = await page.evaluate((options) => window.axe.run(options), { runOnly, resultTypes: ["violations"] });
-    const serious = violations.filter(({ impact }) => ["serious", "critical"].includes(impact));
-    assert.deepEqual(serious.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`), [], `${page.url()}, ${colorScheme}`);
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${page.url()} is too wide`);
-  }
-  await page.setViewportSize(DESKTOP);
-}
 
 await step("the link opens the console, and leaves no secret in the address", async () => {
   await page.goto(link, { waitUntil: "commit" });
@@ -51,7 +36,9 @@ await step("a click leads from each refusal to its reason", async () => {
   const links = await Promise.all(rows.map((row) => row.getAttribute("href")));
   for (const [index, { cause, summary }] of refusals.entries()) {
     await (index === 0 ? rows[0].click() : page.goto(PORTAL + links[index]));
-    assert.equal(await page.locator(`[data-cause="${cause}"] .summary`).innerText(), summary.replaceAll("`", ""));
+    assert.equal(await page.locator(".verdict .summary").innerText(), summary.replaceAll("`", ""));
+    await page.getByRole("link", { name: "See the rules that decided" }).click();
+    await page.locator(`[data-cause="${cause}"]`).waitFor();
   }
 });
 
@@ -70,7 +57,7 @@ await step("every page shows its content, and is accessible", async () => {
   for (const [rest, text] of pages) {
     await open(rest);
     await page.locator("main").getByText(text).filter({ visible: true }).first().waitFor();
-    await audit();
+    await audit(page);
   }
 });
 
@@ -96,7 +83,7 @@ await step("a key is revoked after a confirmation", async () => {
   await open("/people?tab=keys");
   await page.getByLabel("Revoke nightly").click();
   await page.getByText("Its token never works again").waitFor();
-  await audit();
+  await audit(page);
   assert.equal(await order("/"), 200);
   await page.getByRole("button", { name: "Revoke" }).click();
   await page.getByText("The key nightly is revoked.").waitFor();

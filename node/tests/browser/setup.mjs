@@ -19,8 +19,8 @@ export const AXE = fs.readFileSync(require.resolve("axe-core/axe.min.js"), "utf8
 const { chromium } = require("playwright-core");
 
 const [octeliumctl, dataDir, address] = process.argv.slice(2).map((text, at) => (at < 2 ? path.resolve(text) : text));
-export const DOMAIN = "octelium.test";
-export const PORTAL = `https://${DOMAIN}`;
+export const PORTAL = process.env.PORTAL ?? "https://octelium.test";
+export const DOMAIN = new URL(PORTAL).hostname;
 export const SECRET = "dummy-client-secret";
 
 const home = fs.mkdtempSync(path.join(os.tmpdir(), "browser-"));
@@ -61,9 +61,9 @@ export async function listen(server) {
 /** `fetch` for a program that finds every host at the node. */
 export async function fetchFromNode(url, init) {
   const request = new Request(url, init);
-  const { host, pathname, search } = new URL(request.url);
+  const { host, hostname, pathname, search } = new URL(request.url);
   const headers = { ...Object.fromEntries(request.headers), host };
-  const options = { method: request.method, headers, servername: host, ca: read(cluster.OCTELIUM_CA_FILE), agent: false, signal: init?.signal };
+  const options = { method: request.method, headers, servername: hostname, ca: read(cluster.OCTELIUM_CA_FILE), agent: false, signal: init?.signal };
   const sending = https.request(`https://${address}${pathname}${search}`, options).end(await request.text());
   const [response] = await once(sending.on("error", () => {}), "response");
   return new Response(Readable.toWeb(response), { status: response.statusCode, headers: response.headers });
@@ -131,13 +131,13 @@ export async function provider() {
 }
 
 /**
- * Starts Chromium, which finds the domain's hosts at the node, and no others but loopback. `trusts`: whether it imports the two CAs.
+ * Starts Chromium, which finds the domain's hosts at the node, and no others but loopback. `trusts`: whether it imports the node's CA and the provider's.
  * With `gateway`, it also finds port 443 of that `host` at its `address`, and imports its `ca`.
  */
 export async function launch(trusts, more = {}, gateway = undefined) {
   const HOME = fs.mkdtempSync(path.join(home, "chromium-"));
   fs.mkdirSync(path.join(HOME, ".pki/nssdb"), { recursive: true });
-  const authorities = trusts ? [path.join(dataDir, "ca.pem"), "ca.pem"] : [];
+  const authorities = trusts ? [path.join(dataDir, "ca.pem"), "ca.pem"].filter((file) => fs.existsSync(path.resolve(home, file))) : [];
   const rules = [`MAP ${DOMAIN} ${address}`, `MAP *.${DOMAIN} ${address}`];
   if (gateway) {
     fs.writeFileSync(path.join(home, "gateway.pem"), gateway.ca);

@@ -9,6 +9,7 @@ use crate::{
     process::Quickstart,
     support::{
         api::{by_name, deletion},
+        browser::run_script_at,
         http::{Answer, Connection, get, post},
         mcp::{Client, LEGACY, MODERN, result},
         process::{client_program, command},
@@ -111,6 +112,17 @@ async fn without_a_key_the_printed_lines_work_as_pasted() {
     }
     let anonymous = post("localhost", "/v1/chat/completions", chat("demo").to_string());
     assert_eq!(Connection::plain(gateway.address).await.call(&anonymous).await.status, 401);
+}
+
+#[tokio::test]
+async fn a_real_browser_does_the_days_work_as_administrator_and_owner_but_not_as_viewer() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let gateway = Gateway::start(&data, &[], &[]).await;
+    let invitation = gateway.quickstart.text.split_whitespace().find(|word| word.contains("/invite#")).unwrap();
+    let url = url::Url::parse(invitation).unwrap();
+    let variables = [("INPUT", invitation), ("PORTAL", &url.origin().ascii_serialization())];
+    run_script_at("daily.mjs", &data, ([127, 0, 0, 1], url.port().unwrap()).into(), &variables).await;
 }
 
 #[tokio::test]
