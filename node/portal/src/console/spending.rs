@@ -6,7 +6,11 @@ pub mod month;
 
 use askama::Template;
 use http::{HeaderValue, StatusCode, header};
-use octelium_api::control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage};
+use octelium_api::{
+    control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage},
+    core::ListUserOptions,
+    meta::CommonListOptions,
+};
 use tonic::Code;
 
 use self::{
@@ -16,7 +20,7 @@ use self::{
 };
 use super::{
     Console, Outcome,
-    api::{Failure, Method},
+    api::{self, Failure, Method},
     chart::{self, Html},
     lists::{self, Pager, ROWS, Search},
     overview::Choice,
@@ -26,6 +30,8 @@ use crate::{page, words};
 
 pub const SUMMARIZE_USAGE: Method<SummarizeUsageRequest, SummarizeUsageResponse> =
     Method::new("/octelium.control.v1.ControlService/SummarizeUsage");
+/// With more Users, the chart is by model. Other columns have a row for each User and day.
+const CHARTED_USERS_MAX: u32 = 2_000;
 
 #[derive(Template)]
 #[template(path = "console/spending.html")]
@@ -112,36 +118,52 @@ impl Report {
         console.call(SUMMARIZE_USAGE, request).await
     }
 
-    /// Bars for the days, in the finest breakdown that the cluster still keeps by day.
-    async fn plot(&self, console: &Console, total: &Usage) -> Option<(String, Html)> {
-        let (month, steps) = (self.month.value(), &Steps::days(&self.month.days()));
-        let mut breakdowns = vec![Some(self.column), Some(MODEL), None];
+    /// The rows for each day, and their column: the finest that the cluster still keeps by day, and can add up quickly.
+    async fn days(&self, console: &Console) -> Option<(Vec<Usage>, Option<Column>)> {
+        let is_quick = matches!(self.column.value, "model" | "provider" | "service")
+            || !(self.request.user.is_empty() && self.request.key.is_empty())
+            || count_users(console).await <= CHARTED_USERS_MAX;
+        let mut breakdowns = vec![Some(if is_quick { self.column } else { MODEL }), Some(MODEL), None];
         breakdowns.dedup_by_key(|column| column.map(|column| column.value));
-        for column in breakdowns.into_iter().take_while(|_| total.requests > 0) {
+        let month = self.month.value();
+        for column in breakdowns {
             let request = SummarizeUsageRequest {
                 by: ["day"].into_iter().chain(column.map(|column| column.value)).map(str::to_owned).collect(),
                 top: if column.is_some() { NAMES_MAX } else { 0 },
-                skip_latest: true,
                 ..self.request.clone()
             };
-            let rows = &console.read(SUMMARIZE_USAGE, request).await?.rows;
+            let rows = console.read(SUMMARIZE_USAGE, request).await?.rows;
             if rows.iter().all(|row| row.names.first() != Some(&month)) {
-                let breakdown = Breakdown { rows, column, steps, measure: Measure::of(total) };
-                return Some((breakdown.title(), breakdown.plot()));
+                return Some((rows, column));
             }
         }
         None
     }
 }
 
+/// Those that the visitor may list.
+async fn count_users(console: &Console) -> u32 {
+    let common = Some(CommonListOptions { items_per_page: 1, ..Default::default() });
+    let list = console.read(api::LIST_USER, ListUserOptions { common, ..Default::default() }).await;
+    list.and_then(|list| list.list_response_meta).map_or(0, |meta| meta.total_count)
+}
+
 pub async fn show(console: &Console) -> Outcome {
     let report = Report::of(console)?;
     let Report { month, column, .. } = report;
-    // The first call has the nodes record their latest usage for the others.
-    let (page, found) = report.rows(console).await?;
+    let months = async {
+        let (page, found) = report.rows(console).await?;
+        let previous = report.previous(console, &found.rows).await?;
+        Ok::<_, Failure>((page, found, previous))
+    };
+    let (months, days) = tokio::join!(months, report.days(console));
+    let (page, found, previous) = months?;
     let total = found.total.clone().unwrap_or_default();
-    let (previous, plot) = tokio::join!(report.previous(console, &found.rows), report.plot(console, &total));
-    let previous = previous?;
+    let plot = days.filter(|_| total.requests > 0).map(|(rows, column)| {
+        let steps = &Steps::days(&month.days());
+        let breakdown = Breakdown { rows: &rows, column, steps, measure: Measure::of(&total) };
+        (breakdown.title(), breakdown.plot())
+    });
     found.warnings.iter().for_each(|warning| console.warn(format!("Usage: {warning}.")));
     let previous_total = previous.total.as_ref().map_or(0, |total| total.micro_dollars);
     let (rows, sums) = table(console, column, &found, &previous);
