@@ -1,5 +1,7 @@
 // What every page must pass.
 
+/* global document, innerWidth, window -- in functions that the page runs */
+
 import assert from "node:assert/strict";
 
 import { AXE } from "./setup.mjs";

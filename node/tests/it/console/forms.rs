@@ -157,9 +157,7 @@ async fn an_owner_adds_providers_and_a_notifier_and_tries_them() {
     assert!(checked.text().contains("The chat failed"), "{checked:?}");
     let taken = send(&ann, &visit(&ann, "/provider").await, &fields).await;
     assert!(taken.status == 409 && taken.text().contains("needs a new Secret"), "{taken:?}");
-    assert!(
-        ann.click(&taken, "Open the Secret vllm-ai-payments-key.payments").await.text().contains("# data: {value:")
-    );
+    assert!(ann.click(&taken, "Open the Secret vllm-ai-key.payments").await.text().contains("# data: {value:"));
     assert!(ann.click(&checked, "Edit the Service").await.text().contains("<textarea"));
     let (form, stale) = (ann.click(&checked, "Replace the key").await, ann.click(&done, "Replace the key").await);
     let replaced = double_click(&ann, &form, &[("value", SECRET)]).await;
