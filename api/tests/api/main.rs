@@ -7,6 +7,8 @@ mod limits;
 mod manifest;
 mod mutants;
 mod promises;
+#[cfg(feature = "explain")]
+mod reference;
 mod robust;
 mod teams;
 mod validate;
