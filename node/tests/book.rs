@@ -38,7 +38,7 @@ pages! {
     guards prompts policies approvals why calls testing shadow opa upstreams upstream_credentials upstream_tls headers cors grpc compression direct rate_limiting cache plugins
     lua ext_proc containers behind_nat tunnels certificates troubleshooting administration automate history console backups cluster access_log telemetry metrics rescue
     configuration octeliumctl explain access_record rotation litellm usage conversations teams client_certificates api_to_tools openapi mirrors external_authorization queues own_models
-    gateway_api ingress_nginx notifications
+    gateway_api ingress_nginx notifications frameworks install example_ai_gateway example_api_with_tools
 }
 
 fn page_of(test: &str) -> String {

@@ -403,7 +403,9 @@ fn every_page_is_in_the_summary_and_every_link_leads_somewhere() {
     let expected: BTreeSet<PathBuf> = all.iter().filter(|page| **page != Path::new("SUMMARY.md")).cloned().collect();
     assert_eq!(listed, expected);
     let at_the_root = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root().join(name));
-    for page in all.iter().map(|page| top.join(page)).chain(at_the_root) {
+    let of_examples =
+        fs::read_dir(root().join("examples")).unwrap().map(|entry| entry.unwrap().path().join("README.md"));
+    for page in all.iter().map(|page| top.join(page)).chain(at_the_root).chain(of_examples) {
         let text = fs::read_to_string(&page).unwrap();
         for (file, anchor) in links(&text) {
             let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };

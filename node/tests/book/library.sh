@@ -180,3 +180,18 @@ make_traffic() {
 }
 
 is_logged() { [[ $(octeliumctl logs) == *"$1"* ]]; }
+
+## The examples
+
+# enter_example NAME: goes to a copy of examples/NAME.
+enter_example() { cp -r "/repository/examples/$1" . && cd "$1" && rm -rf octelium-data; }
+
+# is_caught FILE SCRIPT: a policy test in manifests/ fails once sed has put this mistake into the file.
+is_caught() {
+    local copy status=0
+    copy=$(mktemp -d)
+    cp manifests/* "$copy"
+    sed -i "$2" "$copy/$1"
+    octelium-node test "$copy" || status=$?
+    [ $status = 1 ] || { echo "the tests should fail after \`$2\` in $1" && false; }
+}

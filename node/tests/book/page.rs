@@ -41,8 +41,13 @@ pub enum Runner {
 }
 
 impl Page {
+    /// `example-NAME.md` stands for the README of `examples/NAME`.
     pub fn read(name: &str) -> Result<Self, String> {
-        let text = fs::read_to_string(repository().join("docs/src").join(name));
+        let path = match name.strip_prefix("example-").and_then(|rest| rest.strip_suffix(".md")) {
+            Some(example) => format!("examples/{example}/README.md"),
+            None => format!("docs/src/{name}"),
+        };
+        let text = fs::read_to_string(repository().join(path));
         Self::parse(name, &text.map_err(|error| format!("{name}: {error}"))?)
     }
 

@@ -2,6 +2,7 @@
 
 mod annotations;
 mod chromium;
+mod example;
 mod ingress;
 mod site;
 
@@ -82,6 +83,7 @@ async fn a_gateway_serves_its_routes_from_the_installation_of_the_crds_until_it_
     an_invalid_route_is_closed_and_spoils_no_other(&shop, port).await;
     a_policy_demands_login_and_its_deletion_closes_the_route(&site, &shop, port).await;
     a_teams_routes_have_its_rights(&site, port).await;
+    example::follow(&site).await;
     let site = an_outage_removes_nothing_and_a_new_leader_only_what_is_gone(site, &shop, port).await;
 
     let site = site.restart(&[], async || {}).await;

@@ -32,7 +32,7 @@ fn program(name: &str) -> PathBuf {
 }
 
 /// Returns the standard output of a command that succeeds, or the standard error of one that fails.
-async fn run(command: &mut Command, input: &str) -> Result<String, String> {
+pub async fn run(command: &mut Command, input: &str) -> Result<String, String> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
@@ -141,10 +141,25 @@ impl Server {
 
     /// Creates a namespace without a release. The result only serves to act there.
     pub async fn create_namespace(self: &Arc<Self>, namespace: &str) -> Release {
-        let (server, namespace) = (Arc::clone(self), namespace.to_owned());
-        let there = Release { server, namespace, name: String::new(), kubeconfig: PathBuf::new() };
-        there.kubectl(&["create", "namespace", &there.namespace]).await;
+        let there = self.namespace(namespace);
+        there.kubectl(&["create", "namespace", namespace]).await;
         there
+    }
+
+    /// The same for a namespace that exists.
+    pub fn namespace(self: &Arc<Self>, namespace: &str) -> Release {
+        let (server, namespace) = (Arc::clone(self), namespace.to_owned());
+        Release { server, namespace, name: String::new(), kubeconfig: PathBuf::new() }
+    }
+
+    /// Bash with the administrator's kubectl and this project's programs. It stops at the first command that fails.
+    pub fn shell(&self, script: &str) -> Command {
+        let own = Path::new(env!("CARGO_BIN_EXE_octelium-node")).with_file_name("");
+        let path = std::env::join_paths([program(""), own, "/usr/bin".into(), "/bin".into()]).unwrap();
+        let mut command = Command::new("bash");
+        command.env_clear().env("PATH", path).env("KUBECONFIG", self.file("admin.kubeconfig"));
+        command.args(["-euo", "pipefail", "-c", script]);
+        command
     }
 
     fn file(&self, name: &str) -> PathBuf {

@@ -1,0 +1,39 @@
+# One address for all models. Callers ask for `fast` or `smart`, and never see a provider's key.
+kind: Service
+metadata: {name: ai}
+spec:
+  mode: LLM
+  isPublic: true
+  authorization: {policies: [models]}
+  config:
+    llm:
+      # The gateway tries a model's targets in order, and translates the request if the provider has another API.
+      models:
+      - name: fast
+        targets:
+        - {config: openai, model: gpt-5-mini}
+        - {config: anthropic, model: claude-haiku-4-5}
+      - name: smart
+        targets:
+        - {config: anthropic, model: claude-sonnet-4-5}
+        - {config: openai, model: gpt-5}
+      # Without `targetsOnly`, callers could also ask for any model as `openai/NAME` or `anthropic/NAME`.
+      providers:
+      - {type: OPENAI, fromSecret: openai-key, targetsOnly: true}
+      - {type: ANTHROPIC, fromSecret: anthropic-key, targetsOnly: true}
+---
+# The ALLOW rules are for people. The teams' programs get their models from `sharedServices` in teams.yaml.
+kind: Policy
+metadata: {name: models}
+spec:
+  rules:
+  - name: support
+    effect: ALLOW
+    condition: {match: '"support" in ctx.user.spec.groups && ctx.request.llm.model == "fast"'}
+  - name: research
+    effect: ALLOW
+    condition: {match: '"research" in ctx.user.spec.groups'}
+  # Denies a request whose worst case exceeds $5. A DENY rule applies to the teams' programs too.
+  - name: no-expensive-requests
+    effect: DENY
+    condition: {match: ctx.request.llm.maxCost > 5.0}
