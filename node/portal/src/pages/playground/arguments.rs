@@ -18,10 +18,10 @@ struct Example<'a> {
 
 impl Example<'_> {
     fn of(&mut self, schema: &Value, depth: usize) -> Value {
+        self.left = self.left.saturating_sub(1);
         if depth > DEPTH_MAX || self.left == 0 {
             return Value::Null;
         }
-        self.left -= 1;
         let given = ["/default", "/const", "/examples/0", "/example", "/enum/0"];
         if let Some(value) = given.iter().filter_map(|path| schema.pointer(path)).find(|value| !value.is_null()) {
             // A reference can repeat it many times.
@@ -52,7 +52,8 @@ impl Example<'_> {
         if names.is_empty() {
             names.extend(properties.as_object().into_iter().flat_map(Map::keys).map(String::as_str).take(limit));
         }
-        names.into_iter().map(|name| (name, self.of(&properties[name], depth + 1))).collect()
+        let values = names.into_iter();
+        values.map_while(|name| (self.left > 0).then(|| (name, self.of(&properties[name], depth + 1)))).collect()
     }
 }
 
