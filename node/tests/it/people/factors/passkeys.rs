@@ -21,7 +21,7 @@ use crate::{
         api::Api,
         http::get,
         llm::{Gateway, model},
-        manifest::{only, resource, rule},
+        manifest::{resource, rule},
     },
     teams::{self, invalid, open_service},
 };
@@ -91,7 +91,7 @@ async fn a_teams_person_stays_within_the_team_while_it_may_have_people() {
     assert!(invalid(api, &program, "spec.type").await.contains("can't be changed"));
 
     let models = json!({
-        "mode": "LLM", "isPublic": true, "authorization": only(&[rule("ALLOW", "true")])["authorization"],
+        "mode": "LLM", "isPublic": true, "authorization": { "inlinePolicies": [{ "spec": { "rules": [rule("ALLOW", "true")] } }] },
         "config": { "llm": { "models": [model("gpt-ok", &["own"])] } },
         "dynamicConfig": { "configs": [{ "name": "own", "upstream": { "url": office.upstream.url() } }] },
     });
