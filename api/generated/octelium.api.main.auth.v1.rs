@@ -97,12 +97,16 @@ impl ::prost::Name for RunDeviceProbeFinishResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionToken {
+    /// The token for requests, sent as `Authorization: Bearer TOKEN`.
     #[prost(string, tag = "1")]
     pub access_token: ::prost::alloc::string::String,
+    /// The secret that renews or ends the Session, sent in the header `x-octelium-refresh-token`.
     #[prost(string, tag = "2")]
     pub refresh_token: ::prost::alloc::string::String,
+    /// The lifetime of the access token, in seconds.
     #[prost(int64, tag = "3")]
     pub expires_in: i64,
+    /// The lifetime of the refresh token, in seconds.
     #[prost(int64, tag = "4")]
     pub refresh_token_expires_in: i64,
 }
@@ -198,6 +202,7 @@ impl ::prost::Name for ClientLoginResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterDeviceBeginRequest {
+    /// What the client says about its machine. Required. The server can't verify it.
     #[prost(message, optional, tag = "1")]
     pub info: ::core::option::Option<register_device_begin_request::Info>,
 }
@@ -205,14 +210,19 @@ pub struct RegisterDeviceBeginRequest {
 pub mod register_device_begin_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Info {
+        /// Required: LINUX, WINDOWS or MAC.
         #[prost(enumeration = "info::OsType", tag = "1")]
         pub os_type: i32,
+        /// The machine's own name for itself. At most 253 bytes.
         #[prost(string, tag = "2")]
         pub hostname: ::prost::alloc::string::String,
+        /// Identifies the machine among the User's Devices. Required: 32 to 64 hexadecimal digits.
         #[prost(string, tag = "3")]
         pub id: ::prost::alloc::string::String,
+        /// That of the hardware, in at most 128 bytes. Optional.
         #[prost(string, tag = "4")]
         pub serial_number: ::prost::alloc::string::String,
+        /// Those of its network interfaces. At most 16.
         #[prost(string, repeated, tag = "5")]
         pub mac_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
@@ -232,10 +242,15 @@ pub mod register_device_begin_request {
         #[repr(i32)]
         pub enum OsType {
             Unknown = 0,
+            /// Any distribution of Linux.
             Linux = 1,
+            /// Microsoft Windows.
             Windows = 2,
+            /// macOS.
             Mac = 3,
+            /// Not supported.
             Android = 4,
+            /// Not supported.
             Ios = 5,
         }
         impl OsType {
@@ -290,8 +305,10 @@ impl ::prost::Name for RegisterDeviceBeginRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterDeviceBeginResponse {
+    /// An opaque value to pass to RegisterDeviceFinish. It works only for the same Session.
     #[prost(string, tag = "1")]
     pub uid: ::prost::alloc::string::String,
+    /// Always empty, because this server never asks a client to run commands or read files.
     #[prost(message, repeated, tag = "2")]
     pub requests: ::prost::alloc::vec::Vec<register_device_begin_response::Request>,
 }
@@ -299,6 +316,7 @@ pub struct RegisterDeviceBeginResponse {
 pub mod register_device_begin_response {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Request {
+        /// Never set.
         #[prost(string, tag = "1")]
         pub uid: ::prost::alloc::string::String,
         #[prost(oneof = "request::Type", tags = "2, 3")]
@@ -308,8 +326,10 @@ pub mod register_device_begin_response {
     pub mod request {
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Command {
+            /// Never set.
             #[prost(string, tag = "1")]
             pub command: ::prost::alloc::string::String,
+            /// Never set.
             #[prost(string, repeated, tag = "2")]
             pub args: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
         }
@@ -327,6 +347,7 @@ pub mod register_device_begin_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct File {
+            /// Never set.
             #[prost(string, tag = "1")]
             pub path: ::prost::alloc::string::String,
         }
@@ -344,8 +365,10 @@ pub mod register_device_begin_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
         pub enum Type {
+            /// Never set.
             #[prost(message, tag = "2")]
             Command(Command),
+            /// Never set.
             #[prost(message, tag = "3")]
             File(File),
         }
@@ -373,8 +396,10 @@ impl ::prost::Name for RegisterDeviceBeginResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterDeviceFinishRequest {
+    /// The `uid` that RegisterDeviceBegin returned.
     #[prost(string, tag = "1")]
     pub uid: ::prost::alloc::string::String,
+    /// Ignored, because RegisterDeviceBegin makes no requests.
     #[prost(message, repeated, tag = "2")]
     pub responses: ::prost::alloc::vec::Vec<register_device_finish_request::Response>,
 }
@@ -382,6 +407,7 @@ pub struct RegisterDeviceFinishRequest {
 pub mod register_device_finish_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Response {
+        /// Ignored.
         #[prost(string, tag = "1")]
         pub uid: ::prost::alloc::string::String,
         #[prost(oneof = "response::Type", tags = "2, 3")]
@@ -391,6 +417,7 @@ pub mod register_device_finish_request {
     pub mod response {
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Command {
+            /// Ignored.
             #[prost(bytes = "vec", tag = "1")]
             pub output: ::prost::alloc::vec::Vec<u8>,
         }
@@ -408,6 +435,7 @@ pub mod register_device_finish_request {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct File {
+            /// Ignored.
             #[prost(bytes = "vec", tag = "1")]
             pub output: ::prost::alloc::vec::Vec<u8>,
         }
@@ -425,8 +453,10 @@ pub mod register_device_finish_request {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
         pub enum Type {
+            /// Ignored.
             #[prost(message, tag = "2")]
             Command(Command),
+            /// Ignored.
             #[prost(message, tag = "3")]
             File(File),
         }
@@ -454,10 +484,13 @@ impl ::prost::Name for RegisterDeviceFinishRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthenticateWithAuthenticationTokenRequest {
+    /// The token that GenerateCredentialToken returned, or that a log-in in the browser handed to the command line.
     #[prost(string, tag = "1")]
     pub authentication_token: ::prost::alloc::string::String,
+    /// Limits what the Session may reach, such as `service:orders` or `api:core`. At most 128. Default: no limit.
     #[prost(string, repeated, tag = "2")]
     pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The PKCE verifier, if the token comes from a log-in in the browser. Otherwise it must be empty.
     #[prost(bytes = "vec", tag = "3")]
     pub code_verifier: ::prost::alloc::vec::Vec<u8>,
     /// The Session is to live no longer than this, nor its tokens.
@@ -476,12 +509,15 @@ impl ::prost::Name for AuthenticateWithAuthenticationTokenRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthenticateWithAssertionRequest {
+    /// The IdentityProvider that is to verify it, by name or uid. Default: any that accepts the token's issuer.
     #[prost(message, optional, tag = "1")]
     pub identity_provider_ref: ::core::option::Option<
         super::super::meta::v1::ObjectReference,
     >,
+    /// The JWT. White space around it is ignored.
     #[prost(string, tag = "2")]
     pub assertion: ::prost::alloc::string::String,
+    /// Limits what the Session may reach, such as `service:orders` or `api:core`. At most 128. Default: no limit.
     #[prost(string, repeated, tag = "3")]
     pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -585,6 +621,7 @@ impl ::prost::Name for TokenT0 {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthenticateAuthenticatorBeginRequest {
+    /// One of the caller's TOTP Authenticators, by name or uid.
     #[prost(message, optional, tag = "1")]
     pub authenticator_ref: ::core::option::Option<
         super::super::meta::v1::ObjectReference,
@@ -602,6 +639,7 @@ impl ::prost::Name for AuthenticateAuthenticatorBeginRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthenticateAuthenticatorBeginResponse {
+    /// What the caller must present. It is always `totp`.
     #[prost(message, optional, tag = "1")]
     pub challenge_request: ::core::option::Option<
         authenticate_authenticator_begin_response::ChallengeRequest,
@@ -618,6 +656,7 @@ pub mod authenticate_authenticator_begin_response {
     pub mod challenge_request {
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Fido {
+            /// Never set.
             #[prost(string, tag = "1")]
             pub request: ::prost::alloc::string::String,
         }
@@ -649,8 +688,10 @@ pub mod authenticate_authenticator_begin_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Tpm {
+            /// Never set.
             #[prost(message, optional, tag = "1")]
             pub encrypted_credential: ::core::option::Option<tpm::EncryptedCredential>,
+            /// Never set.
             #[prost(bytes = "vec", tag = "2")]
             pub ak_bytes: ::prost::alloc::vec::Vec<u8>,
         }
@@ -658,8 +699,10 @@ pub mod authenticate_authenticator_begin_response {
         pub mod tpm {
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct EncryptedCredential {
+                /// Never set.
                 #[prost(bytes = "vec", tag = "1")]
                 pub credential: ::prost::alloc::vec::Vec<u8>,
+                /// Never set.
                 #[prost(bytes = "vec", tag = "2")]
                 pub secret: ::prost::alloc::vec::Vec<u8>,
             }
@@ -690,10 +733,13 @@ pub mod authenticate_authenticator_begin_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
         pub enum Type {
+            /// Never set, because passkeys work only in the portal.
             #[prost(message, tag = "1")]
             Fido(Fido),
+            /// Asks for the app's current code.
             #[prost(message, tag = "2")]
             Totp(Totp),
+            /// Never set, because TPMs aren't supported.
             #[prost(message, tag = "3")]
             Tpm(Tpm),
         }
@@ -723,10 +769,12 @@ impl ::prost::Name for AuthenticateAuthenticatorBeginResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterAuthenticatorBeginRequest {
+    /// The Authenticator that CreateAuthenticator returned, by name or uid.
     #[prost(message, optional, tag = "1")]
     pub authenticator_ref: ::core::option::Option<
         super::super::meta::v1::ObjectReference,
     >,
+    /// Ignored, because only TPMs need it, and they aren't supported.
     #[prost(message, optional, tag = "2")]
     pub pre_challenge: ::core::option::Option<
         register_authenticator_begin_request::PreChallenge,
@@ -743,8 +791,10 @@ pub mod register_authenticator_begin_request {
     pub mod pre_challenge {
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Tpm {
+            /// Ignored.
             #[prost(bytes = "vec", tag = "1")]
             pub ak_bytes: ::prost::alloc::vec::Vec<u8>,
+            /// Ignored.
             #[prost(message, optional, tag = "2")]
             pub attestation_parameters: ::core::option::Option<
                 tpm::AttestationParameters,
@@ -756,12 +806,16 @@ pub mod register_authenticator_begin_request {
         pub mod tpm {
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct AttestationParameters {
+                /// Ignored.
                 #[prost(bytes = "vec", tag = "1")]
                 pub public: ::prost::alloc::vec::Vec<u8>,
+                /// Ignored.
                 #[prost(bytes = "vec", tag = "2")]
                 pub create_data: ::prost::alloc::vec::Vec<u8>,
+                /// Ignored.
                 #[prost(bytes = "vec", tag = "3")]
                 pub create_attestation: ::prost::alloc::vec::Vec<u8>,
+                /// Ignored.
                 #[prost(bytes = "vec", tag = "4")]
                 pub create_signature: ::prost::alloc::vec::Vec<u8>,
             }
@@ -779,8 +833,10 @@ pub mod register_authenticator_begin_request {
             }
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
             pub enum EkType {
+                /// Ignored.
                 #[prost(bytes, tag = "3")]
                 EkCertificateDer(::prost::alloc::vec::Vec<u8>),
+                /// Ignored.
                 #[prost(bytes, tag = "4")]
                 EkPublicKey(::prost::alloc::vec::Vec<u8>),
             }
@@ -799,6 +855,7 @@ pub mod register_authenticator_begin_request {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
         pub enum Type {
+            /// Ignored.
             #[prost(message, tag = "1")]
             Tpm(Tpm),
         }
@@ -828,6 +885,7 @@ impl ::prost::Name for RegisterAuthenticatorBeginRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterAuthenticatorBeginResponse {
+    /// What the app needs. It is always `totp`.
     #[prost(message, optional, tag = "1")]
     pub challenge_request: ::core::option::Option<
         register_authenticator_begin_response::ChallengeRequest,
@@ -844,6 +902,7 @@ pub mod register_authenticator_begin_response {
     pub mod challenge_request {
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Fido {
+            /// Never set.
             #[prost(string, tag = "1")]
             pub request: ::prost::alloc::string::String,
         }
@@ -861,6 +920,7 @@ pub mod register_authenticator_begin_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Totp {
+            /// An `otpauth://` URL that contains the secret. Show it as a QR code.
             #[prost(string, tag = "1")]
             pub url: ::prost::alloc::string::String,
         }
@@ -878,8 +938,10 @@ pub mod register_authenticator_begin_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Tpm {
+            /// Never set.
             #[prost(message, optional, tag = "1")]
             pub encrypted_credential: ::core::option::Option<tpm::EncryptedCredential>,
+            /// Never set.
             #[prost(bytes = "vec", tag = "2")]
             pub ak_bytes: ::prost::alloc::vec::Vec<u8>,
         }
@@ -887,8 +949,10 @@ pub mod register_authenticator_begin_response {
         pub mod tpm {
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct EncryptedCredential {
+                /// Never set.
                 #[prost(bytes = "vec", tag = "1")]
                 pub credential: ::prost::alloc::vec::Vec<u8>,
+                /// Never set.
                 #[prost(bytes = "vec", tag = "2")]
                 pub secret: ::prost::alloc::vec::Vec<u8>,
             }
@@ -919,10 +983,13 @@ pub mod register_authenticator_begin_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
         pub enum Type {
+            /// Never set, because passkeys work only in the portal.
             #[prost(message, tag = "1")]
             Fido(Fido),
+            /// The new secret.
             #[prost(message, tag = "2")]
             Totp(Totp),
+            /// Never set, because TPMs aren't supported.
             #[prost(message, tag = "3")]
             Tpm(Tpm),
         }
@@ -952,14 +1019,19 @@ impl ::prost::Name for RegisterAuthenticatorBeginResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Authenticator {
+    /// Always `auth/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `Authenticator`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// Only `uid`, `name` and `createdAt` are set.
     #[prost(message, optional, tag = "3")]
     pub metadata: ::core::option::Option<super::super::meta::v1::Metadata>,
+    /// What its owner can change.
     #[prost(message, optional, tag = "4")]
     pub spec: ::core::option::Option<authenticator::Spec>,
+    /// Its type, and whether it is registered.
     #[prost(message, optional, tag = "5")]
     pub status: ::core::option::Option<authenticator::Status>,
 }
@@ -967,6 +1039,7 @@ pub struct Authenticator {
 pub mod authenticator {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Spec {
+        /// What its owner calls it. It is cut to 100 bytes, and characters outside ASCII are shown as `?`.
         #[prost(string, tag = "1")]
         pub display_name: ::prost::alloc::string::String,
     }
@@ -982,10 +1055,13 @@ pub mod authenticator {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Status {
+        /// Whether its registration is complete. Until then it can't be used.
         #[prost(bool, tag = "1")]
         pub is_registered: bool,
+        /// How it proves the factor.
         #[prost(enumeration = "status::Type", tag = "2")]
         pub r#type: i32,
+        /// What it is, in its maker's words. It may be empty.
         #[prost(string, tag = "3")]
         pub description: ::prost::alloc::string::String,
     }
@@ -1005,8 +1081,11 @@ pub mod authenticator {
         #[repr(i32)]
         pub enum Type {
             Unknown = 0,
+            /// A passkey or security key. It can be registered and used only in the portal.
             Fido = 1,
+            /// An app that shows one-time codes.
             Totp = 2,
+            /// Not supported.
             Tpm = 3,
         }
         impl Type {
@@ -1057,8 +1136,10 @@ impl ::prost::Name for Authenticator {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAuthenticatorOptions {
+    /// Page 0 has all of them, and later pages are empty.
     #[prost(uint32, tag = "1")]
     pub page: u32,
+    /// Ignored.
     #[prost(uint32, tag = "2")]
     pub items_per_page: u32,
 }
@@ -1074,8 +1155,10 @@ impl ::prost::Name for ListAuthenticatorOptions {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateAuthenticatorRequest {
+    /// Must be TOTP.
     #[prost(enumeration = "authenticator::status::Type", tag = "1")]
     pub r#type: i32,
+    /// What its owner calls it. It is cut to 100 bytes.
     #[prost(string, tag = "2")]
     pub display_name: ::prost::alloc::string::String,
 }
@@ -1091,10 +1174,12 @@ impl ::prost::Name for CreateAuthenticatorRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterAuthenticatorFinishRequest {
+    /// The Authenticator whose registration has begun, by name or uid.
     #[prost(message, optional, tag = "1")]
     pub authenticator_ref: ::core::option::Option<
         super::super::meta::v1::ObjectReference,
     >,
+    /// The app's current code, in `totp`.
     #[prost(message, optional, tag = "2")]
     pub challenge_response: ::core::option::Option<ChallengeResponse>,
 }
@@ -1117,6 +1202,7 @@ pub struct ChallengeResponse {
 pub mod challenge_response {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Fido {
+        /// Not supported.
         #[prost(string, tag = "1")]
         pub response: ::prost::alloc::string::String,
     }
@@ -1132,6 +1218,7 @@ pub mod challenge_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Totp {
+        /// The code that the app shows now. Each code works only once.
         #[prost(string, tag = "1")]
         pub response: ::prost::alloc::string::String,
     }
@@ -1147,6 +1234,7 @@ pub mod challenge_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Tpm {
+        /// Not supported.
         #[prost(bytes = "vec", tag = "1")]
         pub response: ::prost::alloc::vec::Vec<u8>,
     }
@@ -1162,10 +1250,13 @@ pub mod challenge_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Type {
+        /// Refused, because passkeys work only in the portal.
         #[prost(message, tag = "1")]
         Fido(Fido),
+        /// A one-time code. Required.
         #[prost(message, tag = "2")]
         Totp(Totp),
+        /// Refused, because TPMs aren't supported.
         #[prost(message, tag = "3")]
         Tpm(Tpm),
     }
@@ -1182,10 +1273,12 @@ impl ::prost::Name for ChallengeResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthenticateWithAuthenticatorRequest {
+    /// One of the caller's TOTP Authenticators, by name or uid.
     #[prost(message, optional, tag = "1")]
     pub authenticator_ref: ::core::option::Option<
         super::super::meta::v1::ObjectReference,
     >,
+    /// The app's current code, in `totp`.
     #[prost(message, optional, tag = "2")]
     pub challenge_response: ::core::option::Option<ChallengeResponse>,
 }
@@ -1201,8 +1294,10 @@ impl ::prost::Name for AuthenticateWithAuthenticatorRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetAvailableAuthenticatorResponse {
+    /// The one whose code the client should ask for. It is set only while the Session still needs a second factor.
     #[prost(message, optional, tag = "1")]
     pub main_authenticator: ::core::option::Option<Authenticator>,
+    /// The caller's TOTP Authenticators that are registered and approved.
     #[prost(message, repeated, tag = "2")]
     pub available_authenticators: ::prost::alloc::vec::Vec<Authenticator>,
 }
@@ -1410,10 +1505,13 @@ impl ::prost::Name for RunDeviceProbeFinishRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthenticatorList {
+    /// Always `auth/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `AuthenticatorList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// All of the caller's Authenticators on page 0, and none on later pages.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Authenticator>,
     #[prost(message, optional, tag = "4")]
@@ -1444,36 +1542,43 @@ pub mod main_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with MainServiceServer.
     #[async_trait]
     pub trait MainService: std::marker::Send + std::marker::Sync + 'static {
+        /// Starts a Session with the token of an AUTH_TOKEN Credential. It counts as one use of that Credential.
         async fn authenticate_with_authentication_token(
             &self,
             request: tonic::Request<super::AuthenticateWithAuthenticationTokenRequest>,
         ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Starts a Session with a JWT that an `oidcIdentityToken` IdentityProvider accepts, such as that of a CI job.
         async fn authenticate_with_assertion(
             &self,
             request: tonic::Request<super::AuthenticateWithAssertionRequest>,
         ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Gives the Session new tokens. Using a refresh token 30 seconds or more after it was replaced ends the Session.
         async fn authenticate_with_refresh_token(
             &self,
             request: tonic::Request<super::AuthenticateWithRefreshTokenRequest>,
         ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Proves a second factor with a TOTP code, and replaces the Session's tokens. Five wrong codes in a row end the Session.
         async fn authenticate_with_authenticator(
             &self,
             request: tonic::Request<super::AuthenticateWithAuthenticatorRequest>,
         ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Ends the Session that the refresh token belongs to.
         async fn logout(
             &self,
             request: tonic::Request<super::LogoutRequest>,
         ) -> std::result::Result<tonic::Response<super::LogoutResponse>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Begins to register the machine of a CLIENT Session. If the User already has a Device with this ID, it links the Session to that Device
+        /// and returns ALREADY_EXISTS.
         async fn register_device_begin(
             &self,
             request: tonic::Request<super::RegisterDeviceBeginRequest>,
@@ -1483,6 +1588,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates the Device, and links the Session to it.
         async fn register_device_finish(
             &self,
             request: tonic::Request<super::RegisterDeviceFinishRequest>,
@@ -1492,24 +1598,29 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one of the caller's own Authenticators.
         async fn get_authenticator(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a TOTP Authenticator, which must then be registered within an hour. The caller must be a HUMAN User who has authenticated in
+        /// the last 10 minutes, with a second factor if they have one.
         async fn create_authenticator(
             &self,
             request: tonic::Request<super::CreateAuthenticatorRequest>,
         ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Changes the `spec.displayName` of one of the caller's Authenticators, and nothing else.
         async fn update_authenticator(
             &self,
             request: tonic::Request<super::Authenticator>,
         ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists the caller's own Authenticators, without recovery codes.
         async fn list_authenticator(
             &self,
             request: tonic::Request<super::ListAuthenticatorOptions>,
@@ -1519,6 +1630,8 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes one of the caller's Authenticators, and the recovery codes along with the last one. It needs a recent authentication, as
+        /// CreateAuthenticator does.
         async fn delete_authenticator(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -1528,6 +1641,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Gives an unregistered TOTP Authenticator a new secret, and returns it for the person's app.
         async fn register_authenticator_begin(
             &self,
             request: tonic::Request<super::RegisterAuthenticatorBeginRequest>,
@@ -1537,6 +1651,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Completes the registration with a code from the app.
         async fn register_authenticator_finish(
             &self,
             request: tonic::Request<super::RegisterAuthenticatorFinishRequest>,
@@ -1546,6 +1661,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Checks that a TOTP Authenticator is registered and approved. AuthenticateWithAuthenticator also works without this call.
         async fn authenticate_authenticator_begin(
             &self,
             request: tonic::Request<super::AuthenticateAuthenticatorBeginRequest>,
@@ -1555,6 +1671,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns the TOTP Authenticators that the caller can use, and tells whether to ask for a code.
         async fn get_available_authenticator(
             &self,
             request: tonic::Request<super::GetAvailableAuthenticatorRequest>,

@@ -20239,10 +20239,13 @@ impl ::prost::Name for GeoIp {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NamespaceList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `NamespaceList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Namespaces of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Namespace>,
     #[prost(message, optional, tag = "4")]
@@ -20262,10 +20265,13 @@ impl ::prost::Name for NamespaceList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UserList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `UserList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Users of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<User>,
     #[prost(message, optional, tag = "4")]
@@ -20285,10 +20291,13 @@ impl ::prost::Name for UserList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `ServiceList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Services of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Service>,
     #[prost(message, optional, tag = "4")]
@@ -20308,10 +20317,13 @@ impl ::prost::Name for ServiceList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SessionList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `SessionList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Sessions of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Session>,
     #[prost(message, optional, tag = "4")]
@@ -20331,10 +20343,13 @@ impl ::prost::Name for SessionList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SecretList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `SecretList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Secrets of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Secret>,
     #[prost(message, optional, tag = "4")]
@@ -20354,10 +20369,13 @@ impl ::prost::Name for SecretList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CredentialList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `CredentialList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Credentials of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Credential>,
     #[prost(message, optional, tag = "4")]
@@ -20377,10 +20395,13 @@ impl ::prost::Name for CredentialList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `GroupList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Groups of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Group>,
     #[prost(message, optional, tag = "4")]
@@ -20400,10 +20421,13 @@ impl ::prost::Name for GroupList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeviceList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `DeviceList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Devices of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Device>,
     #[prost(message, optional, tag = "4")]
@@ -20423,10 +20447,13 @@ impl ::prost::Name for DeviceList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConfigList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `ConfigList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Configs of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Config>,
     #[prost(message, optional, tag = "4")]
@@ -20446,10 +20473,13 @@ impl ::prost::Name for ConfigList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PolicyList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `PolicyList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Policies of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Policy>,
     #[prost(message, optional, tag = "4")]
@@ -20469,10 +20499,13 @@ impl ::prost::Name for PolicyList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityProviderList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `IdentityProviderList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The IdentityProviders of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<IdentityProvider>,
     #[prost(message, optional, tag = "4")]
@@ -20492,10 +20525,13 @@ impl ::prost::Name for IdentityProviderList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegionList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `RegionList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Regions of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Region>,
     #[prost(message, optional, tag = "4")]
@@ -20515,10 +20551,13 @@ impl ::prost::Name for RegionList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GatewayList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `GatewayList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Gateways of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Gateway>,
     #[prost(message, optional, tag = "4")]
@@ -20561,10 +20600,13 @@ impl ::prost::Name for PolicyTriggerList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthenticatorList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `AuthenticatorList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Authenticators of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Authenticator>,
     #[prost(message, optional, tag = "4")]
@@ -20821,10 +20863,13 @@ impl ::prost::Name for ListBudgetOptions {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BudgetList {
+    /// Always `core/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `BudgetList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Budgets of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Budget>,
     #[prost(message, optional, tag = "4")]
@@ -21362,24 +21407,28 @@ pub mod main_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with MainServiceServer.
     #[async_trait]
     pub trait MainService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a Policy. It takes effect where a resource names it.
         async fn create_policy(
             &self,
             request: tonic::Request<super::Policy>,
         ) -> std::result::Result<tonic::Response<super::Policy>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Policies, or searches them by name.
         async fn list_policy(
             &self,
             request: tonic::Request<super::ListPolicyOptions>,
         ) -> std::result::Result<tonic::Response<super::PolicyList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Replaces a Policy's rules, wherever it is used.
         async fn update_policy(
             &self,
             request: tonic::Request<super::Policy>,
         ) -> std::result::Result<tonic::Response<super::Policy>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Policy, unless it has children or a resource names it.
         async fn delete_policy(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21389,30 +21438,35 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Policy, with its rules.
         async fn get_policy(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Policy>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a User, without any Credential.
         async fn create_user(
             &self,
             request: tonic::Request<super::User>,
         ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Users, or searches them by name or email address.
         async fn list_user(
             &self,
             request: tonic::Request<super::ListUserOptions>,
         ) -> std::result::Result<tonic::Response<super::UserList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Updates a User. A new email address or identity removes the link to the IdentityProvider that the old one led to.
         async fn update_user(
             &self,
             request: tonic::Request<super::User>,
         ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a User with its Sessions, Credentials, Devices and Authenticators. Callers can't delete their own User.
         async fn delete_user(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21422,30 +21476,35 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one User.
         async fn get_user(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a Namespace. Its name must not be that of a Service in `default`, whose host name would be the same.
         async fn create_namespace(
             &self,
             request: tonic::Request<super::Namespace>,
         ) -> std::result::Result<tonic::Response<super::Namespace>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Updates a Namespace, whose policies apply to all of its Services.
         async fn update_namespace(
             &self,
             request: tonic::Request<super::Namespace>,
         ) -> std::result::Result<tonic::Response<super::Namespace>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Namespaces, or only those of teams.
         async fn list_namespace(
             &self,
             request: tonic::Request<super::ListNamespaceOptions>,
         ) -> std::result::Result<tonic::Response<super::NamespaceList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Namespace, unless a Service or another resource still belongs to it.
         async fn delete_namespace(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21455,30 +21514,35 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Namespace.
         async fn get_namespace(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Namespace>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a Service. Its Namespace, and the Secrets and Policies that it names, must exist.
         async fn create_service(
             &self,
             request: tonic::Request<super::Service>,
         ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Services, or those of one Namespace or mode.
         async fn list_service(
             &self,
             request: tonic::Request<super::ListServiceOptions>,
         ) -> std::result::Result<tonic::Response<super::ServiceList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Updates a Service. Requests in flight are aborted if they are no longer allowed.
         async fn update_service(
             &self,
             request: tonic::Request<super::Service>,
         ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Service, unless an MCP Service refers to it.
         async fn delete_service(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21488,18 +21552,21 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Service. A name without a Namespace means `default`.
         async fn get_service(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Sessions, or only those of one User or with a tunnel.
         async fn list_session(
             &self,
             request: tonic::Request<super::ListSessionOptions>,
         ) -> std::result::Result<tonic::Response<super::SessionList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Ends a Session, so that its tokens stop working. To end your own, use Logout.
         async fn delete_session(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21509,30 +21576,35 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Session, without its tokens.
         async fn get_session(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Session>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Changes a Session's state, expiry or policies. Its metadata can't be changed.
         async fn update_session(
             &self,
             request: tonic::Request<super::Session>,
         ) -> std::result::Result<tonic::Response<super::Session>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a Secret. Its `data` is stored encrypted, and can't be read back.
         async fn create_secret(
             &self,
             request: tonic::Request<super::Secret>,
         ) -> std::result::Result<tonic::Response<super::Secret>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Secrets, without their `data`.
         async fn list_secret(
             &self,
             request: tonic::Request<super::ListSecretOptions>,
         ) -> std::result::Result<tonic::Response<super::SecretList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Secret, unless a resource refers to it.
         async fn delete_secret(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21542,36 +21614,42 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Secret, without its `data`.
         async fn get_secret(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Secret>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Replaces a Secret. The request must include `data`.
         async fn update_secret(
             &self,
             request: tonic::Request<super::Secret>,
         ) -> std::result::Result<tonic::Response<super::Secret>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a Group. Users join it through their own `spec.groups`, or through an IdentityProvider.
         async fn create_group(
             &self,
             request: tonic::Request<super::Group>,
         ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Groups, or searches them by name.
         async fn list_group(
             &self,
             request: tonic::Request<super::ListGroupOptions>,
         ) -> std::result::Result<tonic::Response<super::GroupList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Updates a Group, whose policies apply to all of its members.
         async fn update_group(
             &self,
             request: tonic::Request<super::Group>,
         ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Group, unless a User or another resource names it.
         async fn delete_group(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21581,18 +21659,21 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Group. It doesn't list the members.
         async fn get_group(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Devices, or those of one User.
         async fn list_device(
             &self,
             request: tonic::Request<super::ListDeviceOptions>,
         ) -> std::result::Result<tonic::Response<super::DeviceList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Device, and ends its Sessions.
         async fn delete_device(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21602,30 +21683,35 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Device.
         async fn get_device(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Device>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Changes a Device's state or policies, for example to approve it. Its metadata can't be changed.
         async fn update_device(
             &self,
             request: tonic::Request<super::Device>,
         ) -> std::result::Result<tonic::Response<super::Device>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a Credential, which has no token until you call GenerateCredentialToken.
         async fn create_credential(
             &self,
             request: tonic::Request<super::Credential>,
         ) -> std::result::Result<tonic::Response<super::Credential>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Updates a Credential, and keeps its token. Its `type` and `user` can't be changed.
         async fn update_credential(
             &self,
             request: tonic::Request<super::Credential>,
         ) -> std::result::Result<tonic::Response<super::Credential>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Credential, and ends the Sessions that it started.
         async fn delete_credential(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21635,18 +21721,22 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Credentials, or those of one User or team, without their tokens.
         async fn list_credential(
             &self,
             request: tonic::Request<super::ListCredentialOptions>,
         ) -> std::result::Result<tonic::Response<super::CredentialList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Credential, without its token.
         async fn get_credential(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Credential>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns a new token for a Credential, which can't be read again. The previous token stops working, unless the
+        /// header `overlap` keeps an API key valid for a while.
         async fn generate_credential_token(
             &self,
             request: tonic::Request<super::GenerateCredentialTokenRequest>,
@@ -21656,6 +21746,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates an IdentityProvider without contacting it. CheckIdentityProvider tests it.
         async fn create_identity_provider(
             &self,
             request: tonic::Request<super::IdentityProvider>,
@@ -21665,6 +21756,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one IdentityProvider.
         async fn get_identity_provider(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
@@ -21674,6 +21766,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists IdentityProviders, or searches them by name.
         async fn list_identity_provider(
             &self,
             request: tonic::Request<super::ListIdentityProviderOptions>,
@@ -21683,6 +21776,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Updates an IdentityProvider. Disabling it ends the Sessions that it started.
         async fn update_identity_provider(
             &self,
             request: tonic::Request<super::IdentityProvider>,
@@ -21692,6 +21786,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes an IdentityProvider, unless a resource names it. The Sessions that it started end.
         async fn delete_identity_provider(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21701,42 +21796,49 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Region. Only the cluster writes Regions.
         async fn get_region(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Region>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists the cluster's Regions.
         async fn list_region(
             &self,
             request: tonic::Request<super::ListRegionOptions>,
         ) -> std::result::Result<tonic::Response<super::RegionList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists the Gateways of all nodes, or of one Region.
         async fn list_gateway(
             &self,
             request: tonic::Request<super::ListGatewayOptions>,
         ) -> std::result::Result<tonic::Response<super::GatewayList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Gateway, which is a node's end of tunnels. For the node's health, use GetCluster.
         async fn get_gateway(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Gateway>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns the settings of the whole cluster.
         async fn get_cluster_config(
             &self,
             request: tonic::Request<super::GetClusterConfigRequest>,
         ) -> std::result::Result<tonic::Response<super::ClusterConfig>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Replaces the settings of the whole cluster.
         async fn update_cluster_config(
             &self,
             request: tonic::Request<super::ClusterConfig>,
         ) -> std::result::Result<tonic::Response<super::ClusterConfig>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists the Authenticators of all Users, or of one.
         async fn list_authenticator(
             &self,
             request: tonic::Request<super::ListAuthenticatorOptions>,
@@ -21746,6 +21848,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes any User's Authenticator, for example after it was lost.
         async fn delete_authenticator(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21755,36 +21858,42 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns any User's Authenticator, without its secret.
         async fn get_authenticator(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Changes an Authenticator's state or display name, for example to approve it.
         async fn update_authenticator(
             &self,
             request: tonic::Request<super::Authenticator>,
         ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a Budget, which limits what calls to models may cost.
         async fn create_budget(
             &self,
             request: tonic::Request<super::Budget>,
         ) -> std::result::Result<tonic::Response<super::Budget>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Budgets, with their spending.
         async fn list_budget(
             &self,
             request: tonic::Request<super::ListBudgetOptions>,
         ) -> std::result::Result<tonic::Response<super::BudgetList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Updates a Budget. Changing an amount keeps the recorded spending.
         async fn update_budget(
             &self,
             request: tonic::Request<super::Budget>,
         ) -> std::result::Result<tonic::Response<super::Budget>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Budget. Its recorded spending counts again if you re-create it in the same period.
         async fn delete_budget(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21794,30 +21903,35 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Budget, with the spending of the current period in `status`.
         async fn get_budget(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Budget>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a Notifier. CheckNotifier sends it a test message.
         async fn create_notifier(
             &self,
             request: tonic::Request<super::Notifier>,
         ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Notifiers, with the state of their deliveries.
         async fn list_notifier(
             &self,
             request: tonic::Request<super::ListNotifierOptions>,
         ) -> std::result::Result<tonic::Response<super::NotifierList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Updates a Notifier. A delivery that is waiting for a retry is tried at once.
         async fn update_notifier(
             &self,
             request: tonic::Request<super::Notifier>,
         ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Notifier, so that its receiver gets no more messages.
         async fn delete_notifier(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21827,30 +21941,36 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Notifier, with the state of its deliveries in `status`.
         async fn get_notifier(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Creates a Config, such as an OpenAPI document or a table of prices.
         async fn create_config(
             &self,
             request: tonic::Request<super::Config>,
         ) -> std::result::Result<tonic::Response<super::Config>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists Configs, without their `data`.
         async fn list_config(
             &self,
             request: tonic::Request<super::ListConfigOptions>,
         ) -> std::result::Result<tonic::Response<super::ConfigList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Replaces a Config. The request must include `data`. It is refused if a Service couldn't read its OpenAPI document
+        /// or pins afterwards.
         async fn update_config(
             &self,
             request: tonic::Request<super::Config>,
         ) -> std::result::Result<tonic::Response<super::Config>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Deletes a Config, unless a resource refers to it.
         async fn delete_config(
             &self,
             request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
@@ -21860,6 +21980,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Config, without its `data`.
         async fn get_config(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,

@@ -61,12 +61,16 @@ impl ::prost::Name for DisconnectResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetStatusResponse {
+    /// The cluster's domain, such as `example.com`.
     #[prost(string, tag = "1")]
     pub domain: ::prost::alloc::string::String,
+    /// The metadata of the ClusterConfig.
     #[prost(message, optional, tag = "2")]
     pub cluster: ::core::option::Option<get_status_response::Cluster>,
+    /// The caller's User.
     #[prost(message, optional, tag = "3")]
     pub user: ::core::option::Option<get_status_response::User>,
+    /// The Session that made this call.
     #[prost(message, optional, tag = "4")]
     pub session: ::core::option::Option<get_status_response::Session>,
 }
@@ -76,8 +80,10 @@ pub mod get_status_response {
     pub struct User {
         #[prost(message, optional, tag = "1")]
         pub metadata: ::core::option::Option<super::super::super::meta::v1::Metadata>,
+        /// Its email address and type.
         #[prost(message, optional, tag = "2")]
         pub spec: ::core::option::Option<user::Spec>,
+        /// Always empty.
         #[prost(message, optional, tag = "3")]
         pub status: ::core::option::Option<user::Status>,
     }
@@ -85,8 +91,10 @@ pub mod get_status_response {
     pub mod user {
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Spec {
+            /// Empty if the User has no address.
             #[prost(string, tag = "1")]
             pub email: ::prost::alloc::string::String,
+            /// Whether it is a person or a program.
             #[prost(enumeration = "spec::Type", tag = "2")]
             pub r#type: i32,
         }
@@ -106,7 +114,9 @@ pub mod get_status_response {
             #[repr(i32)]
             pub enum Type {
                 Unknown = 0,
+                /// A person.
                 Human = 1,
+                /// A program, such as a CI job or an agent.
                 Workload = 2,
             }
             impl Type {
@@ -169,8 +179,10 @@ pub mod get_status_response {
     pub struct Session {
         #[prost(message, optional, tag = "1")]
         pub metadata: ::core::option::Option<super::super::super::meta::v1::Metadata>,
+        /// Always empty.
         #[prost(message, optional, tag = "2")]
         pub spec: ::core::option::Option<session::Spec>,
+        /// Its type, and whether it has a tunnel.
         #[prost(message, optional, tag = "3")]
         pub status: ::core::option::Option<session::Status>,
     }
@@ -190,15 +202,18 @@ pub mod get_status_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Status {
+            /// Whether it can open a tunnel.
             #[prost(enumeration = "status::Type", tag = "1")]
             pub r#type: i32,
+            /// Whether it has a tunnel now.
             #[prost(bool, tag = "2")]
             pub is_connected: bool,
-            /// The Credential that made the Session, if it ends, and the Session with it.
+            /// The Credential that started the Session. It is set only if that Credential expires.
             #[prost(message, optional, tag = "10000")]
             pub credential_ref: ::core::option::Option<
                 super::super::super::super::meta::v1::ObjectReference,
             >,
+            /// When that Credential expires, which also ends the Session.
             #[prost(message, optional, tag = "10001")]
             pub credential_expires_at: ::core::option::Option<::prost_types::Timestamp>,
         }
@@ -218,7 +233,9 @@ pub mod get_status_response {
             #[repr(i32)]
             pub enum Type {
                 Unknown = 0,
+                /// It can open a tunnel, and reach Services that aren't public.
                 Client = 1,
+                /// It reaches only public Services.
                 Clientless = 2,
             }
             impl Type {
@@ -300,22 +317,31 @@ pub struct ConnectRequest {
 pub mod connect_request {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Initialize {
+        /// Ignored, because tunnels carry only IPv4.
         #[prost(enumeration = "initialize::L3Mode", tag = "1")]
         pub l3_mode: i32,
+        /// The Services whose upstreams the client offers to serve. Default: none.
         #[prost(message, optional, tag = "2")]
         pub service_options: ::core::option::Option<initialize::ServiceOptions>,
+        /// The tunnel's protocol. Default: WIREGUARD.
         #[prost(enumeration = "initialize::ConnectionType", tag = "3")]
         pub connection_type: i32,
+        /// The Services that the client makes available on its own ports. At most 128. They are only recorded in the Session's status.
         #[prost(message, repeated, tag = "4")]
         pub published_services: ::prost::alloc::vec::Vec<initialize::PublishedService>,
+        /// Says that the client won't use the tunnel's name server. It is only recorded in the Session's status.
         #[prost(bool, tag = "5")]
         pub ignore_dns: bool,
+        /// Must be false, because the client's embedded SSH server isn't supported.
         #[prost(bool, tag = "6")]
         pub e_ssh_enable: bool,
+        /// Ignored.
         #[prost(int32, tag = "7")]
         pub e_ssh_port: i32,
+        /// Must be false, because the client's embedded SOCKS5 server isn't supported.
         #[prost(bool, tag = "8")]
         pub e_socks5_enable: bool,
+        /// Ignored.
         #[prost(int32, tag = "9")]
         pub e_socks5_port: i32,
         /// The client can send and receive `packets` on this stream.
@@ -326,12 +352,16 @@ pub mod connect_request {
     pub mod initialize {
         #[derive(Clone, PartialEq, ::prost::Message)]
         pub struct ServiceOptions {
+            /// Serves every Service with an upstream whose `user` is the caller, within the Session's scopes.
             #[prost(bool, tag = "1")]
             pub serve_all: bool,
+            /// Serves only these, under the same conditions. At most 256. They needn't exist yet.
             #[prost(message, repeated, tag = "2")]
             pub services: ::prost::alloc::vec::Vec<service_options::Service>,
+            /// Not supported. It must be empty.
             #[prost(string, tag = "3")]
             pub label_selector: ::prost::alloc::string::String,
+            /// The first port that the server assigns to the client's listeners inside the tunnel. Default: 23000.
             #[prost(int32, tag = "4")]
             pub port_start: i32,
         }
@@ -339,6 +369,7 @@ pub mod connect_request {
         pub mod service_options {
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct Service {
+                /// Such as `api` or `orders.payments`.
                 #[prost(string, tag = "1")]
                 pub name: ::prost::alloc::string::String,
             }
@@ -369,10 +400,13 @@ pub mod connect_request {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct PublishedService {
+            /// The Service, such as `api` or `orders.payments`.
             #[prost(string, tag = "1")]
             pub name: ::prost::alloc::string::String,
+            /// The port on which the client listens, from 1 to 65535.
             #[prost(uint32, tag = "2")]
             pub port: u32,
+            /// The IP address on which the client listens, or `localhost`, which is the default.
             #[prost(string, tag = "3")]
             pub address: ::prost::alloc::string::String,
         }
@@ -401,8 +435,11 @@ pub mod connect_request {
         )]
         #[repr(i32)]
         pub enum L3Mode {
+            /// Asks for IPv4 and IPv6, and gets only IPv4.
             Both = 0,
+            /// Asks for IPv4.
             V4 = 1,
+            /// Asks for IPv6, and gets IPv4 instead.
             V6 = 2,
         }
         impl L3Mode {
@@ -441,7 +478,9 @@ pub mod connect_request {
         #[repr(i32)]
         pub enum ConnectionType {
             Unset = 0,
+            /// WireGuard over UDP. With `carriesPackets`, packets can also travel on this call.
             Wireguard = 1,
+            /// Not supported.
             Quicv0 = 2,
         }
         impl ConnectionType {
@@ -479,6 +518,7 @@ pub mod connect_request {
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct KeepAlive {
+        /// Ignored.
         #[prost(message, optional, tag = "1")]
         pub set_at: ::core::option::Option<::prost_types::Timestamp>,
     }
@@ -494,8 +534,10 @@ pub mod connect_request {
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Type {
+        /// The first message, due within 10 seconds. A later, empty one closes the tunnel once its requests have finished.
         #[prost(message, tag = "1")]
         Initialize(Initialize),
+        /// Keeps the call from looking idle. The server doesn't answer it.
         #[prost(message, tag = "2")]
         KeepAlive(KeepAlive),
         /// IP packets of the tunnel, one after the other, for networks that block UDP.
@@ -515,16 +557,22 @@ impl ::prost::Name for ConnectRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Gateway {
+    /// The node's ID: 16 hexadecimal digits.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// The IP address to send WireGuard packets to. Empty if the node has no UDP port.
     #[prost(string, repeated, tag = "2")]
     pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ranges that are reached through it, which are WireGuard's `AllowedIPs`.
     #[prost(string, repeated, tag = "3")]
     pub cid_rs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Never set.
     #[prost(string, tag = "4")]
     pub hostname: ::prost::alloc::string::String,
+    /// The node's WireGuard endpoint. Absent if it has no UDP port, in which case packets travel on the call.
     #[prost(message, optional, tag = "5")]
     pub wireguard: ::core::option::Option<gateway::WireGuard>,
+    /// Never set, because QUIC isn't supported.
     #[prost(message, optional, tag = "6")]
     pub quicv0: ::core::option::Option<gateway::Quicv0>,
 }
@@ -532,10 +580,13 @@ pub struct Gateway {
 pub mod gateway {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct WireGuard {
+        /// The node's UDP port.
         #[prost(int32, tag = "1")]
         pub port: i32,
+        /// The node's public key, in base64.
         #[prost(string, tag = "2")]
         pub public_key: ::prost::alloc::string::String,
+        /// Always 0, which leaves the interval to the client.
         #[prost(int32, tag = "3")]
         pub keep_alive_seconds: i32,
     }
@@ -551,8 +602,10 @@ pub mod gateway {
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Quicv0 {
+        /// Never set.
         #[prost(int32, tag = "1")]
         pub port: i32,
+        /// Never set.
         #[prost(int32, tag = "2")]
         pub keep_alive_seconds: i32,
     }
@@ -579,6 +632,7 @@ impl ::prost::Name for Gateway {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Dns {
+    /// IP addresses inside the tunnel. There is one, `100.64.0.1`.
     #[prost(string, repeated, tag = "1")]
     pub servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -594,16 +648,22 @@ impl ::prost::Name for Dns {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HostedService {
+    /// The Service's full name, followed by `:PORT` if the client already serves another of its upstreams.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// The port on which the client must listen inside the tunnel.
     #[prost(uint32, tag = "2")]
     pub port: u32,
+    /// Always TCP.
     #[prost(enumeration = "hosted_service::L4Type", tag = "3")]
     pub l4_type: i32,
+    /// Where the client forwards those connections.
     #[prost(message, optional, tag = "4")]
     pub upstream: ::core::option::Option<hosted_service::Upstream>,
+    /// The client's own address inside the tunnel.
     #[prost(message, optional, tag = "5")]
     pub address: ::core::option::Option<super::super::meta::v1::DualStackIp>,
+    /// Always MODE_DEFAULT.
     #[prost(enumeration = "hosted_service::Mode", tag = "6")]
     pub mode: i32,
 }
@@ -611,8 +671,10 @@ pub struct HostedService {
 pub mod hosted_service {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Upstream {
+        /// A name or an IP address, as the client's machine sees it.
         #[prost(string, tag = "1")]
         pub host: ::prost::alloc::string::String,
+        /// The TCP port on that host.
         #[prost(int32, tag = "2")]
         pub port: i32,
     }
@@ -640,7 +702,9 @@ pub mod hosted_service {
     #[repr(i32)]
     pub enum L4Type {
         L4Unknown = 0,
+        /// The client accepts TCP connections.
         Tcp = 1,
+        /// Never sent.
         Udp = 2,
     }
     impl L4Type {
@@ -679,7 +743,9 @@ pub mod hosted_service {
     #[repr(i32)]
     pub enum Mode {
         Unset = 0,
+        /// The client forwards connections to `upstream`.
         Default = 1,
+        /// Never sent.
         Essh = 2,
     }
     impl Mode {
@@ -717,24 +783,34 @@ impl ::prost::Name for HostedService {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConnectionState {
+    /// The size of the largest IP packet, in bytes. Always 1280.
     #[prost(int32, tag = "1")]
     pub mtu: i32,
+    /// The client's private WireGuard key, which the node generates for this tunnel alone.
     #[prost(bytes = "vec", tag = "2")]
     pub x25519_key: ::prost::alloc::vec::Vec<u8>,
+    /// Never set.
     #[prost(bytes = "vec", tag = "3")]
     pub ed25519_key: ::prost::alloc::vec::Vec<u8>,
+    /// The client's IPv4 address inside the tunnel, as a `/32`.
     #[prost(message, repeated, tag = "4")]
     pub addresses: ::prost::alloc::vec::Vec<super::super::meta::v1::DualStackNetwork>,
+    /// Exactly one: the node that answers the call.
     #[prost(message, repeated, tag = "5")]
     pub gateways: ::prost::alloc::vec::Vec<Gateway>,
+    /// The name server that resolves the private names of Services.
     #[prost(message, optional, tag = "6")]
     pub dns: ::core::option::Option<Dns>,
+    /// Always empty.
     #[prost(message, repeated, tag = "7")]
     pub service_configs: ::prost::alloc::vec::Vec<connection_state::ServiceConfig>,
+    /// Always V4.
     #[prost(enumeration = "connection_state::L3Mode", tag = "8")]
     pub l3_mode: i32,
+    /// What the client is to serve from the start.
     #[prost(message, optional, tag = "9")]
     pub service_options: ::core::option::Option<connection_state::ServiceOptions>,
+    /// The range to route into the tunnel: `100.64.0.0/11`.
     #[prost(message, optional, tag = "10")]
     pub cidr: ::core::option::Option<super::super::meta::v1::DualStackNetwork>,
     /// The server can send and receive `packets` on this stream.
@@ -745,6 +821,7 @@ pub struct ConnectionState {
 pub mod connection_state {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct ServiceOptions {
+        /// One for each upstream. At most 1,024.
         #[prost(message, repeated, tag = "1")]
         pub services: ::prost::alloc::vec::Vec<super::HostedService>,
     }
@@ -767,8 +844,10 @@ pub mod connection_state {
     pub mod service_config {
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Ssh {
+            /// Never set.
             #[prost(string, repeated, tag = "1")]
             pub known_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Never set.
             #[prost(string, repeated, tag = "2")]
             pub authorized_keys: ::prost::alloc::vec::Vec<
                 ::prost::alloc::string::String,
@@ -786,6 +865,7 @@ pub mod connection_state {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
         pub enum Type {
+            /// Never set.
             #[prost(message, tag = "1")]
             Ssh(Ssh),
         }
@@ -813,8 +893,11 @@ pub mod connection_state {
     )]
     #[repr(i32)]
     pub enum L3Mode {
+        /// Never sent.
         Both = 0,
+        /// The tunnel carries only IPv4.
         V4 = 1,
+        /// Never sent.
         V6 = 2,
     }
     impl L3Mode {
@@ -852,14 +935,18 @@ impl ::prost::Name for ConnectionState {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Service {
+    /// Always `user/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `Service`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub metadata: ::core::option::Option<super::super::meta::v1::Metadata>,
+    /// How to connect to it. Its upstreams and policies aren't shown.
     #[prost(message, optional, tag = "4")]
     pub spec: ::core::option::Option<service::Spec>,
+    /// Its names and address.
     #[prost(message, optional, tag = "5")]
     pub status: ::core::option::Option<service::Status>,
 }
@@ -867,12 +954,16 @@ pub struct Service {
 pub mod service {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Spec {
+        /// Its port inside a tunnel.
         #[prost(uint32, tag = "1")]
         pub port: u32,
+        /// The Service's `mode`.
         #[prost(enumeration = "spec::Type", tag = "2")]
         pub r#type: i32,
+        /// Whether that port speaks TLS.
         #[prost(bool, tag = "3")]
         pub is_tls: bool,
+        /// Whether it can be reached without a tunnel.
         #[prost(bool, tag = "4")]
         pub is_public: bool,
     }
@@ -892,19 +983,33 @@ pub mod service {
         #[repr(i32)]
         pub enum Type {
             Unset = 0,
+            /// Not supported.
             Tcp = 1,
+            /// Not supported.
             Udp = 2,
+            /// An HTTP API.
             Http = 3,
+            /// Not supported.
             Ssh = 4,
+            /// Not supported.
             Kubernetes = 5,
+            /// Not supported.
             Postgres = 6,
+            /// Not supported.
             Mysql = 7,
+            /// A gRPC API.
             Grpc = 8,
+            /// An application that people open in a browser.
             Web = 9,
+            /// Not supported.
             Dns = 10,
+            /// Not supported.
             Socks5 = 11,
+            /// Not supported.
             RdpWeb = 12,
+            /// Tools, prompts and resources over the Model Context Protocol.
             Mcp = 13,
+            /// The API of language models.
             Llm = 14,
         }
         impl Type {
@@ -966,10 +1071,13 @@ pub mod service {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Status {
+        /// The name of its Namespace.
         #[prost(string, tag = "1")]
         pub namespace: ::prost::alloc::string::String,
+        /// Its IPv4 address inside a tunnel, if it has one.
         #[prost(string, repeated, tag = "2")]
         pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// The part of its host name before the cluster's domain. Empty for `default.default`.
         #[prost(string, tag = "3")]
         pub primary_hostname: ::prost::alloc::string::String,
     }
@@ -998,8 +1106,10 @@ impl ::prost::Name for Service {
 pub struct ListServiceOptions {
     #[prost(message, optional, tag = "1")]
     pub common: ::core::option::Option<super::super::meta::v1::CommonListOptions>,
+    /// Only the Services in the Namespace with this name. Default: all.
     #[prost(string, tag = "2")]
     pub namespace: ::prost::alloc::string::String,
+    /// Only the Services with this mode. Default: all.
     #[prost(enumeration = "service::spec::Type", tag = "3")]
     pub r#type: i32,
 }
@@ -1030,14 +1140,18 @@ impl ::prost::Name for ListNamespaceOptions {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Namespace {
+    /// Always `user/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `Namespace`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub metadata: ::core::option::Option<super::super::meta::v1::Metadata>,
+    /// Always empty.
     #[prost(message, optional, tag = "4")]
     pub spec: ::core::option::Option<namespace::Spec>,
+    /// Always empty.
     #[prost(message, optional, tag = "5")]
     pub status: ::core::option::Option<namespace::Status>,
 }
@@ -1080,6 +1194,7 @@ impl ::prost::Name for Namespace {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConnectResponse {
+    /// Never set.
     #[prost(message, optional, tag = "11")]
     pub created_at: ::core::option::Option<::prost_types::Timestamp>,
     #[prost(
@@ -1092,6 +1207,7 @@ pub struct ConnectResponse {
 pub mod connect_response {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct AddGateway {
+        /// Never set.
         #[prost(message, optional, tag = "1")]
         pub gateway: ::core::option::Option<super::Gateway>,
     }
@@ -1107,6 +1223,7 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct UpdateGateway {
+        /// Never set.
         #[prost(message, optional, tag = "1")]
         pub gateway: ::core::option::Option<super::Gateway>,
     }
@@ -1122,6 +1239,7 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct DeleteGateway {
+        /// The ID of the node that is stopping.
         #[prost(string, tag = "1")]
         pub id: ::prost::alloc::string::String,
     }
@@ -1137,6 +1255,7 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Disconnect {
+        /// Why the tunnel ended. Empty if the Session itself asked for that.
         #[prost(string, tag = "1")]
         pub message: ::prost::alloc::string::String,
     }
@@ -1152,6 +1271,7 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Message {
+        /// The text to show.
         #[prost(string, tag = "1")]
         pub message: ::prost::alloc::string::String,
     }
@@ -1167,6 +1287,7 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct UpdateDns {
+        /// Never set.
         #[prost(message, optional, tag = "1")]
         pub dns: ::core::option::Option<super::Dns>,
     }
@@ -1182,6 +1303,7 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct AddService {
+        /// Where to listen, and where to forward connections.
         #[prost(message, optional, tag = "1")]
         pub service: ::core::option::Option<super::HostedService>,
     }
@@ -1197,6 +1319,7 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct UpdateService {
+        /// Never set.
         #[prost(message, optional, tag = "1")]
         pub service: ::core::option::Option<super::HostedService>,
     }
@@ -1212,6 +1335,7 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct DeleteService {
+        /// The `name` of the HostedService.
         #[prost(string, tag = "1")]
         pub name: ::prost::alloc::string::String,
     }
@@ -1227,24 +1351,35 @@ pub mod connect_response {
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Event {
+        /// Never sent, because a tunnel ends at one node.
         #[prost(message, tag = "1")]
         AddGateway(AddGateway),
+        /// Never sent.
         #[prost(message, tag = "2")]
         UpdateGateway(UpdateGateway),
+        /// Says that the node is stopping, so that the client can open its next tunnel while this one drains. Only calls with the header
+        /// `tunnel-moves` get it.
         #[prost(message, tag = "3")]
         DeleteGateway(DeleteGateway),
+        /// Never sent.
         #[prost(message, tag = "4")]
         UpdateDns(UpdateDns),
+        /// A warning for the person, such as that an offered Service isn't served.
         #[prost(message, tag = "5")]
         Message(Message),
+        /// The last message. The client should not reconnect.
         #[prost(message, tag = "6")]
         Disconnect(Disconnect),
+        /// Tells the client to begin serving an upstream.
         #[prost(message, tag = "7")]
         AddService(AddService),
+        /// Never sent. A changed upstream is deleted, and added with a new port.
         #[prost(message, tag = "8")]
         UpdateService(UpdateService),
+        /// Tells the client to stop serving an upstream.
         #[prost(message, tag = "9")]
         DeleteService(DeleteService),
+        /// The first message, with all that the client needs to set up the tunnel.
         #[prost(message, tag = "10")]
         State(super::ConnectionState),
         /// IP packets of the tunnel, one after the other, for networks that block UDP.
@@ -1264,6 +1399,7 @@ impl ::prost::Name for ConnectResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetServiceConfigsRequest {
+    /// The name of a Service that the caller may use.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
 }
@@ -1279,12 +1415,16 @@ impl ::prost::Name for SetServiceConfigsRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetServiceConfigsResponse {
+    /// Always empty, because only SSH and Kubernetes would need any, and those modes aren't supported.
     #[prost(message, repeated, tag = "1")]
     pub configs: ::prost::alloc::vec::Vec<set_service_configs_response::Config>,
+    /// The Service's full host name inside the tunnel.
     #[prost(string, tag = "2")]
     pub host: ::prost::alloc::string::String,
+    /// The Service's port inside the tunnel.
     #[prost(int32, tag = "3")]
     pub port: i32,
+    /// Always V4.
     #[prost(enumeration = "set_service_configs_response::L3Mode", tag = "4")]
     pub l3_mode: i32,
 }
@@ -1299,6 +1439,7 @@ pub mod set_service_configs_response {
     pub mod config {
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Kubeconfig {
+            /// Never set.
             #[prost(bytes = "vec", tag = "1")]
             pub content: ::prost::alloc::vec::Vec<u8>,
         }
@@ -1316,8 +1457,10 @@ pub mod set_service_configs_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Ssh {
+            /// Never set.
             #[prost(string, repeated, tag = "1")]
             pub known_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Never set.
             #[prost(string, repeated, tag = "2")]
             pub authorized_keys: ::prost::alloc::vec::Vec<
                 ::prost::alloc::string::String,
@@ -1335,8 +1478,10 @@ pub mod set_service_configs_response {
         }
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
         pub enum Type {
+            /// Never set.
             #[prost(message, tag = "1")]
             Kubeconfig(Kubeconfig),
+            /// Never set.
             #[prost(message, tag = "2")]
             Ssh(Ssh),
         }
@@ -1364,8 +1509,11 @@ pub mod set_service_configs_response {
     )]
     #[repr(i32)]
     pub enum L3Mode {
+        /// Never sent.
         Both = 0,
+        /// The tunnel carries only IPv4.
         V4 = 1,
+        /// Never sent.
         V6 = 2,
     }
     impl L3Mode {
@@ -1403,10 +1551,13 @@ impl ::prost::Name for SetServiceConfigsResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceList {
+    /// Always `user/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `ServiceList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Services of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Service>,
     #[prost(message, optional, tag = "4")]
@@ -1426,10 +1577,13 @@ impl ::prost::Name for ServiceList {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NamespaceList {
+    /// Always `user/v1`.
     #[prost(string, tag = "1")]
     pub api_version: ::prost::alloc::string::String,
+    /// Always `NamespaceList`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
+    /// The Namespaces of this page.
     #[prost(message, repeated, tag = "3")]
     pub items: ::prost::alloc::vec::Vec<Namespace>,
     #[prost(message, optional, tag = "4")]
@@ -1450,17 +1604,22 @@ impl ::prost::Name for NamespaceList {
 /// A request that a rule lets through once, after a person has agreed to it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Approval {
+    /// Identifies it in GetApproval and DecideApproval.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// Whether it is still waiting for a decision.
     #[prost(enumeration = "approval::State", tag = "2")]
     pub state: i32,
-    /// The names of the caller's User and Session, and of its API key or OAuth client if it has one.
+    /// The name of the User who made the request.
     #[prost(string, tag = "3")]
     pub user: ::prost::alloc::string::String,
+    /// The name of the Session that made it.
     #[prost(string, tag = "4")]
     pub session: ::prost::alloc::string::String,
+    /// The name of the caller's API key. Empty if it used none.
     #[prost(string, tag = "5")]
     pub key: ::prost::alloc::string::String,
+    /// The name of the caller's OAuth client. Empty if it used none.
     #[prost(string, tag = "6")]
     pub client: ::prost::alloc::string::String,
     /// The caller's address.
@@ -1468,15 +1627,19 @@ pub struct Approval {
     pub address: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "8")]
     pub call: ::core::option::Option<approval::Call>,
+    /// One for each rule that asks for approval. All of them must be approved.
     #[prost(message, repeated, tag = "9")]
     pub steps: ::prost::alloc::vec::Vec<approval::Step>,
+    /// When the caller first made the request.
     #[prost(message, optional, tag = "10")]
     pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// The deadline for a decision, and once it is approved, for repeating the request.
     #[prost(message, optional, tag = "11")]
     pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
-    /// The User who has rejected it, and what they tell the caller.
+    /// The name of the User who rejected it.
     #[prost(string, tag = "12")]
     pub rejected_by: ::prost::alloc::string::String,
+    /// What that User tells the caller. It may be empty.
     #[prost(string, tag = "13")]
     pub reason: ::prost::alloc::string::String,
     /// When the same request was last let through, if that is still known.
@@ -1497,21 +1660,25 @@ pub mod approval {
         /// The Service that gets it, as `NAME.NAMESPACE`.
         #[prost(string, tag = "1")]
         pub service: ::prost::alloc::string::String,
-        /// For MCP: the Service that the client has called, the method, and the tool, prompt or resource.
+        /// For MCP: the Service that the client called.
         #[prost(string, tag = "2")]
         pub mcp_service: ::prost::alloc::string::String,
+        /// For MCP: the method, such as `tools/call`.
         #[prost(string, tag = "3")]
         pub mcp_method: ::prost::alloc::string::String,
+        /// For MCP: the name of the tool, prompt or resource.
         #[prost(string, tag = "4")]
         pub mcp_name: ::prost::alloc::string::String,
-        /// The operation of the Service's OpenAPI document, and its summary.
+        /// The operation of the Service's OpenAPI document.
         #[prost(string, tag = "5")]
         pub operation: ::prost::alloc::string::String,
+        /// That operation's summary in the document.
         #[prost(string, tag = "6")]
         pub summary: ::prost::alloc::string::String,
-        /// For HTTP, also that of a tool from an API: the method, and the path with the query.
+        /// The HTTP method. It is also set for a tool that comes from an API.
         #[prost(string, tag = "7")]
         pub method: ::prost::alloc::string::String,
+        /// The path and query of that HTTP request.
         #[prost(string, tag = "8")]
         pub target: ::prost::alloc::string::String,
         /// The headers that the approval is good for, each as `name: value`. The values of credentials are left out.
@@ -1534,21 +1701,25 @@ pub mod approval {
     /// The agreement that one rule asks for.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Step {
-        /// The rule's name, if it has one, and where it stands, such as "Policy `refunds`".
+        /// The rule's name. Empty if it has none.
         #[prost(string, tag = "1")]
         pub rule: ::prost::alloc::string::String,
+        /// Where the rule is defined, in words, such as "Policy `refunds`".
         #[prost(string, tag = "2")]
         pub policy: ::prost::alloc::string::String,
-        /// As in the rule's `approval`.
+        /// The Group whose members may approve it, from the rule's `approval`. Empty if the caller's own person must.
         #[prost(string, tag = "3")]
         pub group: ::prost::alloc::string::String,
+        /// Whether the caller's own person may approve it, as a member of `group`.
         #[prost(bool, tag = "4")]
         pub allow_self: bool,
+        /// Whether the approver must confirm with a passkey.
         #[prost(bool, tag = "5")]
         pub require_passkey: bool,
-        /// The User who has agreed, and when.
+        /// The name of the User who approved this step. Empty until somebody has.
         #[prost(string, tag = "6")]
         pub approved_by: ::prost::alloc::string::String,
+        /// When that User approved it.
         #[prost(message, optional, tag = "7")]
         pub approved_at: ::core::option::Option<::prost_types::Timestamp>,
     }
@@ -1580,6 +1751,7 @@ pub mod approval {
         Pending = 1,
         /// The caller can repeat the request.
         Approved = 2,
+        /// An approver has refused it, or the caller has cancelled it.
         Rejected = 3,
         /// The request was let through.
         Used = 4,
@@ -1642,6 +1814,7 @@ pub struct ApprovalList {
     /// The caller's own, and those that the caller may decide; the newest first, at most 200, and without `call.content`.
     #[prost(message, repeated, tag = "1")]
     pub items: ::prost::alloc::vec::Vec<Approval>,
+    /// Whether older ones were left out. There is no further page.
     #[prost(bool, tag = "2")]
     pub has_more: bool,
 }
@@ -1657,6 +1830,7 @@ impl ::prost::Name for ApprovalList {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetApprovalRequest {
+    /// The approval's `id`.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
@@ -1672,8 +1846,10 @@ impl ::prost::Name for GetApprovalRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DecideApprovalRequest {
+    /// The approval's `id`.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// Whether to let the request through. Required.
     #[prost(enumeration = "decide_approval_request::Decision", tag = "2")]
     pub decision: i32,
     /// With REJECT: what the caller is told. At most 500 bytes.
@@ -1696,7 +1872,9 @@ pub mod decide_approval_request {
     #[repr(i32)]
     pub enum Decision {
         Unset = 0,
+        /// Approves every open step that the caller may approve.
         Approve = 1,
+        /// Refuses the request, also if it is approved but not yet used. The Session that asked can cancel it this way.
         Reject = 2,
     }
     impl Decision {
@@ -1745,6 +1923,7 @@ pub mod main_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with MainServiceServer.
     #[async_trait]
     pub trait MainService: std::marker::Send + std::marker::Sync + 'static {
+        /// Opens a tunnel for a CLIENT Session, which lasts as long as the call. It replaces any tunnel that the Session already has.
         async fn connect(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConnectRequest>>,
@@ -1754,6 +1933,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Closes the Session's tunnel, on whichever node it ends. The Session stays valid.
         async fn disconnect(
             &self,
             request: tonic::Request<super::DisconnectRequest>,
@@ -1763,18 +1943,21 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists the Services at which some request of the caller could be allowed.
         async fn list_service(
             &self,
             request: tonic::Request<super::ListServiceOptions>,
         ) -> std::result::Result<tonic::Response<super::ServiceList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists the Namespaces that contain a Service that ListService would show.
         async fn list_namespace(
             &self,
             request: tonic::Request<super::ListNamespaceOptions>,
         ) -> std::result::Result<tonic::Response<super::NamespaceList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns the caller's User and Session, and the cluster's domain.
         async fn get_status(
             &self,
             request: tonic::Request<super::GetStatusRequest>,
@@ -1784,6 +1967,7 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns the host and port of a Service inside the tunnel, and changes nothing. The Session must be connected.
         async fn set_service_configs(
             &self,
             request: tonic::Request<super::SetServiceConfigsRequest>,
@@ -1793,24 +1977,28 @@ pub mod main_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one Service. NOT_FOUND if ListService wouldn't show it.
         async fn get_service(
             &self,
             request: tonic::Request<super::super::super::meta::v1::GetOptions>,
         ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists the pending approvals that the caller has asked for or may decide.
         async fn list_approval(
             &self,
             request: tonic::Request<super::ListApprovalRequest>,
         ) -> std::result::Result<tonic::Response<super::ApprovalList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Returns one approval. It includes the whole call until the approval is used or rejected.
         async fn get_approval(
             &self,
             request: tonic::Request<super::GetApprovalRequest>,
         ) -> std::result::Result<tonic::Response<super::Approval>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Approves or rejects a request. Repeating a decision changes nothing. A step with `requirePasskey` can be approved only in the portal.
         async fn decide_approval(
             &self,
             request: tonic::Request<super::DecideApprovalRequest>,

@@ -267,6 +267,7 @@ pub struct Explanation {
     /// What became of the request, or would.
     #[prost(enumeration = "explanation::Verdict", tag = "1")]
     pub verdict: i32,
+    /// What kind of thing ended the request, or would.
     #[prost(enumeration = "explanation::Cause", tag = "2")]
     pub cause: i32,
     /// One sentence about the thing that decided. Names stand in backticks, here and in the other sentences.
@@ -275,49 +276,64 @@ pub struct Explanation {
     /// What to do about it.
     #[prost(string, tag = "4")]
     pub advice: ::prost::alloc::string::String,
-    /// As in the access record: `reason.type`, `error.code`, `error.cause` and the status of the response.
+    /// The access record's `reason.type`, such as `NO_POLICY_MATCH`.
     #[prost(string, tag = "5")]
     pub reason: ::prost::alloc::string::String,
+    /// The access record's `error.code`, such as `RATE_LIMITED`.
     #[prost(string, tag = "6")]
     pub code: ::prost::alloc::string::String,
+    /// The access record's `error.cause`, unless it only repeats `reason`.
     #[prost(string, tag = "7")]
     pub detail: ::prost::alloc::string::String,
+    /// The HTTP status of the response. 0 if it isn't known.
     #[prost(uint32, tag = "8")]
     pub status: u32,
     /// Empty for a request that was never sent.
     #[prost(string, tag = "9")]
     pub decision_id: ::prost::alloc::string::String,
+    /// When the request began, or the time that was assumed for one that was never sent.
     #[prost(message, optional, tag = "10")]
     pub time: ::core::option::Option<::prost_types::Timestamp>,
+    /// The request's HTTP method.
     #[prost(string, tag = "11")]
     pub method: ::prost::alloc::string::String,
+    /// The host name that the request was for.
     #[prost(string, tag = "12")]
     pub host: ::prost::alloc::string::String,
+    /// The request's path, without its query.
     #[prost(string, tag = "13")]
     pub path: ::prost::alloc::string::String,
+    /// The caller's IP address.
     #[prost(string, tag = "14")]
     pub address: ::prost::alloc::string::String,
+    /// The model that the caller asked for.
     #[prost(string, tag = "15")]
     pub model: ::prost::alloc::string::String,
-    /// The MCP method, and the tool, prompt or resource.
+    /// The MCP method, such as `tools/call`.
     #[prost(string, tag = "16")]
     pub mcp_method: ::prost::alloc::string::String,
+    /// The name of the MCP tool, prompt or resource.
     #[prost(string, tag = "17")]
     pub mcp_name: ::prost::alloc::string::String,
-    /// Names. Groups, key and scopes are the present ones.
+    /// The name of the caller's User.
     #[prost(string, tag = "18")]
     pub user: ::prost::alloc::string::String,
+    /// The User's Groups now, which may differ from those at the time of the request.
     #[prost(string, repeated, tag = "19")]
     pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The name of the caller's Session.
     #[prost(string, tag = "20")]
     pub session: ::prost::alloc::string::String,
+    /// The name of the API key that the Session belongs to.
     #[prost(string, tag = "21")]
     pub key: ::prost::alloc::string::String,
+    /// The Session's present scopes. Empty if it has no such limit.
     #[prost(string, repeated, tag = "22")]
     pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Names.
+    /// The full name of the Service that the request was for.
     #[prost(string, tag = "23")]
     pub service: ::prost::alloc::string::String,
+    /// The name of the Service's configuration that was chosen.
     #[prost(string, tag = "24")]
     pub config: ::prost::alloc::string::String,
     /// Where that configuration sends it.
@@ -341,6 +357,7 @@ pub struct Explanation {
     /// What has changed since the request, such as "Policy `orders`". Empty with `isUnchanged`, and if the record doesn't tell.
     #[prost(string, repeated, tag = "31")]
     pub changes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the resources that decided the request are known to be the same now.
     #[prost(bool, tag = "32")]
     pub is_unchanged: bool,
     /// The methods that the caller would need to see the rest, such as `GetPolicy`.
@@ -379,6 +396,7 @@ pub mod explanation {
     pub enum Verdict {
         /// It depends on something in `unknown`.
         Unknown = 0,
+        /// The gateway lets it pass. The upstream may still answer with an error.
         Allowed = 1,
         /// The caller has no valid credential, a gate is closed, or policies don't allow it.
         Denied = 2,
@@ -432,16 +450,25 @@ pub mod explanation {
     pub enum Cause {
         /// Nothing has ended it early.
         None = 0,
+        /// A rule, or the lack of one that allows it.
         Policy = 1,
+        /// A check before the rules, such as that the User isn't locked. `gates` names it.
         Gate = 2,
+        /// The Session's scopes don't reach it.
         Scope = 3,
+        /// A rate limit is used up, or couldn't be checked.
         RateLimit = 4,
+        /// A budget is spent or reserved, or the call's cost can't be bounded.
         Budget = 5,
+        /// A guard refused the request, withheld the response or failed.
         Guard = 6,
+        /// The request doesn't match the Service's OpenAPI document or a JSON Schema.
         Schema = 7,
         /// Any other plugin, such as a Lua script.
         Plugin = 8,
+        /// The upstream couldn't be reached, failed or answered with an error.
         Upstream = 9,
+        /// The caller's credential is missing, invalid or too weak, or a log-in failed.
         Login = 10,
         /// The request is invalid, or is for nothing that exists.
         Request = 11,
@@ -925,27 +952,34 @@ impl ::prost::Name for CallBudget {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainedRule {
-    /// The resource that has the rule: a Policy, or the owner of an inline policy. Both are empty for the gateway's own.
+    /// The kind of the resource that has the rule: `Policy`, or that of an inline policy's owner. Empty for the gateway's own rules.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
+    /// The name of that resource.
     #[prost(string, tag = "2")]
     pub resource: ::prost::alloc::string::String,
     /// The same in words, such as "Policy `orders`".
     #[prost(string, tag = "3")]
     pub policy: ::prost::alloc::string::String,
+    /// The rule's name. Empty if it has none.
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
     /// ALLOW or DENY; IGNORE or ENFORCE for an enforcement rule.
     #[prost(string, tag = "5")]
     pub effect: ::prost::alloc::string::String,
+    /// The rule's priority. Lower numbers decide first.
     #[prost(int32, tag = "6")]
     pub priority: i32,
+    /// What its condition evaluated to.
     #[prost(enumeration = "explained_rule::Outcome", tag = "7")]
     pub outcome: i32,
+    /// With FAILED: why the condition couldn't be evaluated.
     #[prost(string, tag = "8")]
     pub error: ::prost::alloc::string::String,
+    /// Whether this rule decides the request.
     #[prost(bool, tag = "9")]
     pub is_deciding: bool,
+    /// Whether it is a shadow rule, which never decides.
     #[prost(bool, tag = "10")]
     pub is_shadow: bool,
     /// Its condition as an outline.
@@ -970,8 +1004,11 @@ pub mod explained_rule {
     )]
     #[repr(i32)]
     pub enum Outcome {
+        /// It depends on a part of the request that isn't known.
         Unknown = 0,
+        /// Its condition is true.
         Matched = 1,
+        /// Its condition is false.
         NotMatched = 2,
         /// See `error`. A DENY rule that fails denies.
         Failed = 3,
@@ -1261,6 +1298,7 @@ impl ::prost::Name for TestPoliciesResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PolicyTestResult {
+    /// Whether the request got the expected decision, with the `rule`, `policy` and `reason` that the test names.
     #[prost(bool, tag = "1")]
     pub has_passed: bool,
     /// Of a failure: what was expected, and what happened.
@@ -1282,17 +1320,19 @@ impl ::prost::Name for PolicyTestResult {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplayAccessLogResponse {
-    /// How many requests were replayed, and how many of them the change leaves as they are.
+    /// How many requests were replayed.
     #[prost(uint64, tag = "1")]
     pub requests: u64,
+    /// How many of them would be decided as they are now.
     #[prost(uint64, tag = "2")]
     pub unchanged: u64,
     /// The others, the largest first. At most 100 of each effect; one more without a Service counts the rest.
     #[prost(message, repeated, tag = "3")]
     pub impacts: ::prost::alloc::vec::Vec<Impact>,
-    /// When the first and the last of them began.
+    /// When the first replayed request began. Absent if there is none.
     #[prost(message, optional, tag = "4")]
     pub since: ::core::option::Option<::prost_types::Timestamp>,
+    /// When the last replayed request began.
     #[prost(message, optional, tag = "5")]
     pub until: ::core::option::Option<::prost_types::Timestamp>,
     /// How many nodes had records to give.
@@ -1315,13 +1355,16 @@ impl ::prost::Name for ReplayAccessLogResponse {
 /// Requests of one User to one Service that a change affects alike.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Impact {
+    /// How the change would affect these requests.
     #[prost(enumeration = "impact::Effect", tag = "1")]
     pub effect: i32,
-    /// Names. Without a User, the callers were anonymous or weren't recognized.
+    /// The User's name. Empty if the callers were anonymous or weren't recognized.
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
+    /// The Service's full name. Empty in the entry that counts the rest.
     #[prost(string, tag = "3")]
     pub service: ::prost::alloc::string::String,
+    /// How many of the replayed requests it affects in this way.
     #[prost(uint64, tag = "4")]
     pub requests: u64,
     /// With UNKNOWN: what the decision depends on and the records don't tell, such as `headers`.
@@ -1335,6 +1378,7 @@ pub struct Impact {
 pub mod impact {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Example {
+        /// Identifies the request's access record, for ExplainDecision.
         #[prost(string, tag = "1")]
         pub decision_id: ::prost::alloc::string::String,
         /// Its method, host and path, and its model or tool.
@@ -1369,8 +1413,11 @@ pub mod impact {
     pub enum Effect {
         /// It can't be told from the records.
         Unknown = 0,
+        /// They would be denied, and are now allowed, with or without approval.
         Denied = 1,
+        /// They would be allowed, and are now denied or need approval.
         Allowed = 2,
+        /// They would need approval, and now don't, or need it from somebody else.
         NeedsApproval = 3,
     }
     impl Effect {
@@ -1428,6 +1475,7 @@ pub struct LoginPage {
     /// Whether there is an IdentityProvider or log-in by passkey.
     #[prost(bool, tag = "2")]
     pub is_offered: bool,
+    /// Whether people can log in with a passkey alone, as `enablePasskeyLogin` allows.
     #[prost(bool, tag = "3")]
     pub has_passkeys: bool,
 }
@@ -1465,10 +1513,13 @@ pub struct DeviceLogin {
     /// What the person types at `verificationURL`.
     #[prost(string, tag = "2")]
     pub user_code: ::prost::alloc::string::String,
+    /// The page to open in a browser, on any device.
     #[prost(string, tag = "3")]
     pub verification_url: ::prost::alloc::string::String,
+    /// How long both codes are valid.
     #[prost(uint32, tag = "4")]
     pub expires_in_seconds: u32,
+    /// How long to wait between calls of PollDeviceLogin.
     #[prost(uint32, tag = "5")]
     pub interval_seconds: u32,
 }
@@ -1484,6 +1535,7 @@ impl ::prost::Name for DeviceLogin {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PollDeviceLoginRequest {
+    /// The `deviceCode` that BeginDeviceLogin returned.
     #[prost(string, tag = "1")]
     pub device_code: ::prost::alloc::string::String,
 }
@@ -1499,6 +1551,7 @@ impl ::prost::Name for PollDeviceLoginRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PollDeviceLoginResponse {
+    /// Whether the person has decided. After DENIED or APPROVED, the code no longer works.
     #[prost(enumeration = "poll_device_login_response::State", tag = "1")]
     pub state: i32,
     /// With APPROVED.
@@ -1520,10 +1573,13 @@ pub mod poll_device_login_response {
     )]
     #[repr(i32)]
     pub enum State {
+        /// Nobody has decided yet. Ask again after the interval.
         Pending = 0,
         /// Add 5 seconds to the interval.
         SlowDown = 1,
+        /// The person refused, or the Session that approved is no longer valid.
         Denied = 2,
+        /// The Session has started, and `token` has its tokens.
         Approved = 3,
     }
     impl State {
@@ -1591,6 +1647,7 @@ impl ::prost::Name for ConsoleLink {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckIdentityProviderRequest {
+    /// The name of the IdentityProvider to test.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// Asks for the URL of a trial log-in.
@@ -1603,8 +1660,10 @@ pub mod check_identity_provider_request {
     /// protobuf form and base64url without padding. Without one, a page shows the result.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Trial {
+        /// The port on `localhost` that receives the result, from 10000 to 65535. 0: a page shows the result.
         #[prost(uint32, tag = "1")]
         pub callback_port: u32,
+        /// The end of the callback's path: 4 to 8 letters, digits, `-` or `_`. Required with a port.
         #[prost(string, tag = "2")]
         pub callback_suffix: ::prost::alloc::string::String,
     }
@@ -1654,6 +1713,7 @@ pub mod check_identity_provider_response {
         /// Such as `discovery`, `keys`, `clock` or `client secret`.
         #[prost(string, tag = "1")]
         pub name: ::prost::alloc::string::String,
+        /// Whether the check found a problem.
         #[prost(enumeration = "check::State", tag = "2")]
         pub state: i32,
         /// What was found, and what to do.
@@ -1675,8 +1735,11 @@ pub mod check_identity_provider_response {
         )]
         #[repr(i32)]
         pub enum State {
+            /// It found nothing wrong.
             Passed = 0,
+            /// Log-ins may work, but `message` names something to look at.
             Warning = 1,
+            /// It found a fault that must be corrected.
             Failed = 2,
         }
         impl State {
@@ -1756,9 +1819,10 @@ impl ::prost::Name for TrialResult {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnlinkUserRequest {
-    /// Names.
+    /// The name of the User.
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
+    /// The name of the IdentityProvider.
     #[prost(string, tag = "2")]
     pub identity_provider: ::prost::alloc::string::String,
 }
@@ -1787,8 +1851,10 @@ impl ::prost::Name for UnlinkUserResponse {
 /// Names. What is empty doesn't select.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListConnectionsRequest {
+    /// Only the connections of the User with this name.
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
+    /// Only the connections for the Service with this name.
     #[prost(string, tag = "2")]
     pub service: ::prost::alloc::string::String,
 }
@@ -1824,18 +1890,22 @@ impl ::prost::Name for ListConnectionsResponse {
 /// A person's token for an upstream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UserConnection {
-    /// Names.
+    /// The name of the User whose token it is.
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
+    /// The full name of the Service that uses it.
     #[prost(string, tag = "2")]
     pub service: ::prost::alloc::string::String,
-    /// The URL that gets the token, and the host of the server that issued it.
+    /// The URL that gets the token.
     #[prost(string, tag = "3")]
     pub upstream: ::prost::alloc::string::String,
+    /// The host of the authorization server at which the person agreed.
     #[prost(string, tag = "4")]
     pub provider: ::prost::alloc::string::String,
+    /// The OAuth scopes that the gateway asked for.
     #[prost(string, repeated, tag = "5")]
     pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When the person made the connection.
     #[prost(message, optional, tag = "6")]
     pub created_at: ::core::option::Option<::prost_types::Timestamp>,
     /// When the present access token was issued.
@@ -1855,8 +1925,10 @@ impl ::prost::Name for UserConnection {
 /// Names. At least one is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteConnectionsRequest {
+    /// Only the connections of the User with this name.
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
+    /// Only the connections for the Service with this name.
     #[prost(string, tag = "2")]
     pub service: ::prost::alloc::string::String,
 }
@@ -1872,6 +1944,7 @@ impl ::prost::Name for DeleteConnectionsRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteConnectionsResponse {
+    /// How many connections were ended.
     #[prost(uint64, tag = "1")]
     pub count: u64,
 }
@@ -1956,9 +2029,10 @@ pub struct TestPoliciesRequest {
     /// With at most 10 000 requests together.
     #[prost(message, repeated, tag = "1")]
     pub tests: ::prost::alloc::vec::Vec<PolicyTest>,
-    /// As in ApplyRequest.
+    /// Planned changes, as in ApplyRequest. The tests see them, but they aren't made. Default: the present state.
     #[prost(message, repeated, tag = "2")]
     pub changes: ::prost::alloc::vec::Vec<Change>,
+    /// Lets `changes` include resources that Kubernetes owns.
     #[prost(bool, tag = "3")]
     pub take_over: bool,
 }
@@ -1974,9 +2048,10 @@ impl ::prost::Name for TestPoliciesRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplayAccessLogRequest {
-    /// As in ApplyRequest.
+    /// The planned changes, as in ApplyRequest. They aren't made.
     #[prost(message, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<Change>,
+    /// Lets `changes` include resources that Kubernetes owns.
     #[prost(bool, tag = "2")]
     pub take_over: bool,
     /// As in AccessLogFilter.
@@ -2014,15 +2089,19 @@ impl ::prost::Name for ApplyResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Result {
+    /// The resource's kind, such as `Service`.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
+    /// The resource's name.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
+    /// What the change did to it, or in a dry run would do.
     #[prost(enumeration = "result::Operation", tag = "3")]
     pub operation: i32,
-    /// The resource before and after in protobuf form, without secret data; empty where there was or is none.
+    /// The resource before the change, in protobuf form and without secret data. Empty if it didn't exist.
     #[prost(bytes = "vec", tag = "4")]
     pub before: ::prost::alloc::vec::Vec<u8>,
+    /// The resource after the change, in the same form. Empty if it was deleted.
     #[prost(bytes = "vec", tag = "5")]
     pub after: ::prost::alloc::vec::Vec<u8>,
     /// What was accepted and may not mean what it seems to, each with its place in the resource.
@@ -2045,9 +2124,13 @@ pub mod result {
     #[repr(i32)]
     pub enum Operation {
         Unset = 0,
+        /// It didn't exist before.
         Created = 1,
+        /// It existed, and was changed.
         Updated = 2,
+        /// It already was as requested.
         Unchanged = 3,
+        /// It no longer exists.
         Deleted = 4,
     }
     impl Operation {
@@ -2090,9 +2173,10 @@ impl ::prost::Name for Result {
 /// What is empty doesn't select.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRevisionsRequest {
-    /// Only changes of this kind, and with `name` only those of one resource.
+    /// Only changes of resources of this kind, such as `Service`.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
+    /// Only changes of the resource with this name. It needs `kind`.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     /// So many revisions at most, up to 1 000; 0: 20.
@@ -2139,6 +2223,7 @@ impl ::prost::Name for ListRevisionsResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRevisionRequest {
+    /// The revision's `id`, as ListRevisions shows it.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
@@ -2158,22 +2243,25 @@ pub struct Revision {
     /// 8 hexadecimal digits, or 16 for a team's change.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// When the change was made.
     #[prost(message, optional, tag = "2")]
     pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// How the change reached the cluster.
     #[prost(enumeration = "revision::Source", tag = "3")]
     pub source: i32,
     /// The name of the User, of the IdentityProvider with SCIM, or of the system's account with RESCUE. Empty with KUBERNETES.
     #[prost(string, tag = "4")]
     pub author: ::prost::alloc::string::String,
-    /// With API: the name of the calling Session, and the method, like `Apply`.
+    /// With API: the name of the calling Session.
     #[prost(string, tag = "5")]
     pub session: ::prost::alloc::string::String,
+    /// With API: the method that was called, such as `Apply`.
     #[prost(string, tag = "6")]
     pub method: ::prost::alloc::string::String,
     /// The id of the revision that this one undid.
     #[prost(string, tag = "7")]
     pub rollback_of: ::prost::alloc::string::String,
-    /// They may be fewer than `counts` says.
+    /// What it did to each resource. There may be fewer than `counts` says.
     #[prost(message, repeated, tag = "8")]
     pub changes: ::prost::alloc::vec::Vec<RevisionChange>,
     #[prost(message, repeated, tag = "9")]
@@ -2187,10 +2275,13 @@ pub mod revision {
     /// How many resources of a kind were created, updated or deleted.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Count {
+        /// The kind of these resources, such as `Service`.
         #[prost(string, tag = "1")]
         pub kind: ::prost::alloc::string::String,
+        /// What was done to them.
         #[prost(enumeration = "super::result::Operation", tag = "2")]
         pub operation: i32,
+        /// How many there are, including those that `changes` leaves out.
         #[prost(uint32, tag = "3")]
         pub count: u32,
     }
@@ -2222,7 +2313,9 @@ pub mod revision {
         Api = 1,
         /// The rescue socket of a node.
         Rescue = 2,
+        /// The operator, which follows objects in Kubernetes.
         Kubernetes = 3,
+        /// A directory that provisions Users and their Groups.
         Scim = 4,
         /// What people do to their own account, also by logging in.
         SelfService = 5,
@@ -2272,14 +2365,17 @@ pub struct RevisionChange {
     /// The resource's kind; or `Node`, `RateLimit` or `Connection`, which have no manifests.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
+    /// The name of the resource, or of whatever else was changed.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
+    /// Whether it was created, updated or deleted.
     #[prost(enumeration = "result::Operation", tag = "3")]
     pub operation: i32,
-    /// The manifests in protobuf form: without status, secret data and the metadata that the server sets. Empty where there was or is none, and
-    /// where the two are equal.
+    /// The manifest before the change, in protobuf form: without status, secret data and the metadata that the server sets. Empty if it didn't
+    /// exist, or if the manifest is unchanged.
     #[prost(bytes = "vec", tag = "4")]
     pub before: ::prost::alloc::vec::Vec<u8>,
+    /// The manifest after the change, in the same form. Empty if it was deleted, or if the manifest is unchanged.
     #[prost(bytes = "vec", tag = "5")]
     pub after: ::prost::alloc::vec::Vec<u8>,
     /// What manifests don't show, like `locked`, `new data` or `new token`.
@@ -2288,8 +2384,10 @@ pub struct RevisionChange {
     /// Why this can never be undone; empty if it can.
     #[prost(string, tag = "7")]
     pub obstacle: ::prost::alloc::string::String,
+    /// Whether the resource was locked before the change.
     #[prost(bool, tag = "8")]
     pub was_locked: bool,
+    /// Whether the resource was locked after the change.
     #[prost(bool, tag = "9")]
     pub is_locked: bool,
     /// Of the resource afterwards.
@@ -2314,9 +2412,10 @@ pub struct RollbackRequest {
     /// Everything is checked, nothing is changed.
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
-    /// Undoes only the changes of this kind, and with `name` only that of one resource.
+    /// Undoes only the changes of resources of this kind. Default: all.
     #[prost(string, tag = "3")]
     pub kind: ::prost::alloc::string::String,
+    /// Undoes only the change of the resource with this name. It needs `kind`.
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
 }
@@ -2386,15 +2485,19 @@ pub struct Certificate {
     /// It may begin with `*.`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Whether it is valid, and whether ordering or renewing it works.
     #[prost(enumeration = "certificate::State", tag = "2")]
     pub state: i32,
     /// The Secret or file that holds it; empty until it is issued.
     #[prost(string, tag = "3")]
     pub source: ::prost::alloc::string::String,
+    /// The organization and common name of its CA. Empty until it is issued.
     #[prost(string, tag = "4")]
     pub issuer: ::prost::alloc::string::String,
+    /// The end of its validity. Absent until it is issued.
     #[prost(message, optional, tag = "5")]
     pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Why the last attempt to order or renew it failed. Empty if it didn't.
     #[prost(string, tag = "6")]
     pub last_error: ::prost::alloc::string::String,
     /// When a failed order is tried again.
@@ -2417,11 +2520,13 @@ pub mod certificate {
     #[repr(i32)]
     pub enum State {
         Unset = 0,
+        /// It is within its period of validity, and no renewal is failing.
         Valid = 1,
         /// It is being ordered, or isn't valid yet.
         Pending = 2,
         /// The last attempt to order or renew it failed. A present certificate stays in use until it expires.
         Failing = 3,
+        /// Its validity has ended, so callers reject it.
         Expired = 4,
         /// It came by ACME, and won't be renewed.
         Unused = 5,
@@ -2479,6 +2584,7 @@ impl ::prost::Name for GetClusterRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Cluster {
+    /// All members, including those that don't answer, in the order of their IDs.
     #[prost(message, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<Node>,
     /// What keeps the cluster from deciding anything, as the node that answers sees it, and what helps; empty: nothing.
@@ -2506,14 +2612,16 @@ pub struct Node {
     /// Where other nodes reach it.
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
+    /// Its part in Raft.
     #[prost(enumeration = "node::Role", tag = "3")]
     pub role: i32,
     /// It is to have others lead and vote in its place.
     #[prost(bool, tag = "4")]
     pub is_drained: bool,
-    /// The last log entry that the leader knows it to have, and how many it lacks.
+    /// The last log entry that the leader knows it to have.
     #[prost(uint64, tag = "5")]
     pub log_index: u64,
+    /// How many of the leader's log entries it lacks.
     #[prost(uint64, tag = "6")]
     pub lag: u64,
     /// How long ago it last answered the leader; absent: not since this one leads.
@@ -2522,18 +2630,22 @@ pub struct Node {
     /// It answers this node now. What follows is in its own words, and empty otherwise.
     #[prost(bool, tag = "8")]
     pub is_reachable: bool,
+    /// The version of `octelium-node` that it runs.
     #[prost(string, tag = "9")]
     pub version: ::prost::alloc::string::String,
+    /// The last log entry that it has applied to its state.
     #[prost(uint64, tag = "10")]
     pub applied_index: u64,
+    /// The time since it started.
     #[prost(uint64, tag = "11")]
     pub up_seconds: u64,
     /// What gossip says of it; absent: nothing, and for the node that answers.
     #[prost(bool, optional, tag = "12")]
     pub is_heard: ::core::option::Option<bool>,
-    /// It says that callers may be sent to it, and how many requests are under way there.
+    /// Whether it says, by gossip, that callers may be sent to it. False if `isHeard` is absent.
     #[prost(bool, tag = "13")]
     pub is_ready: bool,
+    /// How many requests it has in flight, according to gossip. 0 if `isHeard` is absent.
     #[prost(uint64, tag = "14")]
     pub load: u64,
     /// Why it doesn't answer this node.
@@ -2565,8 +2677,11 @@ pub mod node {
     #[repr(i32)]
     pub enum Role {
         Unset = 0,
+        /// The voter that orders all changes.
         Leader = 1,
+        /// It counts toward the majority, and can be elected leader.
         Voter = 2,
+        /// It copies the log and serves requests, but doesn't vote.
         Learner = 3,
     }
     impl Role {
@@ -2606,8 +2721,10 @@ impl ::prost::Name for Node {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetNodeDrainedRequest {
+    /// The node's `id`, as GetCluster shows it.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// True drains the node, and false lets it lead and vote again.
     #[prost(bool, tag = "2")]
     pub is_drained: bool,
 }
@@ -2635,6 +2752,7 @@ impl ::prost::Name for SetNodeDrainedResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveNodeRequest {
+    /// The node's `id`, as GetCluster shows it.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
@@ -2684,6 +2802,7 @@ impl ::prost::Name for PrepareRotationRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PreparedRotation {
+    /// Pass it to StartRotation, on the same node.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     /// With CALLERS_CA: the new certificate, as PEM.
@@ -2705,6 +2824,7 @@ impl ::prost::Name for PreparedRotation {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRotationRequest {
+    /// The `id` that PrepareRotation returned.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
@@ -2732,18 +2852,25 @@ impl ::prost::Name for GetRotationRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Rotation {
+    /// The ID that PrepareRotation gave it. Empty if there has been no rotation.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// The keys that it replaces.
     #[prost(enumeration = "rotation::Key", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<i32>,
+    /// Whether it also revokes all Sessions and tokens that the old keys vouch for.
     #[prost(bool, tag = "3")]
     pub is_compromised: bool,
+    /// The step that it has reached.
     #[prost(enumeration = "rotation::Step", tag = "4")]
     pub step: i32,
+    /// When StartRotation was called.
     #[prost(message, optional, tag = "5")]
     pub started_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// When it became DONE or ABANDONED. Absent until then.
     #[prost(message, optional, tag = "6")]
     pub ended_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// The nodes that haven't confirmed this step yet.
     #[prost(message, repeated, tag = "7")]
     pub pending: ::prost::alloc::vec::Vec<rotation::Pending>,
     /// In REVOKE and RESEAL: how many items are left.
@@ -2761,9 +2888,10 @@ pub struct Rotation {
     /// When the next of its predecessors stops working. Absent if none works.
     #[prost(message, optional, tag = "11")]
     pub former_ca_ends_at: ::core::option::Option<::prost_types::Timestamp>,
-    /// With `isCompromised`, once it is DONE: at most 10,000, and how many more there are.
+    /// With `isCompromised`, once it is DONE: what an administrator still has to replace. At most 10,000.
     #[prost(message, repeated, tag = "12")]
     pub exposed: ::prost::alloc::vec::Vec<rotation::Exposed>,
+    /// How many more there are than `exposed` lists.
     #[prost(uint64, tag = "13")]
     pub exposed_omitted: u64,
 }
@@ -2772,8 +2900,10 @@ pub mod rotation {
     /// A node that hasn't confirmed the step.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Pending {
+        /// The node's ID.
         #[prost(string, tag = "1")]
         pub node: ::prost::alloc::string::String,
+        /// Where other nodes reach it.
         #[prost(string, tag = "2")]
         pub address: ::prost::alloc::string::String,
         /// What keeps it, and what helps. Empty if it is at work.
@@ -2793,10 +2923,13 @@ pub mod rotation {
     /// Something that the old keys have opened, and that only an administrator can replace.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Exposed {
+        /// `Secret`, `Authenticator`, `Credential`, or `Connection` for people's tokens at upstreams.
         #[prost(string, tag = "1")]
         pub kind: ::prost::alloc::string::String,
+        /// The resource's name, or `*` for all connections.
         #[prost(string, tag = "2")]
         pub name: ::prost::alloc::string::String,
+        /// What to do about it, in words.
         #[prost(string, tag = "3")]
         pub advice: ::prost::alloc::string::String,
     }
@@ -2830,6 +2963,7 @@ pub mod rotation {
         Tokens = 2,
         /// Signs the certificates that nodes show each other.
         NodesCa = 3,
+        /// Encrypts the gossip between nodes.
         Gossip = 4,
         /// Signs the certificates that listeners show.
         CallersCa = 5,
@@ -2892,6 +3026,7 @@ pub mod rotation {
         Compact = 6,
         /// They drop the old keys.
         Retire = 7,
+        /// The rotation is complete.
         Done = 8,
         /// All nodes that had the new sealing key were removed before they could pass it on. No key was replaced.
         Abandoned = 9,
@@ -2949,6 +3084,7 @@ pub struct RateLimitSelector {
     /// The name of a Service.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
+    /// The name of a plugin, its `sharedAs`, or `budget/NAME` for a Budget.
     #[prost(string, tag = "2")]
     pub plugin: ::prost::alloc::string::String,
     /// As RateLimit.key has it.
@@ -3000,6 +3136,7 @@ impl ::prost::Name for ListRateLimitsRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListRateLimitsResponse {
+    /// The selected counters, the fullest first.
     #[prost(message, repeated, tag = "1")]
     pub rate_limits: ::prost::alloc::vec::Vec<RateLimit>,
     /// How many counters were selected.
@@ -3028,9 +3165,10 @@ pub struct RateLimit {
     /// 32 hexadecimal digits.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// What it counts; empty if no node that can be reached has had a request of it since its start.
+    /// The Service whose requests it counts. Empty for a Budget, and if no reachable node has had such a request since its start.
     #[prost(string, tag = "2")]
     pub service: ::prost::alloc::string::String,
+    /// The name of the plugin, followed by `(shared as NAME)` if it has `sharedAs`. For a Budget, it is `budget/NAME`.
     #[prost(string, tag = "3")]
     pub plugin: ::prost::alloc::string::String,
     /// `user:NAME`, `session:NAME`, `address:ADDRESS` or `eval:TEXT`, long texts cut off.
@@ -3039,6 +3177,7 @@ pub struct RateLimit {
     /// Admissions in each window.
     #[prost(uint64, tag = "5")]
     pub limit: u64,
+    /// The length of the window that `limit` applies to. 0 with a calendar `period`.
     #[prost(uint64, tag = "6")]
     pub window_milliseconds: u64,
     /// Of the limit: admitted within the last window.
@@ -3081,8 +3220,11 @@ pub mod rate_limit {
     )]
     #[repr(i32)]
     pub enum Unit {
+        /// Requests, for a `rateLimit` plugin.
         Requests = 0,
+        /// Tokens of language models.
         Tokens = 1,
+        /// Millionths of a US dollar.
         MicroDollars = 2,
     }
     impl Unit {
@@ -3179,6 +3321,7 @@ pub struct ListBatchesResponse {
     /// The oldest 1,000.
     #[prost(message, repeated, tag = "1")]
     pub batches: ::prost::alloc::vec::Vec<PendingBatch>,
+    /// How many batches match, including those that aren't listed.
     #[prost(uint64, tag = "2")]
     pub total: u64,
 }
@@ -3194,10 +3337,13 @@ impl ::prost::Name for ListBatchesResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PendingBatch {
+    /// The gateway's ID for the batch, which ReleaseBatch takes: 16 hexadecimal digits.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// The name of the User who created it.
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
+    /// The full name of the Service through which it was created.
     #[prost(string, tag = "3")]
     pub service: ::prost::alloc::string::String,
     /// The name of the provider's configuration.
@@ -3206,13 +3352,16 @@ pub struct PendingBatch {
     /// Empty until the provider is known to have created it.
     #[prost(string, tag = "5")]
     pub provider_id: ::prost::alloc::string::String,
+    /// How many requests it contains.
     #[prost(uint64, tag = "6")]
     pub requests: u64,
-    /// The most that it holds of any budget in dollars, and of any in tokens.
+    /// The most that it holds of any budget of money, in millionths of a US dollar. 0 once it is released.
     #[prost(uint64, tag = "7")]
     pub held_micro_dollars: u64,
+    /// The most that it holds of any budget of tokens. 0 once it is released.
     #[prost(uint64, tag = "8")]
     pub held_tokens: u64,
+    /// When the gateway accepted it.
     #[prost(message, optional, tag = "9")]
     pub created_at: ::core::option::Option<::prost_types::Timestamp>,
     /// Why the leader can't follow it, or empty.
@@ -3231,6 +3380,7 @@ impl ::prost::Name for PendingBatch {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseBatchRequest {
+    /// The batch's `id` in ListBatches, not the provider's ID.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
@@ -3286,9 +3436,10 @@ pub struct ReleaseRateLimitsResponse {
     /// The log index of the last change; 0 if there was none.
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// What was freed, summed over those counters.
+    /// The tokens that were freed, summed over those counters.
     #[prost(uint64, tag = "3")]
     pub tokens: u64,
+    /// The money that was freed, in millionths of a US dollar.
     #[prost(uint64, tag = "4")]
     pub micro_dollars: u64,
 }
@@ -3305,23 +3456,29 @@ impl ::prost::Name for ReleaseRateLimitsResponse {
 /// What is empty doesn't select.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SummarizeUsageRequest {
-    /// What rows are made by: any of `day`, `month`, `service`, `user`, `group`, `payer`, `key`, `model`, `provider` and `end-user`.
+    /// What to group the rows by: any of `day`, `month`, `service`, `user`, `group`, `payer`, `team`, `key`, `model`, `provider` and
+    /// `end-user`.
     #[prost(string, repeated, tag = "1")]
     pub by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The first and the last day in UTC, like `2026-12-01`.
+    /// The first day, in UTC, such as `2026-12-01`. Default: the earliest that is kept.
     #[prost(string, tag = "2")]
     pub since: ::prost::alloc::string::String,
+    /// The last day, in UTC, which is included. Default: no limit.
     #[prost(string, tag = "3")]
     pub until: ::prost::alloc::string::String,
-    /// Names.
+    /// Only calls to the Service with this name.
     #[prost(string, tag = "4")]
     pub service: ::prost::alloc::string::String,
+    /// Only calls by the User with this name.
     #[prost(string, tag = "5")]
     pub user: ::prost::alloc::string::String,
+    /// Only calls by Users who were in this Group at the time.
     #[prost(string, tag = "6")]
     pub group: ::prost::alloc::string::String,
+    /// Only calls with the API key of this name.
     #[prost(string, tag = "7")]
     pub key: ::prost::alloc::string::String,
+    /// Only calls to this model, as `by: model` names it.
     #[prost(string, tag = "8")]
     pub model: ::prost::alloc::string::String,
     /// Keeps only so many combinations of names, the costliest, and adds up the rest as `(other)`. Days and months stay apart. 0: all.
@@ -3330,11 +3487,13 @@ pub struct SummarizeUsageRequest {
     /// Doesn't ask the nodes for what they haven't recorded yet.
     #[prost(bool, tag = "10")]
     pub skip_latest: bool,
-    /// Names.
+    /// Only calls that this payer pays for: a Group's name, `user:NAME` or `team:NAME`.
     #[prost(string, tag = "11")]
     pub payer: ::prost::alloc::string::String,
+    /// Only calls to this provider, as `by: provider` names it.
     #[prost(string, tag = "12")]
     pub provider: ::prost::alloc::string::String,
+    /// Only calls on behalf of this end user.
     #[prost(string, tag = "13")]
     pub end_user: ::prost::alloc::string::String,
     /// Only this month in UTC, like `2026-12`.
@@ -3372,11 +3531,13 @@ impl ::prost::Name for SummarizeUsageRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SummarizeUsageResponse {
+    /// One for each combination of names that has usage. They are in the order of their names, or with `limit` the costliest first.
     #[prost(message, repeated, tag = "1")]
     pub rows: ::prost::alloc::vec::Vec<Usage>,
     /// Counts each request once, although a User may be in several Groups.
     #[prost(message, optional, tag = "2")]
     pub total: ::core::option::Option<Usage>,
+    /// Sentences about what limits the figures, such as a node that didn't answer.
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Set if rows and total end before this day. Ask again with it as `since` for the rest.
@@ -3401,25 +3562,31 @@ pub struct Usage {
     /// One for each item of `by`.
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many calls to models were made.
     #[prost(uint64, tag = "2")]
     pub requests: u64,
-    /// Cached tokens included.
+    /// All input tokens, including those that were read from or written to the provider's cache.
     #[prost(uint64, tag = "3")]
     pub input_tokens: u64,
+    /// All output tokens, including those for reasoning.
     #[prost(uint64, tag = "4")]
     pub output_tokens: u64,
+    /// The input tokens that were read from the provider's cache.
     #[prost(uint64, tag = "5")]
     pub cache_read_tokens: u64,
+    /// The input tokens that were written to the provider's cache.
     #[prost(uint64, tag = "6")]
     pub cache_write_tokens: u64,
+    /// The cost, in millionths of a US dollar.
     #[prost(uint64, tag = "7")]
     pub micro_dollars: u64,
     /// Requests whose cost is unknown, and so is missing from `microDollars`.
     #[prost(uint64, tag = "8")]
     pub unpriced_requests: u64,
-    /// Requests whose provider reported no complete usage, and their part of `microDollars`.
+    /// Requests whose provider reported no complete usage, so that the gateway estimated it.
     #[prost(uint64, tag = "9")]
     pub estimated_requests: u64,
+    /// The part of `microDollars` that those requests account for.
     #[prost(uint64, tag = "10")]
     pub estimated_micro_dollars: u64,
 }
@@ -3454,6 +3621,7 @@ impl ::prost::Name for ListPricesRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPricesResponse {
+    /// One for each model and provider. At most 20,000.
     #[prost(message, repeated, tag = "1")]
     pub prices: ::prost::alloc::vec::Vec<ModelPrice>,
     /// Whether there are more than these.
@@ -3507,16 +3675,19 @@ pub struct PriceChanges {
     /// The log index of the change; 0 if nothing was stored.
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// Models that had no price, that have another one, and that have none any more.
+    /// The models that had no price, and now have one.
     #[prost(string, repeated, tag = "2")]
     pub added: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The models that now have another price.
     #[prost(string, repeated, tag = "3")]
     pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The models that no longer have a price.
     #[prost(string, repeated, tag = "4")]
     pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How many entries of the table apply, and how many don't, because the catalog lacks their provider.
+    /// How many entries of the loaded table apply.
     #[prost(uint32, tag = "5")]
     pub loaded: u32,
+    /// How many of its entries don't apply, because the catalog lacks their provider.
     #[prost(uint32, tag = "6")]
     pub skipped: u32,
 }
@@ -3532,20 +3703,25 @@ impl ::prost::Name for PriceChanges {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ModelPrice {
+    /// The provider's name for the model. It may be a target's wildcard.
     #[prost(string, tag = "1")]
     pub model: ::prost::alloc::string::String,
     /// The configuration of a target, or in the cluster's table the provider's host, or its name if each account has its own host.
     #[prost(string, tag = "2")]
     pub provider: ::prost::alloc::string::String,
-    /// US dollars as decimal numbers, for a million tokens and for a request; empty if there is no price.
+    /// US dollars for a million input tokens, as a decimal number. All prices are empty if the model has none.
     #[prost(string, tag = "3")]
     pub input: ::prost::alloc::string::String,
+    /// US dollars for a million output tokens.
     #[prost(string, tag = "4")]
     pub output: ::prost::alloc::string::String,
+    /// US dollars for a million input tokens that are read from the provider's cache.
     #[prost(string, tag = "5")]
     pub cache_read: ::prost::alloc::string::String,
+    /// US dollars for a million input tokens that are written to the provider's cache.
     #[prost(string, tag = "6")]
     pub cache_write: ::prost::alloc::string::String,
+    /// US dollars for each request, in addition to its tokens.
     #[prost(string, tag = "7")]
     pub request: ::prost::alloc::string::String,
     /// `price`, `Config NAME`, `self-hosted`, `loaded` with the day, or `built in` with the source and its version.
@@ -3725,6 +3901,7 @@ impl ::prost::Name for PreviewToolsRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PreviewToolsResponse {
+    /// The tools that the User would find in `tools/list`. Empty with `withDefinitions`.
     #[prost(message, repeated, tag = "1")]
     pub tools: ::prost::alloc::vec::Vec<ToolPreview>,
     /// Why servers, or parts of their lists, are left out.
@@ -3734,9 +3911,10 @@ pub struct PreviewToolsResponse {
     /// between versions of the protocol is there in each form.
     #[prost(string, repeated, tag = "3")]
     pub definitions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The Service's `pins.fromConfig`, and the definitions in it.
+    /// With `withDefinitions`: the name of the Config in the Service's `pins.fromConfig`, if it has one.
     #[prost(string, tag = "4")]
     pub pins_config: ::prost::alloc::string::String,
+    /// With `withDefinitions`: the definitions in that Config, each as JSON.
     #[prost(string, repeated, tag = "5")]
     pub pinned: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -3755,17 +3933,19 @@ pub struct ToolPreview {
     /// As callers see it.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The configuration of its server, and its name there.
+    /// The name of its server's configuration.
     #[prost(string, tag = "2")]
     pub server: ::prost::alloc::string::String,
+    /// Its name at that server.
     #[prost(string, tag = "3")]
     pub tool: ::prost::alloc::string::String,
     /// At most 256 bytes of it.
     #[prost(string, tag = "4")]
     pub description: ::prost::alloc::string::String,
-    /// What the server claims.
+    /// Whether the server claims that it changes nothing (`readOnlyHint`).
     #[prost(bool, tag = "5")]
     pub is_read_only: bool,
+    /// Whether it may destroy data. True unless the server claims that it is read-only, or sets `destructiveHint` to false.
     #[prost(bool, tag = "6")]
     pub is_destructive: bool,
 }
@@ -3797,11 +3977,13 @@ impl ::prost::Name for ListTargetsRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTargetsResponse {
+    /// One for each target of each model, summed over the nodes that answered.
     #[prost(message, repeated, tag = "1")]
     pub targets: ::prost::alloc::vec::Vec<TargetState>,
-    /// How many nodes answered, and how many didn't.
+    /// How many nodes answered.
     #[prost(uint64, tag = "2")]
     pub nodes: u64,
+    /// How many nodes didn't answer. Their figures are missing.
     #[prost(uint64, tag = "3")]
     pub silent_nodes: u64,
     /// Those that are balanced or checked, if the request names a Service.
@@ -3821,16 +4003,19 @@ impl ::prost::Name for ListTargetsResponse {
 /// An endpoint or pod of a configuration.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndpointState {
+    /// The name of the Service's configuration that it belongs to.
     #[prost(string, tag = "1")]
     pub config: ::prost::alloc::string::String,
     /// Its scheme, host and port, or the address of a pod.
     #[prost(string, tag = "2")]
     pub origin: ::prost::alloc::string::String,
-    /// On how many nodes it fails its health check, is ejected, or is returning to its full share.
+    /// On how many nodes it fails its health check.
     #[prost(uint64, tag = "3")]
     pub unhealthy_nodes: u64,
+    /// On how many nodes it is ejected because requests failed, for all callers or for one.
     #[prost(uint64, tag = "4")]
     pub ejected_nodes: u64,
+    /// On how many nodes it is returning to its full share of requests.
     #[prost(uint64, tag = "5")]
     pub recovering_nodes: u64,
     /// Why, such as `status 503`.
@@ -3853,32 +4038,40 @@ pub struct TargetState {
     /// The `name` of its entry in `models`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// The name of the provider's configuration.
     #[prost(string, tag = "2")]
     pub config: ::prost::alloc::string::String,
+    /// The provider's name for the model.
     #[prost(string, tag = "3")]
     pub model: ::prost::alloc::string::String,
+    /// How many attempts were sent to it, including those that failed.
     #[prost(uint64, tag = "4")]
     pub attempts: u64,
+    /// How many of those attempts failed.
     #[prost(uint64, tag = "5")]
     pub failures: u64,
     /// The moving average of the time to the first content; 0 if there is none yet.
     #[prost(uint64, tag = "6")]
     pub first_content_microseconds: u64,
-    /// On how many nodes it is left out for now, and for how long on the last of them.
+    /// On how many nodes it is left out for now, after failures.
     #[prost(uint64, tag = "7")]
     pub cooling_nodes: u64,
+    /// The time until the last of those nodes tries it again.
     #[prost(uint64, tag = "8")]
     pub cooling_milliseconds: u64,
     /// The cause of the last failure.
     #[prost(string, tag = "9")]
     pub last_failure: ::prost::alloc::string::String,
+    /// The Service's full name.
     #[prost(string, tag = "10")]
     pub service: ::prost::alloc::string::String,
-    /// With `maxConcurrent`: the slots of its configuration, and the calls that now hold one or wait.
+    /// How many calls its configuration may run at once in the cluster. 0: no limit.
     #[prost(uint64, tag = "11")]
     pub max_concurrent: u64,
+    /// With `maxConcurrent`: the calls that now hold a slot of its configuration.
     #[prost(uint64, tag = "12")]
     pub running: u64,
+    /// With `maxConcurrent`: the calls that now wait for such a slot.
     #[prost(uint64, tag = "13")]
     pub waiting: u64,
 }
@@ -3915,29 +4108,34 @@ impl ::prost::Name for GetTrafficRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetTrafficResponse {
-    /// When the first step began, and the length of each. The last step is still running.
+    /// When the first step began.
     #[prost(message, optional, tag = "1")]
     pub started_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// The length of each step. The last one is still running.
     #[prost(uint32, tag = "2")]
     pub step_seconds: u32,
     /// The oldest first, without gaps.
     #[prost(message, repeated, tag = "3")]
     pub steps: ::prost::alloc::vec::Vec<Figures>,
+    /// The figures of all steps together.
     #[prost(message, optional, tag = "4")]
     pub total: ::core::option::Option<Figures>,
-    /// Those with requests, the busiest first, at most 200 of each.
+    /// The Services that had requests, the busiest first. At most 200.
     #[prost(message, repeated, tag = "5")]
     pub services: ::prost::alloc::vec::Vec<ServiceFigures>,
+    /// The MCP tools that were called, the busiest first. At most 200.
     #[prost(message, repeated, tag = "6")]
     pub tools: ::prost::alloc::vec::Vec<ToolFigures>,
+    /// Why requests were refused or failed, the most frequent first. At most 200.
     #[prost(message, repeated, tag = "7")]
     pub causes: ::prost::alloc::vec::Vec<Cause>,
     /// A node had no room for some quiet Services or tools, whose figures are too low. Those of all requests are complete.
     #[prost(bool, tag = "8")]
     pub is_partial: bool,
-    /// How many nodes answered, and the IDs of those that didn't or are too old to count.
+    /// How many nodes answered.
     #[prost(uint32, tag = "9")]
     pub nodes: u32,
+    /// The IDs of the nodes that didn't answer, or whose version doesn't count traffic.
     #[prost(string, repeated, tag = "10")]
     pub missing_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// How long the oldest of those nodes has been counting. A restart loses a node's figures.
@@ -3963,6 +4161,7 @@ impl ::prost::Name for GetTrafficResponse {
 /// Requests count when they end.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Figures {
+    /// All requests, including those that were refused or failed.
     #[prost(uint64, tag = "1")]
     pub requests: u64,
     /// The gateway turned the caller away: by authentication, a policy, a limit, a guard or a plugin.
@@ -3971,11 +4170,13 @@ pub struct Figures {
     /// The gateway or the upstream failed. Of a tool also: its result is an error.
     #[prost(uint64, tag = "3")]
     pub errors: u64,
-    /// Estimated percentiles of the time until the response began, without refusals; 0 if there are none.
+    /// The estimated median time until the response began, without refusals; 0 if there are no such requests.
     #[prost(uint64, tag = "4")]
     pub p50_microseconds: u64,
+    /// The 95th percentile of that time.
     #[prost(uint64, tag = "5")]
     pub p95_microseconds: u64,
+    /// The 99th percentile of that time.
     #[prost(uint64, tag = "6")]
     pub p99_microseconds: u64,
 }
@@ -3994,6 +4195,7 @@ pub struct ServiceFigures {
     /// Empty for requests that reached no Service.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
+    /// Its figures over all steps.
     #[prost(message, optional, tag = "2")]
     pub total: ::core::option::Option<Figures>,
     /// The requests of each step.
@@ -4012,11 +4214,13 @@ impl ::prost::Name for ServiceFigures {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ToolFigures {
+    /// The full name of the MCP Service that offers the tool.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
     /// As callers see it, or `(other)` for names that no server has listed or answered to.
     #[prost(string, tag = "2")]
     pub tool: ::prost::alloc::string::String,
+    /// Its figures over all steps.
     #[prost(message, optional, tag = "3")]
     pub total: ::core::option::Option<Figures>,
 }
@@ -4033,11 +4237,13 @@ impl ::prost::Name for ToolFigures {
 /// Why requests to a Service were refused or failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Cause {
+    /// The Service's full name. Empty for requests that reached no Service.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
     /// An error code of the gateway, or `HTTP 503`, `gRPC UNAVAILABLE` and the like for the response of an upstream or a plugin.
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
+    /// How many requests ended with this code.
     #[prost(uint64, tag = "3")]
     pub requests: u64,
     /// Whether they are errors. Otherwise they are refusals.
@@ -4091,16 +4297,19 @@ impl ::prost::Name for ListServiceHealthResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceHealth {
+    /// The Service's full name.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
+    /// How it has been doing in the last five minutes.
     #[prost(enumeration = "service_health::State", tag = "2")]
     pub state: i32,
     /// What is wrong, a short sentence each.
     #[prost(string, repeated, tag = "3")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Its requests that weren't refused, and the errors among them.
+    /// Its requests in that time, without those that were refused.
     #[prost(uint64, tag = "4")]
     pub requests: u64,
+    /// How many of those requests failed.
     #[prost(uint64, tag = "5")]
     pub errors: u64,
 }
@@ -4121,6 +4330,7 @@ pub mod service_health {
     pub enum State {
         /// It had no request that wasn't refused.
         Idle = 0,
+        /// Less than 5 % of its requests failed, and no endpoint or target is left out.
         Healthy = 1,
         /// At least 5 % of its requests failed, or an endpoint or a model's target is left out.
         Degraded = 2,
@@ -4326,9 +4536,10 @@ pub struct GetCacheStatsResponse {
     /// The sum of their `cacheBytesMax`.
     #[prost(uint64, tag = "2")]
     pub bytes_max: u64,
-    /// How many nodes answered, and how many didn't.
+    /// How many nodes answered.
     #[prost(uint64, tag = "3")]
     pub nodes: u64,
+    /// How many nodes didn't answer. Their figures are missing.
     #[prost(uint64, tag = "4")]
     pub silent_nodes: u64,
 }
@@ -4345,11 +4556,13 @@ impl ::prost::Name for GetCacheStatsResponse {
 /// Requests are counted since the start of each node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheStats {
+    /// The Service's full name.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// Stored responses, and the memory that they take.
+    /// How many responses are stored.
     #[prost(uint64, tag = "2")]
     pub entries: u64,
+    /// The memory that those responses take.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
     /// Requests that got a stored response, fresh or stale.
@@ -4443,6 +4656,7 @@ pub struct ReadAccessLogResponse {
     /// One for each node that answered.
     #[prost(message, repeated, tag = "1")]
     pub pages: ::prost::alloc::vec::Vec<AccessLogPage>,
+    /// Sentences about what is missing, such as the records of a node that didn't answer.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -4464,9 +4678,10 @@ pub struct AccessLogPage {
     /// The records as JSON.
     #[prost(string, repeated, tag = "2")]
     pub records: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The position after this page, and after the ring's newest record.
+    /// The position after this page. Send it in `positions` to continue.
     #[prost(uint64, tag = "3")]
     pub next: u64,
+    /// The position after the ring's newest record. There is more to read while `next` is lower.
     #[prost(uint64, tag = "4")]
     pub end: u64,
     /// Records were left out: they were overwritten before they were read, or are too large.
@@ -4501,11 +4716,13 @@ impl ::prost::Name for SummarizeAccessLogRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SummarizeAccessLogResponse {
-    /// The busiest first, at most 500 of each.
+    /// One for each Service, the busiest first. At most 500.
     #[prost(message, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<Traffic>,
+    /// One for each User, the busiest first. At most 500.
     #[prost(message, repeated, tag = "2")]
     pub users: ::prost::alloc::vec::Vec<Traffic>,
+    /// One for each combination of Service, User and error code, the busiest first. At most 500.
     #[prost(message, repeated, tag = "3")]
     pub errors: ::prost::alloc::vec::Vec<Traffic>,
     /// The nodes that answered.
@@ -4531,31 +4748,40 @@ impl ::prost::Name for SummarizeAccessLogResponse {
 /// The requests of a Service, of a User, or of both with an error code.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Traffic {
+    /// The Service's full name. Empty in `users`, and for requests that reached no Service.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
+    /// The User's name. Empty in `services`, and for callers without a User.
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
+    /// The gateway's error code, such as `RATE_LIMITED`. It is set only in `errors`.
     #[prost(string, tag = "3")]
     pub code: ::prost::alloc::string::String,
+    /// How many records match, including those of denied and failed requests.
     #[prost(uint64, tag = "4")]
     pub requests: u64,
+    /// The average rate of those requests, over the time that each node's records cover.
     #[prost(double, tag = "5")]
     pub per_second: f64,
-    /// As in AccessLogFilter, but a call that another attempt has answered hasn't failed.
+    /// How many of them have the status DENIED.
     #[prost(uint64, tag = "6")]
     pub denied: u64,
+    /// How many of them failed, as AccessLogFilter defines it. A call that another attempt has answered doesn't count.
     #[prost(uint64, tag = "7")]
     pub failed: u64,
-    /// Percentiles of durations, without WebSocket and event streams; 0 if there are none.
+    /// Their median duration, without WebSocket and event streams; 0 if there are no others.
     #[prost(uint64, tag = "8")]
     pub p50_microseconds: u64,
+    /// The 99th percentile of that duration.
     #[prost(uint64, tag = "9")]
     pub p99_microseconds: u64,
-    /// Of requests to language models.
+    /// The input tokens of the calls to models among them.
     #[prost(uint64, tag = "10")]
     pub input_tokens: u64,
+    /// The output tokens of those calls.
     #[prost(uint64, tag = "11")]
     pub output_tokens: u64,
+    /// The cost of those calls, in millionths of a US dollar.
     #[prost(uint64, tag = "12")]
     pub micro_dollars: u64,
     /// The median time to the first token; 0 if there is none.
@@ -4574,6 +4800,7 @@ impl ::prost::Name for Traffic {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitForIndexRequest {
+    /// The log index to wait for, such as the `index` that Apply returned.
     #[prost(uint64, tag = "1")]
     pub index: u64,
     /// At most 30 000, which is also what 0 means.
@@ -4709,6 +4936,7 @@ impl ::prost::Name for ListPermissionsResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Permission {
+    /// Whether the action is allowed.
     #[prost(enumeration = "permission::Answer", tag = "1")]
     pub answer: i32,
     /// The rule or the role that decides, in words.
@@ -4730,7 +4958,9 @@ pub mod permission {
     )]
     #[repr(i32)]
     pub enum Answer {
+        /// It would be refused.
         No = 0,
+        /// It would be allowed.
         Yes = 1,
         /// It depends on the resource's name or content.
         Sometimes = 2,
@@ -4770,12 +5000,15 @@ impl ::prost::Name for Permission {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLockRequest {
+    /// `User`, `Session`, `Credential`, `Device` or `IdentityProvider`.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
+    /// The resource, by name or uid.
     #[prost(message, optional, tag = "2")]
     pub r#ref: ::core::option::Option<
         super::super::api::main::meta::v1::ObjectReference,
     >,
+    /// True locks it, and false unlocks it. Callers can't lock their own User, Session, Credential or Device.
     #[prost(bool, tag = "3")]
     pub is_locked: bool,
 }
@@ -4846,6 +5079,7 @@ pub struct RestoreBackupRequest {
 pub mod restore_backup_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Begin {
+        /// The passphrase with which the backup was created.
         #[prost(bytes = "vec", tag = "1")]
         pub passphrase: ::prost::alloc::vec::Vec<u8>,
         /// Everything is checked, nothing is changed.
@@ -4890,12 +5124,16 @@ impl ::prost::Name for RestoreBackupRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreBackupResponse {
+    /// How many resources were missing, and were created. In a dry run, all four counts say what would happen.
     #[prost(uint32, tag = "1")]
     pub created: u32,
+    /// How many resources differed from the backup, and were replaced.
     #[prost(uint32, tag = "2")]
     pub updated: u32,
+    /// How many resources already matched the backup.
     #[prost(uint32, tag = "3")]
     pub unchanged: u32,
+    /// How many resources `prune` deleted. Sessions aren't counted.
     #[prost(uint32, tag = "4")]
     pub deleted: u32,
     /// The log index at which it took effect; 0 for a dry run and where nothing changed.

@@ -79,6 +79,7 @@ pub mod main_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Starts a Session with the token of an AUTH_TOKEN Credential. It counts as one use of that Credential.
         pub async fn authenticate_with_authentication_token(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -110,6 +111,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Starts a Session with a JWT that an `oidcIdentityToken` IdentityProvider accepts, such as that of a CI job.
         pub async fn authenticate_with_assertion(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -141,6 +143,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Gives the Session new tokens. Using a refresh token 30 seconds or more after it was replaced ends the Session.
         pub async fn authenticate_with_refresh_token(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -172,6 +175,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Proves a second factor with a TOTP code, and replaces the Session's tokens. Five wrong codes in a row end the Session.
         pub async fn authenticate_with_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -203,6 +207,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Ends the Session that the refresh token belongs to.
         pub async fn logout(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -231,6 +236,8 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Begins to register the machine of a CLIENT Session. If the User already has a Device with this ID, it links the Session to that Device
+        /// and returns ALREADY_EXISTS.
         pub async fn register_device_begin(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -264,6 +271,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates the Device, and links the Session to it.
         pub async fn register_device_finish(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -297,6 +305,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one of the caller's own Authenticators.
         pub async fn get_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -328,6 +337,8 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a TOTP Authenticator, which must then be registered within an hour. The caller must be a HUMAN User who has authenticated in
+        /// the last 10 minutes, with a second factor if they have one.
         pub async fn create_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -359,6 +370,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Changes the `spec.displayName` of one of the caller's Authenticators, and nothing else.
         pub async fn update_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -390,6 +402,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the caller's own Authenticators, without recovery codes.
         pub async fn list_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -421,6 +434,8 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes one of the caller's Authenticators, and the recovery codes along with the last one. It needs a recent authentication, as
+        /// CreateAuthenticator does.
         pub async fn delete_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -452,6 +467,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Gives an unregistered TOTP Authenticator a new secret, and returns it for the person's app.
         pub async fn register_authenticator_begin(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -485,6 +501,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Completes the registration with a code from the app.
         pub async fn register_authenticator_finish(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -518,6 +535,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Checks that a TOTP Authenticator is registered and approved. AuthenticateWithAuthenticator also works without this call.
         pub async fn authenticate_authenticator_begin(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -551,6 +569,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the TOTP Authenticators that the caller can use, and tells whether to ask for a code.
         pub async fn get_available_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<

@@ -79,6 +79,7 @@ pub mod main_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Creates a Policy. It takes effect where a resource names it.
         pub async fn create_policy(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -110,6 +111,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Policies, or searches them by name.
         pub async fn list_policy(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -141,6 +143,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Replaces a Policy's rules, wherever it is used.
         pub async fn update_policy(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -172,6 +175,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Policy, unless it has children or a resource names it.
         pub async fn delete_policy(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -203,6 +207,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Policy, with its rules.
         pub async fn get_policy(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -231,6 +236,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a User, without any Credential.
         pub async fn create_user(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -262,6 +268,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Users, or searches them by name or email address.
         pub async fn list_user(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -290,6 +297,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Updates a User. A new email address or identity removes the link to the IdentityProvider that the old one led to.
         pub async fn update_user(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -321,6 +329,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a User with its Sessions, Credentials, Devices and Authenticators. Callers can't delete their own User.
         pub async fn delete_user(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -352,6 +361,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one User.
         pub async fn get_user(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -380,6 +390,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a Namespace. Its name must not be that of a Service in `default`, whose host name would be the same.
         pub async fn create_namespace(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -411,6 +422,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Updates a Namespace, whose policies apply to all of its Services.
         pub async fn update_namespace(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -442,6 +454,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Namespaces, or only those of teams.
         pub async fn list_namespace(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -473,6 +486,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Namespace, unless a Service or another resource still belongs to it.
         pub async fn delete_namespace(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -504,6 +518,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Namespace.
         pub async fn get_namespace(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -535,6 +550,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a Service. Its Namespace, and the Secrets and Policies that it names, must exist.
         pub async fn create_service(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -566,6 +582,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Services, or those of one Namespace or mode.
         pub async fn list_service(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -597,6 +614,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Updates a Service. Requests in flight are aborted if they are no longer allowed.
         pub async fn update_service(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -628,6 +646,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Service, unless an MCP Service refers to it.
         pub async fn delete_service(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -659,6 +678,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Service. A name without a Namespace means `default`.
         pub async fn get_service(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -690,6 +710,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Sessions, or only those of one User or with a tunnel.
         pub async fn list_session(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -721,6 +742,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Ends a Session, so that its tokens stop working. To end your own, use Logout.
         pub async fn delete_session(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -752,6 +774,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Session, without its tokens.
         pub async fn get_session(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -783,6 +806,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Changes a Session's state, expiry or policies. Its metadata can't be changed.
         pub async fn update_session(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -814,6 +838,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a Secret. Its `data` is stored encrypted, and can't be read back.
         pub async fn create_secret(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -845,6 +870,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Secrets, without their `data`.
         pub async fn list_secret(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -876,6 +902,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Secret, unless a resource refers to it.
         pub async fn delete_secret(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -907,6 +934,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Secret, without its `data`.
         pub async fn get_secret(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -935,6 +963,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Replaces a Secret. The request must include `data`.
         pub async fn update_secret(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -966,6 +995,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a Group. Users join it through their own `spec.groups`, or through an IdentityProvider.
         pub async fn create_group(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -997,6 +1027,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Groups, or searches them by name.
         pub async fn list_group(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1025,6 +1056,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Updates a Group, whose policies apply to all of its members.
         pub async fn update_group(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1056,6 +1088,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Group, unless a User or another resource names it.
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1087,6 +1120,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Group. It doesn't list the members.
         pub async fn get_group(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1115,6 +1149,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Devices, or those of one User.
         pub async fn list_device(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1146,6 +1181,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Device, and ends its Sessions.
         pub async fn delete_device(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1177,6 +1213,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Device.
         pub async fn get_device(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1205,6 +1242,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Changes a Device's state or policies, for example to approve it. Its metadata can't be changed.
         pub async fn update_device(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1236,6 +1274,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a Credential, which has no token until you call GenerateCredentialToken.
         pub async fn create_credential(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1267,6 +1306,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Updates a Credential, and keeps its token. Its `type` and `user` can't be changed.
         pub async fn update_credential(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1298,6 +1338,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Credential, and ends the Sessions that it started.
         pub async fn delete_credential(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1329,6 +1370,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Credentials, or those of one User or team, without their tokens.
         pub async fn list_credential(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1360,6 +1402,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Credential, without its token.
         pub async fn get_credential(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1391,6 +1434,8 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a new token for a Credential, which can't be read again. The previous token stops working, unless the
+        /// header `overlap` keeps an API key valid for a while.
         pub async fn generate_credential_token(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1422,6 +1467,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates an IdentityProvider without contacting it. CheckIdentityProvider tests it.
         pub async fn create_identity_provider(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1453,6 +1499,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one IdentityProvider.
         pub async fn get_identity_provider(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1484,6 +1531,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists IdentityProviders, or searches them by name.
         pub async fn list_identity_provider(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1517,6 +1565,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Updates an IdentityProvider. Disabling it ends the Sessions that it started.
         pub async fn update_identity_provider(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1548,6 +1597,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes an IdentityProvider, unless a resource names it. The Sessions that it started end.
         pub async fn delete_identity_provider(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1579,6 +1629,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Region. Only the cluster writes Regions.
         pub async fn get_region(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1607,6 +1658,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the cluster's Regions.
         pub async fn list_region(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1638,6 +1690,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the Gateways of all nodes, or of one Region.
         pub async fn list_gateway(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1669,6 +1722,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Gateway, which is a node's end of tunnels. For the node's health, use GetCluster.
         pub async fn get_gateway(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1700,6 +1754,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the settings of the whole cluster.
         pub async fn get_cluster_config(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1731,6 +1786,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Replaces the settings of the whole cluster.
         pub async fn update_cluster_config(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1762,6 +1818,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the Authenticators of all Users, or of one.
         pub async fn list_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1793,6 +1850,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes any User's Authenticator, for example after it was lost.
         pub async fn delete_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1824,6 +1882,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns any User's Authenticator, without its secret.
         pub async fn get_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1855,6 +1914,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Changes an Authenticator's state or display name, for example to approve it.
         pub async fn update_authenticator(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1886,6 +1946,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a Budget, which limits what calls to models may cost.
         pub async fn create_budget(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1917,6 +1978,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Budgets, with their spending.
         pub async fn list_budget(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1948,6 +2010,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Updates a Budget. Changing an amount keeps the recorded spending.
         pub async fn update_budget(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1979,6 +2042,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Budget. Its recorded spending counts again if you re-create it in the same period.
         pub async fn delete_budget(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2010,6 +2074,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Budget, with the spending of the current period in `status`.
         pub async fn get_budget(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2038,6 +2103,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a Notifier. CheckNotifier sends it a test message.
         pub async fn create_notifier(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2069,6 +2135,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Notifiers, with the state of their deliveries.
         pub async fn list_notifier(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2100,6 +2167,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Updates a Notifier. A delivery that is waiting for a retry is tried at once.
         pub async fn update_notifier(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2131,6 +2199,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Notifier, so that its receiver gets no more messages.
         pub async fn delete_notifier(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2162,6 +2231,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Notifier, with the state of its deliveries in `status`.
         pub async fn get_notifier(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2193,6 +2263,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a Config, such as an OpenAPI document or a table of prices.
         pub async fn create_config(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2224,6 +2295,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists Configs, without their `data`.
         pub async fn list_config(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2255,6 +2327,8 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Replaces a Config. The request must include `data`. It is refused if a Service couldn't read its OpenAPI document
+        /// or pins afterwards.
         pub async fn update_config(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2286,6 +2360,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a Config, unless a resource refers to it.
         pub async fn delete_config(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -2317,6 +2392,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Config, without its `data`.
         pub async fn get_config(
             &mut self,
             request: impl tonic::IntoRequest<

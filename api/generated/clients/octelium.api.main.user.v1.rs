@@ -79,6 +79,7 @@ pub mod main_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Opens a tunnel for a CLIENT Session, which lasts as long as the call. It replaces any tunnel that the Session already has.
         pub async fn connect(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -111,6 +112,7 @@ pub mod main_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
+        /// Closes the Session's tunnel, on whichever node it ends. The Session stays valid.
         pub async fn disconnect(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -144,6 +146,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the Services at which some request of the caller could be allowed.
         pub async fn list_service(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -175,6 +178,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the Namespaces that contain a Service that ListService would show.
         pub async fn list_namespace(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -206,6 +210,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the caller's User and Session, and the cluster's domain.
         pub async fn get_status(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -234,6 +239,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the host and port of a Service inside the tunnel, and changes nothing. The Session must be connected.
         pub async fn set_service_configs(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -267,6 +273,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one Service. NOT_FOUND if ListService wouldn't show it.
         pub async fn get_service(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -298,6 +305,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the pending approvals that the caller has asked for or may decide.
         pub async fn list_approval(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -329,6 +337,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one approval. It includes the whole call until the approval is used or rejected.
         pub async fn get_approval(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -360,6 +369,7 @@ pub mod main_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Approves or rejects a request. Repeating a decision changes nothing. A step with `requirePasskey` can be approved only in the portal.
         pub async fn decide_approval(
             &mut self,
             request: impl tonic::IntoRequest<
