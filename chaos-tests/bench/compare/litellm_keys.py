@@ -9,4 +9,4 @@ from litellm.proxy._types import UserAPIKeyAuth  # type: ignore[import-not-found
 async def authenticate(request: Request, api_key: str) -> UserAPIKeyAuth:
     if api_key != os.environ["CALLER_KEY"]:
         raise HTTPException(401, "unknown key")
-    return UserAPIKeyAuth(api_key=api_key, models=["fast", "embed"], spend=0, max_budget=100_000)
+    return UserAPIKeyAuth(api_key=api_key, models=["fast", "translated", "embed"], spend=0, max_budget=100_000)

@@ -5,6 +5,7 @@ pub mod chat;
 pub mod contender;
 pub mod provider;
 mod streams;
+mod turn;
 
 use std::{
     fmt::Write,
@@ -40,6 +41,8 @@ const AFTERMATH: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub enum Part {
+    /// CPU time for a coding agent's turn, also translated and guarded, beside the plain Service and both peers
+    Turn,
     /// CPU time and memory, beside the plain Service and both peers
     Cpu,
     /// CPU time for a chat that is translated to Anthropic's Messages, beside TensorZero
@@ -71,6 +74,7 @@ pub async fn run(parts: &[Part], options: &Options) -> Result<()> {
     let mut is_complete = true;
     for part in Part::value_variants().iter().filter(|part| parts.is_empty() || parts.contains(part)) {
         let result = match part {
+            Part::Turn => Box::pin(run.turn()).await,
             Part::Cpu => Box::pin(run.cpu()).await,
             Part::Translation => Box::pin(run.translation()).await,
             Part::Responses => Box::pin(run.responses()).await,
@@ -92,6 +96,18 @@ pub async fn run(parts: &[Part], options: &Options) -> Result<()> {
 }
 
 impl Run<'_> {
+    async fn turn(&mut self) -> Result<()> {
+        let all = self.start(&[Program::Llm, Program::Plain, Program::TensorZero, Program::LiteLlm]).await?;
+        all[0].guard(self.provider).await?;
+        let mut rows = Vec::new();
+        for (title, is_translated) in [("CPU: an agent's turn", false), ("CPU: the same, translated and guarded", true)]
+        {
+            rows.push((title, self.cpu_times(&all, Chat { is_translated, ..Chat::turn() }).await?));
+        }
+        all[0].check_usage().await?;
+        rows.into_iter().try_for_each(|(title, figures)| self.compare(title, "µs", &all, &figures))
+    }
+
     async fn cpu(&mut self) -> Result<()> {
         let all = self.start(&[Program::Llm, Program::Plain, Program::TensorZero, Program::LiteLlm]).await?;
         let mut rows = Vec::new();
@@ -253,7 +269,7 @@ impl Run<'_> {
         .await
     }
 
-    /// Adds a row for each contender but the first: the difference from the plain Service, and the ratio to a peer.
+    /// Adds a row for each contender but the first: the ratio, or the difference from what is next to nothing.
     fn compare(&mut self, title: &str, unit: &str, all: &[Contender], figures: &[Vec<f64>]) -> Result<()> {
         let ours = &figures[0];
         let summary = |values: &[f64], decimals: usize| match values {
@@ -261,11 +277,11 @@ impl Run<'_> {
             all => spread(all, decimals),
         };
         for (other, theirs) in all.iter().zip(figures).skip(1) {
-            let result = if other.program == Program::Plain {
+            let result = if median(theirs) < median(ours) / 20.0 {
                 let added: Vec<_> = ours.iter().zip(theirs).map(|(ours, theirs)| ours - theirs).collect();
                 format!("{} {unit} more", summary(&added, 1))
             } else {
-                summary(&ratios(ours, theirs), 4)
+                summary(&ratios(ours, theirs), if other.program == Program::Plain { 2 } else { 4 })
             };
             let (name, ours, theirs) = (other.program.name(), median(ours), median(theirs));
             let row = format!("| {title} | {ours:.1} {unit} | {name}: {theirs:.1} {unit} | {result} |");

@@ -4,6 +4,8 @@ use std::sync::LazyLock;
 
 use anyhow::{Context, Result, ensure};
 
+use super::turn;
+
 pub const PATH: &str = "/v1/chat/completions";
 pub const RESPONSES_PATH: &str = "/v1/responses";
 /// The text of a response, piece by piece.
@@ -26,13 +28,15 @@ pub enum Pace {
     Slow,
     /// No piece until it is told to finish, so that a gateway has to keep the prompt for a fallback.
     Late,
+    /// The 500 events of a coding agent's [`turn`], without delay.
+    Turn,
 }
 
 impl Pace {
-    pub const ALL: [Self; 5] = [Self::Whole, Self::Streamed, Self::Pausing, Self::Slow, Self::Late];
+    pub const ALL: [Self; 6] = [Self::Whole, Self::Streamed, Self::Pausing, Self::Slow, Self::Late, Self::Turn];
 
     pub fn word(self) -> &'static str {
-        ["Whole.", "Streamed.", "Pausing.", "Slow.", "Late."][self as usize]
+        ["Whole.", "Streamed.", "Pausing.", "Slow.", "Late.", "Turn."][self as usize]
     }
 }
 
@@ -52,7 +56,14 @@ impl Chat {
         Self { bytes: 1024, pace, is_translated: false, is_responses: false }
     }
 
+    pub fn turn() -> Self {
+        Self { bytes: turn::BYTES, ..Self::small(Pace::Turn) }
+    }
+
     pub fn body(self, model: &str) -> String {
+        if self.pace == Pace::Turn {
+            return turn::body(self.pace.word(), model, self.bytes);
+        }
         let (word, stream) = (self.pace.word(), if self.pace == Pace::Whole { "" } else { r#","stream":true"# });
         let (list, max) = if self.is_responses { ("input", "max_output_tokens") } else { ("messages", "max_tokens") };
         let start =
@@ -76,9 +87,7 @@ pub fn check(status: u16, body: &[u8]) -> Result<()> {
         rest = rest.split_once(piece.as_str()).with_context(|| format!("a response lacks `{piece}`: {text:.400}"))?.1;
     }
     let has_end = if text.starts_with('{') { text.contains("\"total_tokens\"") } else { text.ends_with(END) };
-    ensure!(
-        has_end && text.contains("\"stop\"") || rest.contains("response.completed"),
-        "a response ends with {rest:.800}"
-    );
+    let has_reason = ["\"stop\"", ":\"tool_calls\""].into_iter().any(|reason| text.contains(reason));
+    ensure!(has_end && has_reason || rest.contains("response.completed"), "a response ends with {rest:.800}");
     Ok(())
 }

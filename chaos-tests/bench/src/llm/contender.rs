@@ -148,6 +148,17 @@ impl Contender {
         Ok(())
     }
 
+    /// Gives mode LLM the Budget and the guard of `compare/turn.yaml`, and checks that the guard refuses a secret.
+    pub async fn guard(&self, provider: SocketAddr) -> Result<()> {
+        let administrator = self.administrator.as_ref().context("it is no node")?;
+        administrator.ctl(&["apply", &configure("turn.yaml", self.directory.path(), "turn.yaml", provider)?])?;
+        let body = Chat::turn().body("translated").replacen("def ", concat!("AKIA", "Q2W3E4R5T6Y7U2I3 "), 1);
+        let response = self.target.connect().await?.exchange(&self.request_with(&self.key, &body)).await?;
+        let is_denied = response.headers("x-octelium-error").eq(["GUARD_DENIED"]);
+        ensure!(is_denied, "a secret got status {}: {:.400}", response.status, response.body);
+        Ok(())
+    }
+
     /// Returns the latencies within `window` in ascending order, and the number of all responses.
     pub async fn run(
         &self,

@@ -16,7 +16,10 @@ use tokio::{
     time::{interval, sleep},
 };
 
-use super::chat::{END, PATH, PIECES, Pace, RESPONSES_PATH};
+use super::{
+    chat::{END, PATH, PIECES, Pace, RESPONSES_PATH},
+    turn,
+};
 use crate::{client::content_length, upstream};
 
 /// The Secret of `compare/llm.yaml`.
@@ -51,6 +54,7 @@ impl Drop for Holding {
 }
 
 /// The bytes that it sends. They are made once, so that it costs less than a gateway.
+#[derive(Clone)]
 struct Responses {
     whole: String,
     opening: String,
@@ -80,8 +84,7 @@ static RESPONSES: LazyLock<Responses> = LazyLock::new(|| {
 });
 
 static MESSAGES: LazyLock<Responses> = LazyLock::new(|| {
-    let event =
-        |kind: &str, members: &str| chunk(&format!("event: {kind}\ndata: {{\"type\":\"{kind}\"{members}}}\n\n"));
+    let event = typed_event;
     let usage = format!(r#""usage":{{"input_tokens":{INPUT_TOKENS},"output_tokens":{OUTPUT_TOKENS}}}"#);
     let head =
         format!(r#""id":"msg_0123456789abcdefghijklmn","type":"message","role":"assistant","model":"small",{usage}"#);
@@ -97,6 +100,36 @@ static MESSAGES: LazyLock<Responses> = LazyLock::new(|| {
         stop: event("content_block_stop", r#","index":0"#),
         usage: event("message_delta", &format!(r#","delta":{{{stop}}},{usage}"#)),
         end: event("message_stop", "") + &chunk(""),
+    }
+});
+
+static TURN: LazyLock<Responses> = LazyLock::new(|| {
+    let call = |members: &str| delta(&format!(r#""tool_calls":[{{"index":0,{members}}}]"#), "null");
+    let text = turn::TEXT.iter().map(|text| delta(&format!(r#""content":{text}"#), "null"));
+    let start =
+        call(r#""id":"call_0123456789abcdefghijklmn","type":"function","function":{"name":"tool_0","arguments":""}"#);
+    let arguments = turn::ARGUMENTS.iter().map(|text| call(&format!(r#""function":{{"arguments":{text}}}"#)));
+    Responses {
+        pieces: text.chain([start]).chain(arguments).collect(),
+        stop: delta("", "\"tool_calls\""),
+        ..RESPONSES.clone()
+    }
+});
+
+static MESSAGES_TURN: LazyLock<Responses> = LazyLock::new(|| {
+    let piece =
+        |index: u8, members| typed_event("content_block_delta", &format!(r#","index":{index},"delta":{{{members}}}"#));
+    let text = turn::TEXT.iter().map(|text| piece(0, format!(r#""type":"text_delta","text":{text}"#)));
+    let block = r#""type":"tool_use","id":"toolu_0123456789abcdefghijklmn","name":"tool_0","input":{}"#;
+    let start = typed_event("content_block_start", &format!(r#","index":1,"content_block":{{{block}}}"#));
+    let arguments =
+        turn::ARGUMENTS.iter().map(|text| piece(1, format!(r#""type":"input_json_delta","partial_json":{text}"#)));
+    Responses {
+        pieces: text.chain([MESSAGES.stop.clone(), start]).chain(arguments).collect(),
+        stop: typed_event("content_block_stop", r#","index":1"#),
+        // Both reasons have the same length, as the chunk's size requires.
+        usage: MESSAGES.usage.replace("end_turn", "tool_use"),
+        ..MESSAGES.clone()
     }
 });
 
@@ -145,6 +178,11 @@ fn event(members: &str) -> String {
     chunk(&format!("data: {{{COMMON},\"object\":\"chat.completion.chunk\",{members}}}\n\n"))
 }
 
+/// One of Messages.
+fn typed_event(kind: &str, members: &str) -> String {
+    chunk(&format!("event: {kind}\ndata: {{\"type\":\"{kind}\"{members}}}\n\n"))
+}
+
 fn delta(members: &str, finish_reason: &str) -> String {
     event(&format!(r#""choices":[{{"index":0,"delta":{{{members}}},"finish_reason":{finish_reason}}}]"#))
 }
@@ -163,15 +201,17 @@ async fn serve(mut stream: TcpStream) -> Result<()> {
     let (mut received, authorization) = (Vec::with_capacity(2048), format!("Bearer {KEY}"));
     while stream.read_buf(&mut received).await? > 0 {
         let Some((body, is_messages)) = body(&received, &authorization)? else { continue };
-        let responses = match () {
-            () if is_messages => &*MESSAGES,
-            () if body.starts_with(r#"{"input""#) => &*ITEMS,
-            () => &*RESPONSES,
-        };
         // A translation may put the system prompt last.
         let start = body.get(..200).filter(|_| !is_messages).unwrap_or(body);
         let pace = Pace::ALL.into_iter().find(|pace| start.contains(pace.word()));
         let pace = pace.context("the prompt names no pace")?;
+        let responses = match (is_messages, pace) {
+            (true, Pace::Turn) => &*MESSAGES_TURN,
+            (true, _) => &*MESSAGES,
+            (false, Pace::Turn) => &*TURN,
+            _ if body.starts_with(r#"{"input""#) => &*ITEMS,
+            _ => &*RESPONSES,
+        };
         ACCEPTED.fetch_add(1, Relaxed);
         if pace == Pace::Whole {
             stream.write_all(responses.whole.as_bytes()).await?;
