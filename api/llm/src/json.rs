@@ -1,10 +1,11 @@
 //! Reads JSON in place. [`check`] validates a caller's body; [`Json`] then finds values in it, and is safe on any bytes.
 
 mod check;
-pub(crate) mod swar;
+pub(crate) mod scan;
 
 use std::{borrow::Cow, ops::Range};
 
+pub(crate) use self::check::check_for_longest;
 pub use self::check::{Malformed, check, check_members};
 
 /// The bytes of one value. A member that is missing, `null` or of another type reads as empty.
@@ -49,16 +50,40 @@ impl<'a> Json<'a> {
     }
 
     /// The members of an object, in their order.
+    #[inline]
     pub fn members(self) -> impl Iterator<Item = Member<'a>> {
+        self.members_around(0..0)
+    }
+
+    /// The same without reading the value that is known to stand at `known`.
+    #[inline]
+    pub(crate) fn members_around(self, known: Range<usize>) -> impl Iterator<Item = Member<'a>> {
         let (bytes, mut at) = (if self.is_object() { self.0 } else { &[] }, 1);
         std::iter::from_fn(move || {
-            let start = skip_separators(bytes, at);
-            let key_end = string_end(bytes, start)?;
-            let value = skip_separators(bytes, key_end);
-            at = value_end(bytes, value)?;
-            let key = unescape(&bytes[start + 1..key_end - 1]);
+            let (key, value) = key_at(bytes, at)?;
+            at = if value == known.start { known.end } else { value_end(bytes, value)? };
             Some(Member { key, value: Self(&bytes[value..at]), span: value..at })
         })
+    }
+
+    /// Shows `visit` the members of an object, or the items of an array with empty keys, and returns its length.
+    ///
+    /// Each value comes with all that follows it, and `visit` returns its length. So a nested value is read only once.
+    pub(crate) fn walk(self, mut visit: impl FnMut(Cow<'a, [u8]>, Self) -> Option<usize>) -> Option<usize> {
+        let (bytes, mut at) = (self.0, 1);
+        loop {
+            at = skip_separators(bytes, at);
+            if matches!(bytes.get(at)?, b'}' | b']') {
+                return Some(at + 1);
+            }
+            let (key, value) = if self.is_object() { key_at(bytes, at)? } else { (Cow::default(), at) };
+            at = value + visit(key, Self(&bytes[value..]))?;
+        }
+    }
+
+    /// A value without what follows it.
+    pub(crate) fn alone(self) -> Option<Self> {
+        Some(Self(&self.0[..value_end(self.0, 0)?]))
     }
 
     /// The items of an array.
@@ -112,6 +137,10 @@ impl<'a> Json<'a> {
 
     /// A whole number that isn't negative. `100.0` is one, as some languages write it so.
     pub fn count(self) -> Option<u64> {
+        // Most are indexes in a stream's events.
+        if let [digit @ b'0'..=b'9'] = self.0 {
+            return Some((digit - b'0').into());
+        }
         self.number().filter(|number| *number >= 0.0 && number.fract() == 0.0).map(|number| number as u64)
     }
 }
@@ -155,6 +184,7 @@ pub(crate) fn resembles(key: &[u8], name: &str) -> bool {
     resembled(key, [name]).is_some()
 }
 
+#[inline]
 fn skip_separators(bytes: &[u8], mut at: usize) -> usize {
     while bytes.get(at).is_some_and(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | b',' | b':')) {
         at += 1;
@@ -162,59 +192,31 @@ fn skip_separators(bytes: &[u8], mut at: usize) -> usize {
     at
 }
 
-/// The position after the string that begins at `start`.
-#[inline]
-fn string_end(bytes: &[u8], start: usize) -> Option<usize> {
-    if *bytes.get(start)? != b'"' {
+/// The next key from `at` on, and where its value begins.
+#[inline(always)]
+fn key_at(bytes: &[u8], at: usize) -> Option<(Cow<'_, [u8]>, usize)> {
+    let start = skip_separators(bytes, at) + 1;
+    if *bytes.get(start - 1)? != b'"' {
         return None;
     }
-    let mut at = start + 1;
-    loop {
-        at = closing_quote(bytes, at)? + 1;
-        if bytes[..at - 1].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 0 {
-            return Some(at);
-        }
-    }
-}
-
-/// The first quote from `at` on that may end a string. Long texts are full of escaped quotes, and stopping at each is slow.
-#[inline]
-fn closing_quote(bytes: &[u8], mut at: usize) -> Option<usize> {
-    let word = |at: usize| bytes.get(at..)?.first_chunk().map(|word| u64::from_le_bytes(*word));
-    while let Some(own) = word(at) {
-        let quotes = swar::exactly(own, b'"');
-        if quotes == 0 {
-            at += 8 + memchr::memchr(b'"', &bytes[at + 8..])?;
-            continue;
-        }
-        // After one backslash, a quote is escaped. After more, the caller counts them.
-        let backslashes = |back| at.checked_sub(back).and_then(word).map_or(!0, |word| swar::exactly(word, b'\\'));
-        let marks = quotes & (!backslashes(1) | backslashes(2));
-        if marks != 0 {
-            return Some(at + swar::first(marks));
-        }
-        at += 8;
-    }
-    bytes[at..].iter().position(|byte| *byte == b'"').map(|offset| at + offset)
+    let plain = scan::plain_end(bytes, start);
+    let (key, end) = if *bytes.get(plain)? == b'"' {
+        (bytes[start..plain].into(), plain + 1)
+    } else {
+        let end = scan::string_end(bytes, plain)?;
+        (unescape(&bytes[start..end - 1]), end)
+    };
+    Some((key, skip_separators(bytes, end)))
 }
 
 /// The position after the value that begins at `start`.
 pub fn value_end(bytes: &[u8], start: usize) -> Option<usize> {
     match *bytes.get(start)? {
-        b'"' => string_end(bytes, start),
-        b'{' | b'[' => {
-            let (mut at, mut depth) = (start, 0_usize);
-            loop {
-                match *bytes.get(at)? {
-                    b'"' => at = string_end(bytes, at)? - 1,
-                    b'{' | b'[' => depth += 1,
-                    b'}' | b']' if depth == 1 => return Some(at + 1),
-                    b'}' | b']' => depth -= 1,
-                    _ => {}
-                }
-                at += 1;
-            }
+        b'"' => {
+            let plain = scan::plain_end(bytes, start + 1);
+            if *bytes.get(plain)? == b'"' { Some(plain + 1) } else { scan::string_end(bytes, plain) }
         }
+        b'{' | b'[' => scan::container_end(bytes, start),
         _ => {
             let length = bytes[start..].iter().take_while(|byte| !matches!(byte, b',' | b'}' | b']' | ..=b' ')).count();
             (length > 0).then_some(start + length)

@@ -143,6 +143,11 @@ impl Overrides {
         Ok(())
     }
 
+    /// Whether it omits something within the messages.
+    pub fn changes_messages(&self) -> bool {
+        self.omitted.iter().any(|(name, _)| is_among(name, &RESERVED))
+    }
+
     /// The new body of a request to the provider's `endpoint`; `None` if it stays. Only text generation gets defaults.
     pub fn apply(&self, endpoint: Endpoint, body: &[u8]) -> Option<Vec<u8>> {
         let json = (!self.for_others.is_empty()).then(|| Json::new(body)).filter(|json| json.is_object())?;

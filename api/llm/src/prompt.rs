@@ -111,7 +111,8 @@ impl Prompt {
     pub fn read(route: &Recognized, body: &[u8]) -> Result<Self, Invalid> {
         let mut reader = Reader::new(route, None);
         if !reader.is_form(body) {
-            json::check(body)?;
+            let (longest, blanks) = (json::check_for_longest(body)?, body.len() - body.trim_ascii_start().len());
+            reader.longest = longest.start.saturating_sub(blanks)..longest.end.saturating_sub(blanks);
         }
         reader.body(body)?;
         reader.finish(body)
@@ -135,6 +136,8 @@ struct Reader<'a, 'r> {
     prompt: Prompt,
     content: Content<'a>,
     sections: [&'a [u8]; 3],
+    /// Where the request has its longest value, if that is known.
+    longest: Range<usize>,
     /// Tokens that the provider adds for tools and schemas.
     hidden: u64,
     /// Whether a maximum says "no limit".
@@ -168,6 +171,7 @@ impl<'a, 'r> Reader<'a, 'r> {
             prompt,
             content: Content::new(texts),
             sections: [&[]; 3],
+            longest: 0..0,
             hidden: 0,
             is_unlimited: false,
             is_limited: false,
@@ -278,7 +282,7 @@ impl<'a, 'r> Reader<'a, 'r> {
         if !body.is_object() {
             return Err(Invalid::NoObject);
         }
-        for member in named_members(body, self.names(), self.route.protocol) {
+        for member in named_members(body.members_around(self.longest.clone()), self.names(), self.route.protocol) {
             match member? {
                 (name @ ("requests" | "generateContentRequest"), _) if self.route.endpoint.has_output() => {
                     return Err(Invalid::Member(name, "belongs to another route"));
@@ -433,7 +437,7 @@ impl<'a, 'r> Reader<'a, 'r> {
     }
 
     fn settings(&mut self, object: Json<'a>, names: &'static [&'static str]) -> Result<(), Invalid> {
-        let mut members = named_members(object, names, self.route.protocol);
+        let mut members = named_members(object.members(), names, self.route.protocol);
         members.try_for_each(|member| member.and_then(|(name, value)| self.member(name, value)))
     }
 
@@ -443,7 +447,7 @@ impl<'a, 'r> Reader<'a, 'r> {
             return self.content.add(value);
         }
         let mut has_tokens = false;
-        for item in value.items() {
+        value.walk(|_, item| {
             // A list of numbers is one prompt that is made of tokens.
             let is_token = item.raw().first().is_some_and(u8::is_ascii_digit);
             has_tokens |= is_token;
@@ -451,8 +455,8 @@ impl<'a, 'r> Reader<'a, 'r> {
                 self.content.lacks_size("an item by reference");
             }
             self.prompt.items += u64::from(!is_token);
-            self.content.add(item);
-        }
+            self.content.walk(item, 0)
+        });
         self.prompt.items += u64::from(has_tokens);
     }
 
@@ -473,7 +477,7 @@ impl<'a, 'r> Reader<'a, 'r> {
     }
 
     fn finish(self, body: &[u8]) -> Result<Prompt, Invalid> {
-        let Self { route, mut prompt, mut content, sections, hidden, is_unlimited, is_limited } = self;
+        let Self { route, mut prompt, mut content, sections, hidden, is_unlimited, is_limited, .. } = self;
         let body_bytes = body.len();
         match route.endpoint {
             _ if route.has_model() => prompt.model = route.model().into(),

@@ -2,11 +2,13 @@
 
 use std::{borrow::Cow, ops::Range};
 
-use super::{swar, unescape};
+use super::{scan, unescape};
 
 const DEPTH_MAX: usize = 128;
 /// A short key takes five times its bytes in memory. A `logit_bias` for a whole vocabulary still fits.
 const KEYS_MAX: usize = 1 << 19;
+/// So many are compared sooner than sorted.
+const FEW_KEYS: usize = 8;
 
 /// Why a body is refused. It names a position and none of the body's text, which records must not hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +23,7 @@ pub struct Malformed {
 /// # Errors
 /// The first fault.
 pub fn check(bytes: &[u8]) -> Result<(), Malformed> {
-    check_members(bytes, |_, _| None, &mut [])
+    check_for_longest(bytes).map(drop)
 }
 
 /// As [`check`], and finds members in the same pass.
@@ -36,10 +38,24 @@ pub fn check_members(
     number_of: impl FnMut(usize, &[u8]) -> Option<usize>,
     spans: &mut [Range<u32>],
 ) -> Result<(), Malformed> {
+    run(bytes, number_of, spans).map(drop)
+}
+
+/// As [`check`], and returns where the outermost object has its longest value.
+pub(crate) fn check_for_longest(bytes: &[u8]) -> Result<Range<usize>, Malformed> {
+    run(bytes, |_, _| None, &mut [])
+}
+
+fn run(
+    bytes: &[u8],
+    number_of: impl FnMut(usize, &[u8]) -> Option<usize>,
+    spans: &mut [Range<u32>],
+) -> Result<Range<usize>, Malformed> {
     str::from_utf8(bytes).map_err(|error| Malformed { reason: "invalid UTF-8", at: error.valid_up_to() })?;
-    let mut checker = Checker { bytes, at: 0, keys: Vec::with_capacity(16), number_of, spans };
+    let keys = Vec::with_capacity(if bytes.starts_with(b"\"") { 0 } else { 16 });
+    let mut checker = Checker { bytes, at: 0, keys, number_of, spans, longest: 0..0 };
     checker.value(0, Some(0))?;
-    if checker.peek().is_some() { checker.fail("text after the end") } else { Ok(()) }
+    if checker.peek().is_some() { checker.fail("text after the end") } else { Ok(checker.longest) }
 }
 
 struct Checker<'a, F> {
@@ -49,6 +65,7 @@ struct Checker<'a, F> {
     keys: Vec<Cow<'a, [u8]>>,
     number_of: F,
     spans: &'a mut [Range<u32>],
+    longest: Range<usize>,
 }
 
 impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, F> {
@@ -57,12 +74,17 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, F> {
     }
 
     /// The next byte that isn't white space.
+    #[inline(always)]
     fn peek(&mut self) -> Option<u8> {
-        while self.take(b" \t\n\r") {}
-        self.bytes.get(self.at).copied()
+        loop {
+            match *self.bytes.get(self.at)? {
+                byte if byte > b' ' || !matches!(byte, b' ' | b'\t' | b'\n' | b'\r') => return Some(byte),
+                _ => self.at += 1,
+            }
+        }
     }
 
-    #[inline]
+    #[inline(always)]
     fn take(&mut self, one_of: &[u8]) -> bool {
         let is_next = self.bytes.get(self.at).is_some_and(|byte| one_of.iter().any(|one| one == byte));
         self.at += usize::from(is_next);
@@ -100,11 +122,11 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, F> {
     fn object(&mut self, depth: usize, number: Option<usize>) -> Result<(), Malformed> {
         let (start, first) = (self.at, self.keys.len());
         self.sequence(b'}', |this| {
-            let key = if this.peek() == Some(b'"') { this.string()? } else { this.fail("no key")? };
+            let (key, is_plain) = if this.peek() == Some(b'"') { this.string()? } else { this.fail("no key")? };
             if this.keys.len() == KEYS_MAX {
                 return this.fail("more than 524288 keys in an object and those around it");
             }
-            let key = unescape(key);
+            let key = if is_plain { key.into() } else { unescape(key) };
             let number = number.and_then(|object| (this.number_of)(object, &key));
             this.keys.push(key);
             this.peek();
@@ -113,37 +135,59 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, F> {
             }
             let start = this.at;
             this.value(depth + 1, number)?;
+            if depth == 0 && this.at - start > this.longest.len() {
+                this.longest = super::skip_separators(this.bytes, start)..this.at;
+            }
             if let Some(span) = number.and_then(|number| this.spans.get_mut(number)) {
                 *span = start as u32..this.at as u32;
             }
             Ok(())
         })?;
         let keys = &mut self.keys[first..];
-        keys.sort_unstable_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
-        if keys.windows(2).any(|pair| pair[0] == pair[1]) {
+        let has_twice = if keys.len() <= FEW_KEYS {
+            (1..keys.len()).any(|index| keys[..index].contains(&keys[index]))
+        } else {
+            keys.sort_unstable_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
+            keys.windows(2).any(|pair| pair[0] == pair[1])
+        };
+        if has_twice {
             return Err(Malformed { reason: "a duplicate key in the object", at: start });
         }
         self.keys.truncate(first);
         Ok(())
     }
 
-    /// What stands between the quotes.
-    fn string(&mut self) -> Result<&'a [u8], Malformed> {
-        self.at += 1;
-        let start = self.at;
-        loop {
-            self.at += plain_length(&self.bytes[self.at..]);
-            self.at += match self.bytes[self.at..] {
-                [b'"', ..] => break,
-                [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
-                [b'\\', b'u', a, b, c, d, ..] if [a, b, c, d].iter().all(u8::is_ascii_hexdigit) => 6,
-                [b'\\', ..] => return self.fail("an invalid escape"),
-                [_, ..] => return self.fail("a control character in a string"),
-                [] => return self.fail("no closing quote"),
-            };
+    /// What stands between the quotes, and whether that is known to have no escapes.
+    #[inline(always)]
+    fn string(&mut self) -> Result<(&'a [u8], bool), Malformed> {
+        let start = self.at + 1;
+        self.at = scan::plain_end(self.bytes, start);
+        let is_plain = self.bytes.get(self.at) == Some(&b'"');
+        if !is_plain {
+            self.rest_of_string()?;
         }
         self.at += 1;
-        Ok(&self.bytes[start..self.at - 1])
+        Ok((&self.bytes[start..self.at - 1], is_plain))
+    }
+
+    /// Moves to the closing quote.
+    fn rest_of_string(&mut self) -> Result<(), Malformed> {
+        loop {
+            let end = match self.bytes[self.at..] {
+                [b'"', ..] => return Ok(()),
+                // Some clients escape all but ASCII, so that the next of these is near.
+                [b'\\', b'u', a, b, c, d, ..] if [a, b, c, d].iter().all(u8::is_ascii_hexdigit) => {
+                    scan::plain_end(self.bytes, self.at + 6)
+                }
+                [b'\\', b'/' | b'b' | b'f', ..] => scan::plain_end(self.bytes, self.at + 2),
+                [b'\\', b'"' | b'\\' | b'n' | b'r' | b't', ..] => scan::usual_end(self.bytes, self.at + 2),
+                [b'\\', ..] => return self.fail("an invalid escape"),
+                [0..b' ', ..] => return self.fail("a control character in a string"),
+                [_, ..] => scan::usual_end(self.bytes, self.at),
+                [] => return self.fail("no closing quote"),
+            };
+            self.at = end;
+        }
     }
 
     fn number(&mut self) -> Result<(), Malformed> {
@@ -166,16 +210,4 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, F> {
         self.at += count;
         if count > 0 { Ok(()) } else { self.fail("no digit") }
     }
-}
-
-/// How many bytes come before the first quote, backslash or control character.
-fn plain_length(bytes: &[u8]) -> usize {
-    let (words, rest) = bytes.as_chunks();
-    for (index, word) in words.iter().map(|word| u64::from_le_bytes(*word)).enumerate() {
-        let marks = swar::less(word, b' ') | swar::equal(word, b'"') | swar::equal(word, b'\\');
-        if marks != 0 {
-            return 8 * index + swar::first(marks);
-        }
-    }
-    8 * words.len() + rest.iter().take_while(|byte| !matches!(byte, ..b' ' | b'"' | b'\\')).count()
 }

@@ -3,9 +3,9 @@
 
 use std::borrow::Cow;
 
-use crate::json::{Json, Member, swar::weigh_characters};
+use crate::json::{Json, scan::weigh_characters};
 
-/// What lies deeper counts as one text. Each level reads the bytes below it once more.
+/// What lies deeper counts as one text. A level may read the bytes below it once more.
 const DEPTH_MAX: usize = 8;
 /// A larger `source` has its data in it.
 const FILE_SOURCE_BYTES_MAX: usize = 2048;
@@ -51,12 +51,7 @@ impl<'a> Content<'a> {
 
     /// Counts text for the estimate.
     pub fn count(&mut self, text: &[u8]) {
-        let (words, rest) = text.as_chunks();
-        // Filled up with bytes that weigh nothing.
-        let mut last = [0x80; 8];
-        last[..rest.len()].copy_from_slice(rest);
-        self.quarters +=
-            words.iter().chain([&last]).map(|word| weigh_characters(u64::from_le_bytes(*word))).sum::<u64>();
+        self.quarters += weigh_characters(text);
     }
 
     /// Adds a message, a part or a text.
@@ -64,54 +59,67 @@ impl<'a> Content<'a> {
         self.walk(value, 0);
     }
 
-    fn walk(&mut self, value: Json<'a>, depth: usize) {
-        match value.raw().first() {
-            Some(b'"') => self.text(value),
-            Some(b'{' | b'[') if depth == DEPTH_MAX => {
+    /// Adds the value that `rest` begins with, and returns its length.
+    pub fn walk(&mut self, rest: Json<'a>, depth: usize) -> Option<usize> {
+        let first = *rest.raw().first()?;
+        if matches!(first, b'{' | b'[') && depth < DEPTH_MAX {
+            return rest.walk(|key, inner| {
+                // These hold most of a prompt, and need no look at their value as a whole.
+                if first == b'[' || matches!(&*key, b"content" | b"parts" | b"text" | b"output") {
+                    return self.walk(inner, depth + 1);
+                }
+                let value = inner.alone()?;
+                self.member(rest, &key, value, depth + 1);
+                Some(value.raw().len())
+            });
+        }
+        let value = rest.alone()?;
+        match first {
+            b'"' => self.text(value),
+            b'{' | b'[' => {
                 self.has_references = true;
                 self.text(value);
             }
-            Some(b'{') => value.members().for_each(|member| self.member(value, &member, depth + 1)),
-            Some(b'[') => value.items().for_each(|item| self.walk(item, depth + 1)),
-            Some(b'0'..=b'9') => self.quarters += 4,
+            b'0'..=b'9' => self.quarters += 4,
             _ => {}
         }
+        Some(value.raw().len())
     }
 
-    fn member(&mut self, object: Json<'a>, Member { key, value, .. }: &Member<'a>, depth: usize) {
+    fn member(&mut self, object: Json<'a>, key: &[u8], value: Json<'a>, depth: usize) {
         let is_image = |kind: Json<'_>| kind.text().is_some_and(|kind| kind.starts_with("image"));
         self.has_references |= value.is_set()
-            && match &**key {
+            && match key {
                 b"file" | b"file_id" | b"audio" => true,
                 b"source" => value.raw().len() <= FILE_SOURCE_BYTES_MAX && value.get("file_id").is_set(),
                 key => key.starts_with(b"encrypted_"),
             };
-        match &**key {
+        match key {
             _ if !value.is_set() => {}
             b"type" if value.text().as_deref() == Some("item_reference") => self.lacks_size("an item by reference"),
             b"type" | b"role" | b"id" | b"call_id" | b"tool_call_id" | b"tool_use_id" | b"toolUseId" | b"status"
             | b"index" | b"detail" | b"cache_control" | b"cachePoint" | b"signature" | b"thoughtSignature"
             | b"thought_signature" | b"encrypted_content" => {}
-            b"image_url" | b"image" => self.image(*value),
-            b"source" if is_image(object.get("type")) => self.image(*value),
+            b"image_url" | b"image" => self.image(value),
+            b"source" if is_image(object.get("type")) => self.image(value),
             b"source" if value.is_object() => {
                 self.lacks_size("a document");
                 if value.get("type").text().as_deref().is_some_and(|kind| matches!(kind, "text" | "content")) {
-                    self.walk(*value, depth);
+                    self.walk(value, depth);
                 }
             }
             b"inlineData" | b"inline_data" => match value.pick(["mimeType", "mime_type"]) {
-                [kind, other] | [other, kind] if is_image(kind) && !other.is_set() => self.image(*value),
+                [kind, other] | [other, kind] if is_image(kind) && !other.is_set() => self.image(value),
                 kinds if kinds.iter().any(|kind| kind.raw().starts_with(b"\"audio")) => self.audio(),
                 _ => self.lacks_size("a document or video"),
             },
             b"input_audio" | b"audio_url" | b"audio" => self.audio(),
             b"file" | b"file_id" | b"file_url" | b"file_data" | b"fileData" => self.lacks_size("a file"),
             b"document" | b"video" | b"video_url" => self.lacks_size("a document or video"),
-            b"tools" | b"definition" => self.tools.push(*value),
+            b"tools" | b"definition" => self.tools.push(value),
             // Arguments and results of tools are the caller's own JSON, whose keys mean nothing here.
-            b"input" | b"args" | b"arguments" | b"response" | b"json" => self.text(*value),
-            _ => self.walk(*value, depth),
+            b"input" | b"args" | b"arguments" | b"response" | b"json" => self.text(value),
+            _ => _ = self.walk(value, depth),
         }
     }
 

@@ -4,17 +4,17 @@
 use super::Invalid;
 use crate::{
     Protocol,
-    json::{Json, resembled},
+    json::{Json, Member, resembled},
 };
 
 /// The members that have one of at most 64 `names` and aren't `null`. Where a protocol has two spellings, one may be used.
 pub(super) fn named_members<'a>(
-    object: Json<'a>,
+    members: impl Iterator<Item = Member<'a>>,
     names: &'static [&'static str],
     protocol: Protocol,
 ) -> impl Iterator<Item = Result<(&'static str, Json<'a>), Invalid>> {
     let mut seen = 0_u64;
-    object.members().filter_map(move |member| {
+    members.filter_map(move |member| {
         let key = &*member.key;
         let exact = names.iter().position(|name| name.as_bytes() == key);
         let index = exact.or_else(|| resembled(key, names.iter().copied()))?;

@@ -82,10 +82,25 @@ proptest! {
 }
 
 #[test]
+fn escapes_and_brackets_count_at_every_place_of_a_block() {
+    let pieces =
+        [r#"\\"#, r#"\""#, r#"\\\""#, r"\n", r"\u00e9", r"\/", "é", "]}", "[{", r"\x", r"\", "\"", "\n", "\\\n"];
+    for (before, length) in ["", r"\t"].into_iter().flat_map(|before| (0..135).map(move |length| (before, length))) {
+        for piece in pieces {
+            let text = format!(r#"{{"a":["{before}{}{piece}"#, "x".repeat(length));
+            properties::json(text.as_bytes());
+            properties::json(format!(r#"{text}",{{"{piece}":[]}}],"b":1}}"#).as_bytes());
+        }
+    }
+}
+
+#[test]
 fn duplicate_keys_are_refused_however_they_are_written() {
     for text in [r#"{"a":1,"b":2,"a":1}"#, r#"{"a":1,"\u0061":2}"#, r#"[{"a":{"😀":1,"\ud83d\ude00":2}}]"#] {
         assert!(check(text.as_bytes()).unwrap_err().to_string().contains("duplicate key"), "{text}");
     }
+    let many: String = (0..20).map(|key| format!(r#""{key}":0,"#)).collect();
+    assert!(check(format!(r#"{{{many}"7":0}}"#).as_bytes()).unwrap_err().to_string().contains("duplicate key"));
     assert_eq!(check(br#"{"a":{"a":1},"b":[{"a":1},{"a":1}]}"#), Ok(()));
 }
 
