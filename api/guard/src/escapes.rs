@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 /// The length and the character of the escape that `bytes` begin with; `None` if that depends on what follows. A backslash
 /// that begins no escape stands for itself, and half of a surrogate pair for U+FFFD.
-#[inline]
+#[inline(always)]
 pub(crate) fn escape(bytes: &[u8], is_last: bool) -> Option<(usize, char)> {
     let character = match bytes.get(1) {
         Some(b'n') => '\n',

@@ -6,6 +6,7 @@
 
 mod batch;
 mod ending;
+mod envelope;
 mod event;
 mod pieces;
 mod sieve;

@@ -17,7 +17,7 @@ const DEPTH_MAX: usize = 128;
 /// Deeper objects aren't asked for their role, because that reads them once more.
 const ROLE_DEPTH_MAX: usize = 5;
 /// A shorter string is read even if it looks like base64.
-const MEDIA_BYTES_MIN: usize = 512;
+pub(crate) const MEDIA_BYTES_MIN: usize = 512;
 /// Encoders that wrap base64 make no shorter lines.
 const LINE_BYTES_MIN: usize = 60;
 const NO_JSON: Error = Error::Unreadable("it isn't valid JSON");

@@ -58,7 +58,7 @@ impl Ending {
     }
 
     pub fn note(&mut self, event: &Event) {
-        if self.is_lost || !event.has_json() {
+        if self.is_lost || !event.has_json() || event.is_repeated && self.format != Format::Responses {
             return;
         }
         self.is_in_chunks |= event.is_chunk();

@@ -19,6 +19,8 @@ pub struct Event {
     pub(super) padding: String,
     /// Whether it only keeps the stream alive, and may overtake others.
     pub(super) is_filler: bool,
+    /// Whether it is known to differ from the one before only in its text.
+    pub(super) is_repeated: bool,
 }
 
 /// Finds the events of a stream, wherever the network has cut it.
@@ -85,13 +87,16 @@ impl Splitter {
             if self.held.len() + part.len() > self.bytes_max {
                 return Err(Error::Unreadable("an event is too large"));
             }
-            self.held.extend_from_slice(&part);
+            if length.is_none() || !self.held.is_empty() {
+                self.held.extend_from_slice(&part);
+            }
             if length.is_some() {
+                let held = std::mem::take(&mut self.held);
+                let bytes = if held.is_empty() { &part[..] } else { &held };
                 let is_second_half =
-                    std::mem::replace(&mut self.is_after_return, part.ends_with(b"\r")) && self.held == b"\n";
-                let bytes = std::mem::take(&mut self.held);
+                    std::mem::replace(&mut self.is_after_return, part.ends_with(b"\r")) && bytes == b"\n";
                 if !is_second_half {
-                    return self.read(&bytes).map(Some);
+                    return self.read(bytes).map(Some);
                 }
             }
         }
@@ -117,12 +122,16 @@ impl Splitter {
             Framing::EventStream => event.head = str::from_utf8(kind).map_err(|_| UNKNOWN)?.to_owned(),
             Framing::Sse => {
                 let text = str::from_utf8(bytes).map_err(|_| UNKNOWN)?.trim_start_matches('\u{feff}');
-                for line in text.split(['\n', '\r']).filter(|line| !line.is_empty()) {
-                    match line.split_once(':').map(|(name, _)| name) {
-                        Some("event" | "id" | "retry") => event.head.extend([line, "\n"]),
-                        Some("data" | "") => {}
-                        _ => return Err(UNKNOWN),
+                let mut start = 0;
+                for end in memchr::memchr2_iter(b'\n', b'\r', text.as_bytes()).chain([text.len()]) {
+                    let line = &text[std::mem::replace(&mut start, end + 1)..end];
+                    if line.is_empty() || line.starts_with("data:") || line.starts_with(':') {
+                        continue;
                     }
+                    if !["event:", "id:", "retry:"].into_iter().any(|name| line.starts_with(name)) {
+                        return Err(UNKNOWN);
+                    }
+                    event.head.extend([line, "\n"]);
                 }
                 event.is_filler = event.head.is_empty() && event.data.is_empty();
                 if event.is_filler && text.starts_with(':') {
@@ -159,7 +168,7 @@ impl Writer {
     /// Writes an event.
     pub fn write(&mut self, event: &Event, out: &mut Vec<u8>) {
         self.ending.iter_mut().for_each(|ending| ending.note(event));
-        let Event { head, data, padding, is_filler } = event;
+        let Event { head, data, padding, is_filler, .. } = event;
         match self.framing {
             Framing::Sse => {
                 out.extend_from_slice(head.as_bytes());

@@ -86,8 +86,7 @@ impl<'a> Pieces<'a> {
             }
             text.form = if part.is_some_and(|part| part.is_json) { Form::Arguments } else { text.form };
             let is_json = text.form == Form::Arguments;
-            let lane =
-                part.map(|part| Lane { group: part.group, name: format!("{} {}", part.name, text.key), is_json });
+            let lane = part.map(|part| Lane { group: part.group, name: [&part.name, " ", text.key].concat(), is_json });
             pieces.texts.push((text, lane));
         }
         Ok(pieces)
@@ -115,7 +114,9 @@ impl<'a> Pieces<'a> {
         let [choices, candidates, kind, delta, block] =
             json.pick(["choices", "candidates", "type", "delta", "content_block"]);
         self.has_no_blocks = choices.is_array() || candidates.is_array();
+        let mut count = 0;
         for choice in choices.items().take(PARTS_MAX + 1) {
+            count += 1;
             let [index, delta, text, reason] = choice.pick(["index", "delta", "text", "finish_reason"]);
             // Mistral's models on Bedrock stream pieces of `message`.
             let delta = if event.is_chunk() && !delta.is_set() { choice.get("message") } else { delta };
@@ -128,6 +129,7 @@ impl<'a> Pieces<'a> {
             self.closed.extend(reason.escaped().filter(|reason| !reason.is_empty()).map(|_| number(index)));
         }
         for candidate in candidates.items().take(PARTS_MAX + 1) {
+            count += 1;
             let [index, content, reason] = candidate.pick(["index", "content", "finishReason"]);
             for part in content.get("parts").items() {
                 let [text, thought] = part.pick(["text", "thought"]);
@@ -136,7 +138,7 @@ impl<'a> Pieces<'a> {
             self.closed.extend(reason.is_set().then(|| number(index)));
         }
         if self.has_no_blocks {
-            return (choices.items().chain(candidates.items()).count() <= PARTS_MAX).then_some(parts);
+            return (count <= PARTS_MAX).then_some(parts);
         }
         if event.is_chunk() && kind.escaped().is_none_or(|kind| kind == b"completion") {
             self.has_no_blocks = true;

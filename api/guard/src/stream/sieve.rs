@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     Event, WAITING_BYTES_MAX,
+    envelope::Envelope,
     pieces::{Lane, Pieces, SHAPE},
 };
 use crate::{
@@ -27,6 +28,8 @@ pub struct Sieve {
     open: Vec<usize>,
     waiting: VecDeque<(Event, Vec<Slot>)>,
     waiting_bytes: usize,
+    /// That of the last event.
+    envelope: Option<Envelope>,
 }
 
 /// Reads a lane.
@@ -94,6 +97,7 @@ impl Sieve {
             open: Vec::new(),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            envelope: None,
         }
     }
 
@@ -117,8 +121,8 @@ impl Sieve {
             Some(_) if self.waiting_bytes > WAITING_BYTES_MAX => {
                 return Err(Error::Unreadable("more than 8 MiB of events wait for the end of a possible match"));
             }
-            Some(event) => {
-                let slots = self.read(&event)?;
+            Some(mut event) => {
+                let slots = self.read(&mut event)?;
                 self.waiting_bytes += event.size() + size_of_val(&slots[..]);
                 self.waiting.push_back((event, slots));
             }
@@ -143,7 +147,15 @@ impl Sieve {
         Ok(())
     }
 
-    fn read(&mut self, event: &Event) -> Result<Vec<Slot>, Error> {
+    fn read(&mut self, event: &mut Event) -> Result<Vec<Slot>, Error> {
+        if let Some(envelope) = &self.envelope
+            && let Some((text, written)) = envelope.text_of(event)
+        {
+            let slot = self.add(envelope.place, written, escapes::decode(text, true).0.into_owned())?;
+            event.is_repeated = true;
+            return Ok(vec![slot]);
+        }
+        self.envelope = None;
         let (pieces, mut slots) = (Pieces::of(event)?, Vec::new());
         for (text, lane) in &pieces.texts {
             let Some(lane) = lane else {
@@ -151,16 +163,24 @@ impl Sieve {
                 slots.extend(changed.map(|changed| Slot::Changed(text.range.clone(), text.encode(changed))));
                 continue;
             };
-            let (place, piece) = (self.place(lane)?, text.decoded().into_owned());
-            let start = self.lanes[place].length;
-            self.lanes[place].push(&mut self.scanner, &piece, End::Open)?;
-            if !self.open.contains(&place) {
-                self.open.push(place);
+            let place = self.place(lane)?;
+            slots.push(self.add(place, text.range.clone(), text.decoded().into_owned())?);
+            if pieces.texts.len() == 1 && !pieces.pauses(lane) {
+                self.envelope = Envelope::new(event, text.range.clone(), place);
             }
-            slots.push(Slot::Piece { written: text.range.clone(), place, start, text: piece });
         }
         self.pause(|lane| pieces.pauses(lane))?;
         Ok(slots)
+    }
+
+    /// Continues the lane at this place.
+    fn add(&mut self, place: usize, written: Range<usize>, text: String) -> Result<Slot, Error> {
+        let start = self.lanes[place].length;
+        self.lanes[place].push(&mut self.scanner, &text, End::Open)?;
+        if !self.open.contains(&place) {
+            self.open.push(place);
+        }
+        Ok(Slot::Piece { written, place, start, text })
     }
 
     fn place(&mut self, lane: &Lane) -> Result<usize, Error> {

@@ -180,6 +180,16 @@ fn a_text_does_not_wait_for_another_and_is_still_followed() {
 }
 
 #[test]
+fn an_event_that_begins_and_ends_like_the_last_one_is_read_whole() {
+    let chunk = |text: &str| format!("data: {{\"choices\":[{{\"delta\":{{\"content\":\"{text}\"}}}}]}}\n\n");
+    let sent = [chunk("a "), chunk("b "), chunk(&format!(r#"c ","reasoning":"{}"#, aws_key()))].concat();
+    let (got, _) = guard(redactor(), &(Framing::Sse, sent.clone().into()), 7);
+    assert_eq!(String::from_utf8(got).unwrap(), sent.replace(&aws_key(), "[REDACTED:aws-access-key]"));
+    let broken = [chunk("a "), chunk("b\\")].concat();
+    assert!(matches!(guard(redactor(), &(Framing::Sse, broken.into()), 7).1, Some(Error::Unreadable(_))));
+}
+
+#[test]
 fn whole_texts_among_pieces_are_read_on_their_own() {
     let key = aws_key();
     let start = |block: Value| json!({ "type": "content_block_start", "content_block": block });
