@@ -3,6 +3,9 @@
 use bytes::{Bytes, BytesMut};
 use octelium_http::{Body, BodyError, Code, Rejection};
 
+/// A buffer gets its final size once that is at most so many times what has arrived.
+const AHEAD_FACTOR: usize = 16;
+
 /// A share of the node's memory for bodies, given back when dropped.
 pub trait Reservation: Send {
     /// Grows or shrinks the share to `bytes`. Returns whether there is room.
@@ -87,6 +90,11 @@ pub async fn whole(
         if length == 0 {
             reading.first = piece;
         } else {
+            // Doubling the buffer would copy it again and again. But a declared length alone doesn't allocate either.
+            let rest = reading.body.length().and_then(|rest| usize::try_from(rest).ok());
+            if let Some(rest) = rest.filter(|rest| rest / AHEAD_FACTOR <= length) {
+                reading.all.reserve(reading.first.len() + piece.len() + rest);
+            }
             reading.all.extend_from_slice(&std::mem::take(&mut reading.first));
             reading.all.extend_from_slice(&piece);
         }

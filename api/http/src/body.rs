@@ -96,6 +96,11 @@ pub trait Source {
         None
     }
 
+    /// A second copy of the bytes that are left, if they are at hand.
+    fn replay(&self) -> Option<Body> {
+        None
+    }
+
     /// The trailers, asked for once after the end.
     fn take_trailers(&mut self) -> Option<HeaderMap> {
         None
@@ -277,7 +282,11 @@ impl Body {
 
     /// A second copy of this body, if it can be sent twice.
     pub fn replay(&self) -> Option<Self> {
-        self.as_whole().map(Self::full)
+        match &self.kind {
+            Kind::Empty | Kind::Trailers(_) => Some(Self::empty()),
+            Kind::Full(bytes) => Some(Self { kind: Kind::Full(bytes.clone()) }),
+            Kind::Source(source) => source.replay(),
+        }
     }
 
     /// All its bytes, if they are at hand.

@@ -88,7 +88,7 @@ impl Pool {
         // The future of an `async fn` would hold the request twice, and copy it.
         async move {
             let head = RequestHead::new(&request, options.is_https)?;
-            let (has_body, whole) = (!body.is_end(), body.as_whole());
+            let (has_body, whole) = (!body.is_end(), body.replay());
             let (mut rotations_left, mut resends_left) = (ROTATIONS_MAX, 1);
             loop {
                 let connection = match self.find(key, has_body) {
@@ -108,7 +108,7 @@ impl Pool {
                     return Err(failed.error);
                 }
                 *left -= 1;
-                body = whole.clone().map(Body::full).or_else(|| options.replay?()).ok_or(failed.error)?;
+                body = whole.as_ref().and_then(Body::replay).or_else(|| options.replay?()).ok_or(failed.error)?;
             }
         }
     }

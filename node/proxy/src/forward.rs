@@ -229,7 +229,7 @@ fn refuses_credential(response: &Response) -> bool {
 /// start kept.
 fn record(exchange: &Exchange, request: &mut Request, is_http2: bool) -> Option<Recording> {
     let reservation = || is_http2.then(|| body::reserve_spare(Some(&exchange.request)));
-    request.body.as_whole().is_none().then(|| Recording::new(std::mem::take(&mut request.body), reservation()))
+    request.body.replay().is_none().then(|| Recording::new(std::mem::take(&mut request.body), reservation()))
 }
 
 /// What replaces an HTTP/2 upstream for a WebSocket: few servers offer those over HTTP/2 (RFC 8441).

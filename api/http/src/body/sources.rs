@@ -21,6 +21,11 @@ impl Body {
         }
     }
 
+    /// These bytes one after the other, without a copy.
+    pub fn joined<const N: usize>(parts: [Bytes; N]) -> Self {
+        Self::from_source(Joined(parts.into_iter()))
+    }
+
     /// Nothing but this error.
     pub fn failed(error: BodyError) -> Self {
         Self::from_source(End { error: Some(error), trailers: None })
@@ -55,6 +60,23 @@ impl Source for Prefixed {
 
     fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
         self.rest.poll_progress(cx)
+    }
+}
+
+#[derive(Clone)]
+struct Joined<const N: usize>(std::array::IntoIter<Bytes, N>);
+
+impl<const N: usize> Source for Joined<N> {
+    fn poll_next(&mut self, _: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
+        Poll::Ready(self.0.next().map(Ok))
+    }
+
+    fn length(&self) -> Option<u64> {
+        Some(self.0.as_slice().iter().map(|part| part.len() as u64).sum())
+    }
+
+    fn replay(&self) -> Option<Body> {
+        Some(Body::from_source(self.clone()))
     }
 }
 

@@ -33,7 +33,7 @@ use super::{
     events::Events,
     failed::{Failed, Verdict},
     meter::{Account, Attempt, Ending, UPDATE_INTERVAL},
-    outgoing::{Incoming, Outgoing},
+    outgoing::{Incoming, Outgoing, joined},
     plan::Plan,
     queue,
     receive::{Receiver, set_type},
@@ -172,7 +172,7 @@ impl Attempts {
                     Rejection::new(Code::PromptInvalid, message)
                 })?,
             };
-            let Outgoing { edits, body, route: translated, back, dropped } = outgoing;
+            let Outgoing { edits, body, messages, route: translated, back, dropped } = outgoing;
             let candidate = self.plan.candidates.remove(0);
             if candidate.way == Way::Estimated {
                 return Ok(self.estimate());
@@ -187,7 +187,7 @@ impl Attempts {
                     || config.upstream.as_ref().is_some_and(|upstream| upstream.user.is_some());
             let Exchange { request, outcome, .. } = &mut self.exchange;
             (request.body, outcome.effects.edits, outcome.endpoint, outcome.load) =
-                (Body::full(body), edits, None, None);
+                (joined(body, messages), edits, None, None);
             outcome.prefix = has_choice.then(|| conversation::prefix(&self.plan.prompt, &self.incoming.body)).flatten();
             let (mut slot, mut queued) = (Ok(None), None);
             if self.plan.place.needs_slot(&target) {
@@ -357,10 +357,11 @@ impl Attempts {
                 };
             opened = Some(Incoming { target: incoming.target.clone(), body, reserver: incoming.reserver.clone() });
         }
+        let messages = opened.is_none().then(|| plan.prompt.sections[2].clone());
         let incoming = opened.as_ref().unwrap_or(incoming);
         let mut made = match is_translated {
             true => Box::pin(incoming.translated(request, recognized, plan, candidate)).await?,
-            false => incoming.rewritten(request, recognized, plan, candidate).await?,
+            false => incoming.rewritten(request, recognized, plan, candidate, messages).await?,
         };
         if let Ok(outgoing) = &mut made {
             outgoing.note(lost);

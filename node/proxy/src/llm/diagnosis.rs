@@ -125,7 +125,7 @@ async fn compare(
     };
     let made = match is_translated {
         true => Box::pin(incoming.translated(request, recognized, plan, &candidate)).await,
-        false => Box::pin(incoming.rewritten(request, recognized, plan, &candidate)).await,
+        false => Box::pin(incoming.rewritten(request, recognized, plan, &candidate, None)).await,
     };
     Some(edits::between(&incoming.body, &made.ok()?.ok()?.body, is_translated))
 }

@@ -1,10 +1,12 @@
 //! Makes the request for one target out of the caller's: with a few members changed, or translated.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use octelium_actors::router::models::Target;
 use octelium_api::core::service::spec::config::llm;
-use octelium_http::Headers;
+use octelium_http::{Body, Headers};
 use octelium_llm::{Protocol, Reasoning, Recognized, Rewrite};
 use octelium_plugins::{RequestEdits, buffer};
 use octelium_translate::{self as translate, Back, Refused, Unsupported};
@@ -25,6 +27,11 @@ pub(super) const OF_FORMAT: [&str; 3] = ["anthropic-version", "anthropic-beta", 
 /// The most that is asked for where the provider requires a limit and nobody has set one. Agents write whole files in one call.
 const REQUIRED_OUTPUT_MAX: u64 = 32_000;
 
+/// Shorter messages are copied with the rest of their request.
+const UNCOPIED_BYTES_MIN: usize = 16 << 10;
+/// Stands for the messages while the rest is edited. UTF-8 doesn't have this byte.
+const PLACEHOLDER: u8 = 0xff;
+
 /// The caller's request, as plugins and guards have left it.
 pub(super) struct Incoming {
     /// Its path and query, if plugins have changed these.
@@ -38,6 +45,8 @@ pub(super) struct Incoming {
 pub(super) struct Outgoing {
     pub edits: RequestEdits,
     pub body: Bytes,
+    /// The caller's messages, if `body` has a placeholder for them.
+    pub messages: Option<Bytes>,
     /// The provider's route, where the request was translated.
     pub route: Option<Recognized>,
     /// Translates the response, unless the caller can read it as it is.
@@ -51,6 +60,13 @@ impl Outgoing {
         dropped.retain(|name| !self.dropped.contains(name));
         self.dropped.append(&mut dropped);
     }
+}
+
+/// An [`Outgoing`] body with its messages.
+pub(super) fn joined(body: Bytes, messages: Option<Bytes>) -> Body {
+    let Some(messages) = messages else { return Body::full(body) };
+    let at = memchr::memchr(PLACEHOLDER, &body).expect("no edit removes the messages");
+    Body::joined([body.slice(..at), messages, body.slice(at + 1..)])
 }
 
 /// The path at which a target has a route, where that isn't the protocol's.
@@ -72,12 +88,15 @@ fn lost() -> Rejection {
 
 impl Incoming {
     /// The request for a target of the caller's protocol. It would refuse the signatures of other providers.
+    ///
+    /// If `messages` says where this body has them, they may be [left out](Outgoing::messages) of its copy.
     pub async fn rewritten(
         &self,
         request: &exchange::Request,
         recognized: &Recognized,
         plan: &Plan,
         candidate: &Candidate,
+        messages: Option<Range<usize>>,
     ) -> Result<Result<Outgoing, Refused>, Rejection> {
         let sent = match amend::reasoning(request) {
             None => self.body.clone(),
@@ -116,12 +135,22 @@ impl Incoming {
             parameters: candidate.provider.facts.parameters,
             caller_id: plan.caller_id.as_deref(),
         };
+        let overrides = &candidate.target.overrides;
+        let stays = sent.as_ptr() == self.body.as_ptr() && cleaned.is_none() && !overrides.changes_messages();
+        let mut messages =
+            messages.filter(|at| at.len() >= UNCOPIED_BYTES_MIN && stays && !recognized.endpoint.is_passed());
+        debug_assert!(messages.iter().all(|at| octelium_llm::json::value_end(&sent, at.start) == Some(at.end)));
         let edit = |cleaned: Option<Vec<u8>>| {
-            let copy = rewrite.apply(recognized, &plan.prompt, cleaned.as_deref().unwrap_or(&sent)).or(cleaned);
-            candidate.target.overrides.apply(recognized.endpoint, copy.as_deref().unwrap_or(&sent)).or(copy)
+            let rest = messages.as_ref().map(|at| [&sent[..at.start], &[PLACEHOLDER], &sent[at.end..]].concat());
+            let original = rest.as_deref().unwrap_or(&sent);
+            let copy = rewrite.apply(recognized, &plan.prompt, cleaned.as_deref().unwrap_or(original)).or(cleaned);
+            overrides.apply(recognized.endpoint, copy.as_deref().unwrap_or(original)).or(copy)
         };
         let body = match edit(cleaned).map(|copy| (copy.len(), buffer::counted(copy.into(), self.reserver.reserve()))) {
-            None => sent.clone(),
+            None => {
+                messages = None;
+                sent.clone()
+            }
             Some((_, Ok(copy))) => copy,
             // The copy is made again, so that a call holds no uncounted memory while it waits.
             Some((length, Err(_))) => {
@@ -130,7 +159,8 @@ impl Incoming {
                 buffer::counted(copy.expect("the same edits made a copy before").into(), reservation)?
             }
         };
-        Ok(Ok(Outgoing { edits, body, route: None, back: None, dropped }))
+        let messages = messages.map(|at| sent.slice(at));
+        Ok(Ok(Outgoing { edits, body, messages, route: None, back: None, dropped }))
     }
 
     /// The body with the operator's amount of reasoning, as that target takes it.
@@ -216,6 +246,7 @@ impl Incoming {
         Ok(Ok(Outgoing {
             edits,
             body: buffer::counted(translated.body.into(), reservation)?,
+            messages: None,
             route: Some(translated.route),
             back: translated.back,
             dropped: translated.dropped,

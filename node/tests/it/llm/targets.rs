@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::support::llm::{
     Gateway,
-    ask::{Ask, Format, chat},
+    ask::{Ask, Format, chat, post_json},
     budget, model, with,
 };
 
@@ -16,6 +16,20 @@ fn one_target(more: Value) -> Value {
 async fn origin(gateway: &Gateway, ask: &Ask) -> String {
     let answer = gateway.ask(ask).await;
     ["x-octelium-model", "x-octelium-attempts"].map(|name| answer.header(name).unwrap()).join(" ")
+}
+
+#[tokio::test]
+async fn long_messages_arrive_unchanged_among_edits_unless_a_part_of_them_is_omitted() {
+    let gateway = Gateway::serving(one_target(json!({ "omit": ["top_p"] }))).await;
+    let message = format!(r#"{{"role": "user", "content": "{}"}}"#, r#"print(\"é\\\")\n"#.repeat(20_000));
+    let named = message.replacen('{', r#"{"name": "ann","#, 1);
+    let body = |before: &str, model, message| format!(r#" {{{before}"messages": [{message}], "model": "{model}"}}"#);
+    let sent = body(r#""top_p": 1,"#, "fast", &named);
+    for (omit, arriving) in [(json!(["top_p"]), &named), (json!(["top_p", "messages.name"]), &message)] {
+        gateway.apply(&[gateway.service("ai", one_target(json!({ "omit": omit })))]).await;
+        assert_eq!(gateway.call(post_json("ai", "/v1/chat/completions", &sent).token(&gateway.ann)).await.status, 200);
+        assert!(gateway.openai.last().body.trim_ascii() == body("", "ok", arriving).trim().as_bytes(), "{omit}");
+    }
 }
 
 #[tokio::test]

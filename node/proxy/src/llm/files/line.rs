@@ -264,7 +264,7 @@ async fn rewritten(
     if let Some(accounts) = &plan.accounts {
         body = accounts.opened(&body, plan, false, &reserver).await?.map_err(|refused| invalid(refused.message))?.0;
     }
-    let outgoing =
-        Incoming { target: None, body, reserver }.rewritten(request, recognized, plan, &plan.candidates[0]).await?;
+    let incoming = Incoming { target: None, body, reserver };
+    let outgoing = incoming.rewritten(request, recognized, plan, &plan.candidates[0], None).await?;
     Ok(outgoing.map_err(|refused| invalid(refused.message))?.body)
 }
