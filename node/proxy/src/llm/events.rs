@@ -16,6 +16,10 @@ const UNCOUNTED_BYTES_MAX: usize = 32 << 10;
 /// Providers put the usage at the end of a response, within so many bytes.
 const TAIL_BYTES: usize = 4096;
 
+/// Chunks that have arrived together are joined up to this number and size.
+const JOINED_MAX: usize = 128;
+const JOINED_BYTES_MAX: usize = 16 << 10;
+
 pub(super) struct Events {
     pub body: Body,
     /// Larger events pass unread.
@@ -40,6 +44,26 @@ impl Events {
         Ok(())
     }
 
+    /// A piece and those that have arrived with it. Providers send a chunk for each event, and each piece has a cost on its way.
+    fn with_next(&mut self, first: Bytes, cx: &mut Context<'_>) -> Bytes {
+        let mut joined = Vec::new();
+        for _ in 1..JOINED_MAX {
+            if first.len().max(joined.len()) >= JOINED_BYTES_MAX {
+                break;
+            }
+            match self.body.poll_next(cx) {
+                Poll::Ready(Some(Ok(piece))) if joined.is_empty() => joined = [&first[..], &piece].concat(),
+                Poll::Ready(Some(Ok(piece))) => joined.extend_from_slice(&piece),
+                Poll::Ready(Some(Err(error))) => {
+                    self.body = Body::failed(error);
+                    break;
+                }
+                Poll::Ready(None) | Poll::Pending => break,
+            }
+        }
+        if joined.is_empty() { first } else { joined.into() }
+    }
+
     /// The next bytes for the caller, which may be none, and whether the body has ended with them.
     pub fn poll(&mut self, call: &Call, cx: &mut Context<'_>) -> Poll<Result<(Bytes, bool), BodyError>> {
         self.check_slot(cx)?;
@@ -47,6 +71,8 @@ impl Events {
         let mut meter = call.meter.borrow_mut();
         Poll::Ready(Ok(match (piece, &mut meter.stream) {
             (Some(piece), Some(stream)) => {
+                // Until there is content, each event may decide about a fallback.
+                let piece = if stream.reading().has_content { self.with_next(piece, cx) } else { piece };
                 let counted = stream.held_bytes().saturating_sub(UNCOUNTED_BYTES_MAX);
                 let has_room = self.reservation.resize(counted);
                 if !has_room && matches!(stream, Stream::Translated(_)) {
