@@ -72,6 +72,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
             let connections: Value = all.connections.iter().map(document).collect();
             output::document(&json!({ "connections": connections, "total": all.total }), *format)?
         }
+        None if all.connections.is_empty() => "no connection found\n".to_owned(),
         None => table::text(&COLUMNS, all.connections.iter().map(cells).collect()),
     })?)
 }

@@ -49,7 +49,9 @@ pub fn keep_only(settings: &Settings, certificate: &str) {
         return;
     }
     match overwrite(path, wanted.trim_start()) {
-        Ok(()) => output::note(&format!("{} has the cluster's present CA, and no other of it", path.display())),
+        Ok(()) => {
+            output::note(&format!("{} now has the cluster's current CA, without its earlier ones", path.display()))
+        }
         Err(error) => output::warning(&format!("the old CA is still in {}: {error}", path.display())),
     }
 }

@@ -24,7 +24,9 @@ pub(super) fn warnings(written: &Spec) -> Vec<String> {
         ))
     };
     let of_servers = configs.iter().find_map(|(path, config)| {
-        let open = mcp::block(config)?.servers.iter().filter(|server| server.forward_headers.is_none());
+        // A Service's operations get none of the caller's own headers.
+        let servers = mcp::block(config)?.servers.iter().filter(|server| server.service.is_empty());
+        let open = servers.filter(|server| server.forward_headers.is_none());
         warning(format!("{path}.http.mcp.servers"), open.map(|server| &*server.config).collect(), "server")
     });
     let of_providers = configs.iter().filter(|(_, config)| !has_list(&spec, config)).find_map(|(path, config)| {

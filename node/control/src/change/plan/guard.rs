@@ -94,8 +94,9 @@ impl Plan {
                 None => {
                     let mut message = format!("there is no {} `{}`", reference.kind, reference.name);
                     if reference.kind == Kind::Secret && kubernetes::owner(object).is_none() {
-                        message
-                            .push_str(&format!("; `octeliumctl create secret {} --file -` makes it", reference.name));
+                        let is_pair = reference.path.ends_with("clientCertificate.fromSecret");
+                        let input = if is_pair { "--cert FILE --cert-key FILE" } else { "--file -" };
+                        message.push_str(&format!("; `octeliumctl create secret {} {input}` makes it", reference.name));
                     }
                     let violation = Violation::at(format!("{path}{}", reference.path), message);
                     found.push(Violation { reason: MISSING_REFERENCE, ..violation });

@@ -16,6 +16,7 @@ pub struct Page {
     frame: Frame,
     /// The API's title, and the path of its page.
     api: (String, String),
+    service: String,
     id: String,
     method: String,
     path: String,
@@ -46,6 +47,7 @@ impl Page {
         Self {
             api: (title(&site, api), path(&site.service)),
             frame: Frame { title: line(heading), ..site.frame },
+            service: site.service,
             id: line(&operation.id),
             method: operation.method.to_string(),
             path: line(&operation.path),
