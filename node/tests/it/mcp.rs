@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use crate::support::{
     llm::Gateway,
     mcp::{Client, LEGACY, MODERN, server::Server, service},
+    until,
 };
 
 /// One node with the Service `tools`, and its servers `m0` (legacy), `m1` and `m2`.
@@ -76,6 +77,12 @@ async fn ann(gateway: &Gateway, version: &'static str) -> Client {
 
 async fn bob(gateway: &Gateway, version: &'static str) -> Client {
     Client::connect(gateway.nodes[0].http, version, Some(&gateway.bob)).await
+}
+
+/// Waits until the client's node has heard a leader. A refusal before that may lack the request's id.
+async fn ready(client: &Client) {
+    let is_ready = async || client.send(&client.request("ping", json!({}))).await.header("x-octelium-error").is_none();
+    until("the node to be ready", async || is_ready().await.then_some(())).await;
 }
 
 /// Arguments of `add`, whose sum is 3.

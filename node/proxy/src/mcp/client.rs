@@ -91,6 +91,8 @@ pub(super) struct Client {
     agent: OnceCell<u128>,
     /// The ID of the session that this request begins.
     pub new_session: Cell<u128>,
+    /// The sessions at servers that this request has begun for an existing session.
+    pub begun: RefCell<Vec<Link>>,
     /// Whether it is a [catalog](Self::catalog).
     pub is_catalog: bool,
     catalog: OnceCell<Rc<Self>>,
@@ -159,6 +161,7 @@ impl Client {
             identity: OnceCell::new(),
             agent: OnceCell::new(),
             new_session: Cell::new(0),
+            begun: RefCell::default(),
             is_catalog: false,
             catalog: OnceCell::new(),
             is_preview: Cell::new(false),
@@ -180,6 +183,7 @@ impl Client {
             identity: self.identity.clone(),
             agent: self.agent.clone(),
             new_session: self.new_session.clone(),
+            begun: RefCell::default(),
             catalog: OnceCell::new(),
             is_preview: self.is_preview.clone(),
             response_headers: RefCell::default(),

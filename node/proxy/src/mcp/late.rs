@@ -30,10 +30,10 @@ fn link_in(entry: &Bytes, server: &Server) -> Option<Link> {
 }
 
 impl Client {
-    /// The one that this node knows of, apart from the `lost` one.
-    pub(super) fn late_link(&self, server: &Server, lost: Option<&Link>) -> Option<Link> {
+    /// The one that this node knows of, apart from the `lost` ones.
+    pub(super) fn late_link(&self, server: &Server, lost: &[Link]) -> Option<Link> {
         let entries = self.proxy.mcp.post.kept_wishes(self.session_id())?;
-        entries.iter().filter_map(|entry| link_in(entry, server)).find(|link| Some(link) != lost)
+        entries.iter().filter_map(|entry| link_in(entry, server)).find(|link| !lost.contains(link))
     }
 
     /// Asks the other nodes, unless this one has done so before. Returns whether all of them share such sessions.
@@ -45,6 +45,9 @@ impl Client {
 
     pub(super) async fn publish_link(&self, server: &Server, link: &Link) {
         let entry = pack(&[&Now::read().unix_nanos.to_be_bytes(), server.name.as_bytes(), &link.encode()]);
+        let entry = Bytes::from(entry);
+        // The letter is dropped if it takes too long. Other nodes then find the link by asking.
+        self.proxy.mcp.post.wish(self.session_id(), self.request.owner(), |wishes| wishes.extend([entry.clone()]));
         self.tell_nodes(Letter::Add, self.session_id(), &entry).await;
     }
 
@@ -56,7 +59,7 @@ impl Client {
     }
 
     /// Makes a session that has just begun the client's, unless another node was faster. Returns the link that counts.
-    pub(super) async fn adopt(self: &Rc<Self>, server: &Arc<Server>, own: Link, lost: Option<&Link>) -> Link {
+    pub(super) async fn adopt(self: &Rc<Self>, server: &Arc<Server>, own: Link, lost: &[Link]) -> Link {
         self.recall(self.session_id()).await;
         if self.late_link(server, lost).is_none() {
             self.publish_link(server, &own).await;

@@ -128,7 +128,8 @@ impl Post {
         self.mailboxes.pin().get(&address).is_some_and(|mailbox| mailbox.try_send(body).is_ok())
     }
 
-    fn wish(&self, address: u128, owner: Owner, change: impl FnOnce(&mut BTreeSet<Bytes>)) {
+    /// Changes them on this node alone.
+    pub fn wish(&self, address: u128, owner: Owner, change: impl FnOnce(&mut BTreeSet<Bytes>)) {
         let _writing = self.writing.lock();
         let mut wishes = BTreeSet::clone(&self.wishes(address));
         change(&mut wishes);

@@ -27,6 +27,8 @@ const DISCOVERY_KEPT_FOR: Duration = Duration::from_secs(60);
 const SESSION_KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long a server that floods is left alone.
 const FAILURE_KEPT_FOR: Duration = Duration::from_secs(10);
+/// The most sessions that one request finds lost before it fails.
+const LOST_MAX: usize = 8;
 /// The newest version with sessions.
 const LEGACY: Version = Version::November2025;
 
@@ -90,7 +92,7 @@ impl Client {
         match self.call.session.get() {
             _ if self.is_catalog => None,
             Some(session) => {
-                self.late_link(server, None).or_else(of_session).or_else(|| session.link(&server.name).cloned())
+                self.late_link(server, &[]).or_else(of_session).or_else(|| session.link(&server.name).cloned())
             }
             None => kept(self.discovery_key(server))?.or_else(of_session),
         }
@@ -99,19 +101,24 @@ impl Client {
     pub(super) async fn link(self: &Rc<Self>, server: &Arc<Server>) -> Result<Link, Rejection> {
         match self.known_link(server) {
             Some(link) => Ok(link),
-            None => Box::pin(self.connect(server, None)).await,
+            None => Box::pin(self.connect(server, &[])).await,
         }
     }
 
-    /// Finds or begins a link other than the `lost` one.
-    async fn connect(self: &Rc<Self>, server: &Arc<Server>, lost: Option<&Link>) -> Result<Link, Rejection> {
-        if self.call.session.get().is_some() && !self.is_catalog {
+    /// Whether its sessions at servers are the same on all nodes.
+    fn shares_links(&self) -> bool {
+        self.call.session.get().is_some() && !self.is_catalog
+    }
+
+    /// Finds or begins a link other than the `lost` ones.
+    async fn connect(self: &Rc<Self>, server: &Arc<Server>, lost: &[Link]) -> Result<Link, Rejection> {
+        if self.shares_links() {
             // Its stream may still be open, and nobody would end a session that it begins.
             if self.proxy.mcp.post.has_ended(self.session_id()) {
                 return Err(Rejection::new(Code::McpSessionUnknown, "its client has ended it"));
             }
             self.recall_links().await;
-            if let Some(lost) = lost {
+            if let Some(lost) = lost.last() {
                 self.withdraw_link(server, lost).await;
             }
             if let Some(link) = self.late_link(server, lost) {
@@ -134,37 +141,42 @@ impl Client {
         if is_connected() { self.clone() } else { self.catalog() }
     }
 
-    /// Runs `work` over `link`, and once more over a new one if the server has lost that.
+    /// Runs `work` over `link`, and again over a new one if the server has lost that.
     pub(super) async fn over<T>(
         self: &Rc<Self>,
         server: &Arc<Server>,
         mut link: Link,
         mut work: impl AsyncFnMut(Link) -> Result<T, Rejection>,
     ) -> Result<T, Rejection> {
-        for is_last in [false, true] {
+        let mut lost = Vec::new();
+        loop {
             match work(link.clone()).await {
                 Err(error) if error.code == Code::McpSessionUnknown => {}
                 outcome => return outcome,
             }
-            if !is_last {
-                self.proxy.mcp.greetings.remove(self.discovery_key(server));
-                link = Box::pin(self.connect(server, Some(&link))).await?;
+            // A node may still know sessions that another one has replaced, or has given up for an earlier one.
+            let may_be_stale = self.shares_links() && !self.begun.borrow().contains(&link);
+            lost.push(link);
+            if lost.len() >= if may_be_stale { LOST_MAX } else { 2 } {
+                let cause = "the server doesn't know the session that it has just begun";
+                return Err(Rejection::new(Code::UpstreamFailed, cause));
             }
+            self.proxy.mcp.greetings.remove(self.discovery_key(server));
+            link = Box::pin(self.connect(server, &lost)).await?;
         }
-        Err(Rejection::new(Code::UpstreamFailed, "the server doesn't know the session that it has just begun"))
     }
 
-    /// The greeting that the node keeps for the caller, or a new one if there is none but for the `lost` link.
+    /// The greeting that the node keeps for the caller, or a new one if there is none but for `lost` links.
     pub(super) async fn greeting(
         self: &Rc<Self>,
         server: &Arc<Server>,
-        lost: Option<&Link>,
+        lost: &[Link],
     ) -> Result<Arc<Greeting>, Rejection> {
         let is_legacy = self.session_id() != 0;
         if !is_legacy && let Some(greeting) = self.discover(server).await? {
             return Ok(greeting);
         }
-        let is_good = |known: &Greeted| known.iter().flatten().all(|greeting| Some(&greeting.link) != lost);
+        let is_good = |known: &Greeted| known.iter().flatten().all(|greeting| !lost.contains(&greeting.link));
         let begin = async || {
             let [capabilities, client] = self.introduction();
             if !is_legacy {
@@ -176,6 +188,7 @@ impl Client {
                     .await;
             }
             let greeting = self.greet(server, &params(self.version(), raw(capabilities), raw(client))).await?;
+            self.begun.borrow_mut().push(greeting.link.clone());
             if greeting.link.session.is_empty() {
                 return Ok(greeting);
             }

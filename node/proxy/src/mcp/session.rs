@@ -72,8 +72,7 @@ pub(super) async fn discover(client: &Rc<Client>) -> Result<Done, Rejection> {
             &legacy,
         )));
     }
-    let (_, result) =
-        greet_all(client, async |server| client.lister(server).await.greeting(server, None).await).await?;
+    let (_, result) = greet_all(client, async |server| client.lister(server).await.greeting(server, &[]).await).await?;
     Ok(client.call.result(&result))
 }
 
@@ -94,7 +93,7 @@ pub(super) async fn begin(client: &Rc<Client>, request: &Message) -> Result<Resp
     let is_lazy = client.is_lazy() && client.recall_links().await;
     let params = edited(request.params(), &vec![("protocolVersion", Change::Set(string(client.version().name())))]);
     let greet = async |server: &Arc<Server>| match is_lazy {
-        true => client.catalog().greeting(server, None).await,
+        true => client.catalog().greeting(server, &[]).await,
         false => client.greet(server, &params).await,
     };
     let (greetings, result) = greet_all(client, greet).await?;

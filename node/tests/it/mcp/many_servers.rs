@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::{Federation, ann, bob, one_and_two, tools_of};
+use super::{Federation, ann, bob, one_and_two, ready, tools_of};
 use crate::support::{
     http::Connection,
     llm::{Gateway, exchange::Exchange, with},
@@ -15,7 +15,6 @@ use crate::support::{
         service,
     },
     process::Process,
-    until,
 };
 
 /// As long as names can be.
@@ -109,18 +108,26 @@ async fn all_nodes_share_the_sessions_that_begin_later() {
     for number in [0, 62] {
         everywhere(&gateway, number).await;
     }
-    join_all(gateway.nodes.iter().map(|node| session(node.http, 63))).await;
-    let lost = everywhere(&gateway, 63).await;
-    m0.state().sessions.remove(&lost);
-    let new = everywhere(&gateway, 63).await;
-    assert_ne!(new, lost);
+    // In the end, the first node still knows its own session, which the second one has replaced.
+    for node in [1, 0] {
+        let lost = everywhere(&gateway, 0).await;
+        m0.state().sessions.remove(&lost);
+        assert_ne!(session(gateway.nodes[node].http, 0).await, lost);
+    }
+    let mut new = String::new();
+    for number in (54..62).chain([63]) {
+        join_all(gateway.nodes.iter().map(|node| session(node.http, number))).await;
+        let lost = everywhere(&gateway, number).await;
+        m0.state().sessions.remove(&lost);
+        new = everywhere(&gateway, number).await;
+        assert_ne!(new, lost);
+    }
 
     let node = &mut gateway.nodes[2];
     node.process.take().unwrap().kill().await;
     let process = Process::start(&node.path(""), &["--cluster-listen", "127.0.0.1:0"], &[]).await.unwrap();
     let there = client.at(process.http);
-    let is_ready = async || there.ask("ping", json!({})).await.header("x-octelium-error").is_none();
-    until("the node to be ready", async || is_ready().await.then_some(())).await;
+    ready(&there).await;
     assert_eq!(session(there.address, 63).await, new);
     Connection::plain(there.address).await.call(&there.bare("DELETE")).await;
     assert!(!m0.state().sessions.contains(&new));

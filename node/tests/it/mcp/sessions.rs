@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{Federation, one_and_two};
+use super::{Federation, one_and_two, ready};
 use crate::support::{
     api::deletion,
     http::Connection,
@@ -141,9 +141,7 @@ async fn a_session_makes_1000_calls_while_a_node_is_killed_and_restarted() {
             let process = Process::start(&node.path(""), &["--cluster-listen", "127.0.0.1:0"], &[]).await.unwrap();
             (node.http, node.process) = (process.http, Some(process));
             // Until it has heard a leader, it isn't ready, and gets nothing from a load balancer.
-            let there = client.at(node.http);
-            let is_ready = async || there.ask("ping", json!({})).await.header("x-octelium-error").is_none();
-            until("the node to be ready", async || is_ready().await.then_some(())).await;
+            ready(&client.at(node.http)).await;
         }
         // As a load balancer would, it skips the node that is down.
         let running: Vec<_> = all.gateway.nodes.iter().filter(|node| node.process.is_some()).collect();
