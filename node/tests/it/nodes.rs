@@ -37,6 +37,11 @@ use crate::{
 
 const ALONE: &[&str] = &["--cluster-listen", "127.0.0.1:0", "--voter-grace", "3s"];
 
+/// The arguments of a member. It listens at a new address, unless it is told one.
+fn arguments<'a>(more: &[&'a str]) -> Vec<&'a str> {
+    [if more.contains(&ALONE[0]) { &ALONE[2..] } else { ALONE }, more].concat()
+}
+
 /// A node and what outlives it.
 pub struct Member {
     directory: TempDir,
@@ -51,10 +56,7 @@ impl Member {
     }
 
     pub async fn restart(&mut self, more: &[&str]) {
-        // At a place of its own, unless it is told one.
-        let alone = if more.contains(&ALONE[0]) { &ALONE[2..] } else { ALONE };
-        let arguments = [alone, more].concat();
-        let process = Process::start(self.directory.path(), &arguments, &[]).await;
+        let process = Process::start(self.directory.path(), &arguments(more), &[]).await;
         self.process = Some(process.unwrap_or_else(|exit| panic!("{exit:?}")));
     }
 
@@ -90,8 +92,14 @@ impl Member {
 
 /// Three nodes that are one cluster.
 pub async fn three(settings: &[&str]) -> Vec<Member> {
-    let mut members = vec![Member::start(settings).await];
-    for _ in 0..2 {
+    three_with([settings; 3]).await
+}
+
+/// The same with settings for each. A node that is to restore a majority needs a fixed address, since nobody could record
+/// a new one.
+pub async fn three_with([first, others @ ..]: [&[&str]; 3]) -> Vec<Member> {
+    let mut members = vec![Member::start(first).await];
+    for settings in others {
         let invitation = members[0].invitation("10m").await;
         members.push(Member::start(&[settings, &["--join", &invitation]].concat()).await);
     }
@@ -100,11 +108,7 @@ pub async fn three(settings: &[&str]) -> Vec<Member> {
 
 /// The same, each at a place that it has again when it comes back.
 pub async fn three_at(places: &[String; 3]) -> Vec<Member> {
-    let mut members = vec![Member::start(&[ALONE[0], &places[0]]).await];
-    for place in &places[1..] {
-        let invitation = members[0].invitation("10m").await;
-        members.push(Member::start(&[ALONE[0], place, "--join", &invitation]).await);
-    }
+    let members = three_with([&[ALONE[0], &places[0]], &[ALONE[0], &places[1]], &[ALONE[0], &places[2]]]).await;
     let api = members[0].api(&members[0]).await;
     voters(&api, 3).await;
     // A later change makes their promotion durable.
@@ -225,9 +229,8 @@ async fn nodes_have_good_certificates_before_they_meet() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_waits_for_the_others_says_so() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let mut members = three(&[]).await;
-    let api = members[0].api(&members[0]).await;
-    voters(&api, 3).await;
+    let places = [free(), free(), free()].map(|place| place.to_string());
+    let mut members = three_at(&places).await;
     for member in &mut members[..2] {
         member.process.take().unwrap().kill().await;
     }
@@ -246,7 +249,7 @@ async fn a_node_that_waits_for_the_others_says_so() {
         signal("CONT");
     };
     let address = free.to_string();
-    let settings = ["--metrics-listen", address.as_str()];
+    let settings = ["--metrics-listen", address.as_str(), ALONE[0], places[0].as_str()];
     tokio::join!(members[0].restart(&settings), others);
     until("the node to be ready", async || (health("/readyz").await.status == 200).then_some(())).await;
 }
@@ -258,7 +261,9 @@ async fn limits_hold_over_all_nodes_and_a_minority_trusts_no_session() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     // Longer than by default: on a machine that does much at once an answer may take its time.
     let soon_old = ["--view-age-max", "2s", "--rate-limit-wait", "5s"];
-    let mut members = three(&soon_old).await;
+    let place = free().to_string();
+    let second = [&soon_old[..], &[ALONE[0], place.as_str()]].concat();
+    let mut members = three_with([&soon_old, &second, &soon_old]).await;
     let api = members[0].api(&members[0]).await;
     voters(&api, 3).await;
     let fixed = |more: serde_json::Value| {
@@ -308,7 +313,7 @@ async fn limits_hold_over_all_nodes_and_a_minority_trusts_no_session() {
         200,
         "who needs none isn't concerned"
     );
-    members[1].restart(&soon_old).await;
+    members[1].restart(&second).await;
     until("Sessions to be known again", async || {
         (Connection::plain(last).await.call(&closed).await.status == 200).then_some(())
     })

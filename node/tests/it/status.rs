@@ -11,7 +11,7 @@ use tokio::process::Command;
 use tonic::Code;
 
 use crate::{
-    nodes::{Member, three, three_at, voters},
+    nodes::{Member, three_at, three_with, voters},
     ports::free,
     support::{
         cluster::DOMAIN,
@@ -30,7 +30,9 @@ async fn status(member: &Member) -> Value {
 async fn a_node_without_a_majority_tells_who_is_missing() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let soon_old = ["--view-age-max", "2s"];
-    let mut members = three(&soon_old).await;
+    let place = free().to_string();
+    let second = [&soon_old[..], &["--cluster-listen", place.as_str()]].concat();
+    let mut members = three_with([&soon_old, &second, &soon_old]).await;
     let api = members[2].api(&members[0]).await;
     voters(&api, 3).await;
     let full = json!({ "authorization": { "policies": ["octelium-api-full-access"] } });
@@ -48,7 +50,7 @@ async fn a_node_without_a_majority_tells_who_is_missing() {
     );
     assert_eq!(whole["id"], members[2].id().as_str());
 
-    // It comes back at another port, and can restore the majority only if it can be elected.
+    // Without the first node, the others are a majority only once they have the end of their promotion.
     until("the second node to have the whole log", async || {
         (status(&members[1]).await["appliedIndex"].as_u64()? >= whole["logIndex"].as_u64()?).then_some(())
     })
@@ -96,7 +98,7 @@ async fn a_node_without_a_majority_tells_who_is_missing() {
     let rescue = run(&["rescue", "--data-dir", members[2].data().to_str().unwrap()]).await;
     assert!(rescue.code == Some(1) && rescue.errors.contains("no majority"), "{rescue:?}");
 
-    members[1].restart(&soon_old).await;
+    members[1].restart(&second).await;
     until("a majority", async || (status(&members[2]).await["isReady"] == true).then_some(())).await;
     let file = members[2].data().with_file_name("errors");
     let log = until("the end of it in the log", async || {

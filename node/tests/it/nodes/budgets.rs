@@ -142,7 +142,9 @@ async fn a_count_of_the_last_release_survives_the_upgrade_and_every_change() {
     let Some(program) = tool(RELEASE) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let mut old = empty();
-    start_old(&program, &mut old, &[]).await.unwrap();
+    // One of two nodes must keep its address, since there is no majority to record another.
+    let address = crate::ports::free().to_string();
+    start_old(&program, &mut old, &["--cluster-listen", &address]).await.unwrap();
     old.process().api().await;
     let new = Member::start(&["--join", &old.invitation("10m").await]).await;
     let third = Member::start(&["--join", &old.invitation("10m").await]).await;
@@ -160,8 +162,6 @@ async fn a_count_of_the_last_release_survives_the_upgrade_and_every_change() {
     other["metadata"]["name"] = json!("other");
     everywhere(&api, &api.apply(&[other]).await).await;
 
-    // One of two nodes must keep its address, since there is no majority to record another.
-    let address = nodes(&api).await.nodes.into_iter().find(|node| node.id == old.id()).unwrap().address;
     assert_eq!(old.process.take().unwrap().signal("TERM").await.code, Some(0));
     old.restart(&["--cluster-listen", &address]).await;
     until("a leader", async || api.try_apply(&workload("bob").to_string()).await.ok()).await;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tonic::Code;
 
-use super::{ALONE, Member, everywhere, nodes, voters};
+use super::{Member, arguments, everywhere, nodes, voters};
 use crate::support::{
     api::{Api, by_name},
     http::{Connection, get},
@@ -35,7 +35,7 @@ pub fn empty() -> Member {
 pub async fn start_old(program: &Path, member: &mut Member, more: &[&str]) -> Result<(), Exit> {
     let mut command = Command::new(program);
     command.env_clear().env("NO_COLOR", "1").stdin(Stdio::null()).kill_on_drop(true);
-    member.process = Some(Process::start_by(command, member.directory.path(), &[ALONE, more].concat(), &[]).await?);
+    member.process = Some(Process::start_by(command, member.directory.path(), &arguments(more), &[]).await?);
     Ok(())
 }
 
