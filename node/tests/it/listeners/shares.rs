@@ -128,12 +128,17 @@ async fn a_new_connection_replaces_a_silent_one_with_and_without_tls() {
 
 #[tokio::test]
 async fn a_busy_service_leaves_the_recent_records_of_others() {
-    let cluster = Cluster::with(Settings { recent_records_bytes_max: Some(1 << 20), ..Settings::default() }).await;
+    let cluster = Cluster::with(Settings { recent_records_bytes_max: Some(2 << 20), ..Settings::default() }).await;
     cluster.api.apply(&[service("quiet", "http://127.0.0.1:9", json!({}))]).await;
     let mut connection = cluster.connect().await;
     let first = connection.call(&get("quiet", "/")).await;
-    for _ in 0..3000 {
-        connection.call(&get("nobody", "/")).await;
+    // Records within their rate, 256 and then 16 a second, may displace others once they fill half of the ring. With
+    // pipelining, the requests don't wait for the scheduler one by one, and stay far above that rate on a busy machine.
+    for _ in 0..35 {
+        connection.send(get("nobody", "/").bytes().repeat(100)).await;
+        for _ in 0..100 {
+            assert_eq!(connection.answer().await.status, 404);
+        }
     }
     cluster.record_of(&connection.call(&get("nobody", "/")).await).await;
     let filter = Some(AccessLogFilter { service: "quiet".to_owned(), ..AccessLogFilter::default() });
