@@ -5,10 +5,12 @@
 use std::{env, fs, time::Duration};
 
 use futures_util::future::join_all;
-use octelium_api::descriptor;
+use octelium_api::{control::ListPricesRequest, descriptor};
+use octelium_node::config::Settings;
 use octelium_tokens::{Token, TokenKind};
+use prost::Message;
 use serde_json::json;
-use tokio::{sync::Mutex, task::JoinSet};
+use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
 use crate::{
@@ -24,6 +26,9 @@ use crate::{
 };
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/access_matrix.txt");
+
+/// It is asked for a Service that doesn't exist, because the list of all prices takes seconds of CPU in a debug build.
+const LIST_PRICES: &str = "/octelium.control.v1.ControlService/ListPrices";
 
 const LEGEND: &str = "\
 # Who may call which method of the control API: every method, called with an empty message.
@@ -118,7 +123,12 @@ async fn column(api: Api, methods: Vec<(String, String)>) -> Vec<&'static str> {
         let api = api.clone();
         calls.spawn(async move {
             let path = format!("/{service}/{method}");
-            (at, outcome(soon(&path, api.knock(path.clone())).await))
+            let prices = ListPricesRequest { service: "none".to_owned(), ..ListPricesRequest::default() };
+            let result = match path == LIST_PRICES {
+                true => soon(&path, api.raw(LIST_PRICES, prices.encode_to_vec())).await,
+                false => soon(&path, api.knock(path.clone())).await,
+            };
+            (at, outcome(result))
         });
     }
     let mut outcomes = calls.join_all().await;
@@ -127,12 +137,11 @@ async fn column(api: Api, methods: Vec<(String, String)>) -> Vec<&'static str> {
 }
 
 /// JSON has the same outcome for each unary method.
-async fn check_json(cluster: &Cluster, (caller, token): &(&str, Option<String>), expected: &[&str], turns: &Mutex<()>) {
+async fn check_json(cluster: &Cluster, (caller, token): &(&str, Option<String>), expected: &[&str]) {
     let mut api = JsonApi::connect(cluster).await;
     for ((service, method), expected) in methods().iter().zip(expected) {
-        let call = request(&format!("/{service}/{method}"), "{}");
-        // Some reports take seconds of CPU in a debug build, and several at once would seem to hang.
-        let _turn = if service.ends_with(".ControlService") { Some(turns.lock().await) } else { None };
+        let path = format!("/{service}/{method}");
+        let call = request(&path, if path == LIST_PRICES { r#"{"service":"none"}"# } else { "{}" });
         let answer = api.send(&token.iter().fold(call, |call, token| call.token(token))).await;
         let outcome = match (answer.header("x-octelium-unauthorized"), answer.status) {
             (Some(_), 415) if answer.text().contains("streams") => continue,
@@ -201,7 +210,8 @@ fn difference(golden: &str, now: &str) -> String {
 
 #[tokio::test]
 async fn every_method_is_open_to_whom_the_table_says() {
-    let cluster = Cluster::start().await;
+    // Below the least setting. Reports would otherwise read the records of all these calls, for seconds in a debug build.
+    let cluster = Cluster::adjusted(Settings::default(), |config| config.recent_records_bytes_max = 64 << 10).await;
     let callers = callers(&cluster).await;
     let before = cluster.api.versions().await;
     let methods = methods();
@@ -211,10 +221,9 @@ async fn every_method_is_open_to_whom_the_table_says() {
         let api = token.as_ref().map_or_else(|| anonymous.clone(), |token| anonymous.with(token));
         columns.push((*caller, column(api, methods.clone()).await));
     }
-    let turns = Mutex::new(());
     // Side by side, since each failed log-in takes a second by now.
     join_all(callers.iter().zip(&columns).map(async |(caller, (_, outcomes))| {
-        check_json(&cluster, caller, outcomes, &turns).await;
+        check_json(&cluster, caller, outcomes).await;
         check_console(&cluster, caller, outcomes).await;
     }))
     .await;
