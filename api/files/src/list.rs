@@ -18,7 +18,8 @@ struct List {
 ///
 /// The items are copied and not serialised again, so that errors have the line numbers of the file.
 pub fn items(text: &str) -> Option<String> {
-    serde_json::from_str::<List>(text).ok().filter(|list| list.kind == "List")?;
+    // Serde would also take an array for the struct.
+    serde_json::from_str::<List>(text).ok().filter(|list| list.kind == "List" && text.trim_start().starts_with('{'))?;
     let mut stream = String::with_capacity(text.len());
     let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
     for character in text.chars() {
@@ -58,5 +59,6 @@ mod tests {
         for text in ["kind: User", r#"{"kind":"UserList","items":[]}"#, r#"{"kind":"List","items":[1]}"#] {
             assert_eq!(items(text), None, "{text}");
         }
+        assert_eq!(items(r#"["v1","List",[{"kind":"User"}]]"#), None);
     }
 }
