@@ -26,7 +26,6 @@ const ROOMS: [(&str, &[&str]); 30] = [
     ("api/llm", &["catalog"]),
     ("api/mcp", &["llm"]),
     ("api/openapi", &[]),
-    // Only its tests know `api`, which validates what it makes.
     ("api/routes", &["api"]),
     ("api/translate", &["llm"]),
     ("api/tunnel", &[]),
@@ -40,6 +39,7 @@ const ROOMS: [(&str, &[&str]); 30] = [
             "api",
             "consensus",
             "control",
+            "files",
             "guard",
             "http",
             "http1",
@@ -52,6 +52,7 @@ const ROOMS: [(&str, &[&str]); 30] = [
             "policy",
             "portal",
             "proxy",
+            "routes",
             "tokens",
             "translate",
             "tunnel",
