@@ -168,8 +168,9 @@ const EXPRESSIONS: &[&str] = &[
     r#"now() < timestamp("2026-01-02T04:00:00Z")"#,
     r#"timestamp(ctx.session.spec.expiresAt) > now()"#,
     "json.marshal(ctx).size() > 10",
-    "cel.bind(l, attrs.list, l.all(a, l.all(b, l.all(c, a + b + c > 0.0))))",
-    "cel.bind(l, attrs.list, l.all(a, l.all(b, l.all(c, a + b + c > 0.0 || ctx.request.ip == ''))))",
+    // `startsWith` is charged for the whole text, so these can exhaust the budget in little time.
+    "cel.bind(l, attrs.list, l.all(a, l.all(b, attrs.text.startsWith('x'))))",
+    "cel.bind(l, attrs.list, l.all(a, l.all(b, attrs.text.startsWith('x') || ctx.request.ip == '')))",
 ];
 
 fn condition() -> impl Strategy<Value = Json> {
@@ -203,7 +204,7 @@ fn policy() -> impl Strategy<Value = Json> {
             .collect();
         json!({
             "rules": rules, "enforcementRules": enforcement, "isDisabled": disabled,
-            "attrs": {"flag": true, "n": "text", "list": vec![1; length]},
+            "attrs": {"flag": true, "n": "text", "list": vec![1; length], "text": "x".repeat(128 * length)},
         })
     })
 }
