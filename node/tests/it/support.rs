@@ -30,13 +30,14 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Asks again and again until there is something; fails the test if there never is.
 pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let start = Instant::now();
     loop {
         if let Some(found) = probe().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        assert!(start.elapsed() < PATIENCE, "waited in vain: {what}");
+        // A probe often takes milliseconds of CPU time, which a long wait would take from the other tests.
+        tokio::time::sleep((start.elapsed() / 40).clamp(Duration::from_millis(5), Duration::from_millis(25))).await;
     }
 }
 

@@ -8,18 +8,21 @@ use crate::support::manifest::resource;
 
 /// Kubernetes is slower than a node, and its controllers back off after a failure.
 pub const PATIENCE: Duration = Duration::from_secs(120);
-/// A probe usually starts kubectl, which is too expensive to do without a pause.
-pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Pauses a wait that began at `start`. A probe usually starts kubectl, which is expensive, so the pauses grow.
+pub async fn pause(start: Instant) {
+    tokio::time::sleep((start.elapsed() / 8).clamp(Duration::from_millis(250), Duration::from_secs(1))).await;
+}
 
 /// Like [`crate::support::until`], at the pace of containers.
 pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let start = Instant::now();
     loop {
         if let Some(found) = probe().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
-        tokio::time::sleep(POLL_INTERVAL).await;
+        assert!(start.elapsed() < PATIENCE, "waited in vain: {what}");
+        pause(start).await;
     }
 }
 

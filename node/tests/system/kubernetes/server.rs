@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, process::Command, sync::Mutex};
 
 use crate::{
-    containers::{PATIENCE, POLL_INTERVAL, eventually},
+    containers::{PATIENCE, eventually, pause},
     support::skip,
 };
 
@@ -246,13 +246,13 @@ impl Release {
 
     /// Waits until the object exists and `holds` for it. A failure shows the object as it was last seen.
     pub async fn wait(&self, kind: &str, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+        let start = Instant::now();
         loop {
             match self.get(kind, name).await {
                 Some(object) if holds(&object) => return object,
-                last => assert!(Instant::now() < deadline, "waited in vain for {kind}/{name}: {:#}", json!(last)),
+                last => assert!(start.elapsed() < PATIENCE, "waited in vain for {kind}/{name}: {:#}", json!(last)),
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            pause(start).await;
         }
     }
 
