@@ -7,6 +7,8 @@ mod auth_request;
 mod cache;
 mod containers;
 mod docker;
+// Tests start in the order of their names. This is the longest, and would run alone if it started late.
+mod exchanges;
 mod grpc;
 mod health;
 #[cfg(feature = "kubernetes")]
@@ -17,7 +19,6 @@ mod mcp_peers;
 mod model;
 mod openapi;
 mod published;
-mod recorded;
 mod sdk;
 mod transparency;
 
