@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
-use octelium_actors::router::models::Target;
+use octelium_actors::router::{UpstreamAuth, models::Target};
 use octelium_api::core::service::spec::config::llm;
 use octelium_http::{Body, Headers};
-use octelium_llm::{Protocol, Reasoning, Recognized, Rewrite};
+use octelium_llm::{Endpoint, Protocol, Reasoning, Recognized, Rewrite};
 use octelium_plugins::{RequestEdits, buffer};
 use octelium_translate::{self as translate, Back, Refused, Unsupported};
 
@@ -60,6 +60,16 @@ impl Outgoing {
         dropped.retain(|name| !self.dropped.contains(name));
         self.dropped.append(&mut dropped);
     }
+}
+
+/// Whether a request to this target can be sent in parts, with its messages as they are.
+fn takes_parts(candidate: &Candidate, endpoint: Endpoint) -> bool {
+    let target = &candidate.target;
+    let config = target.api_for(&candidate.model).config.as_ref().unwrap_or(&target.config);
+    // Signatures and mirrors need the body in one piece.
+    let needs_whole = matches!(config.auth.as_deref(), Some(UpstreamAuth::SigV4 { .. })) || !config.mirrors.is_empty();
+    let has_own_format = endpoint.is_passed() || endpoint == Endpoint::InvokeModel;
+    !needs_whole && !has_own_format && !target.overrides.changes_messages()
 }
 
 /// An [`Outgoing`] body with its messages.
@@ -136,9 +146,9 @@ impl Incoming {
             caller_id: plan.caller_id.as_deref(),
         };
         let overrides = &candidate.target.overrides;
-        let stays = sent.as_ptr() == self.body.as_ptr() && cleaned.is_none() && !overrides.changes_messages();
-        let mut messages =
-            messages.filter(|at| at.len() >= UNCOPIED_BYTES_MIN && stays && !recognized.endpoint.is_passed());
+        let stays = sent.as_ptr() == self.body.as_ptr() && cleaned.is_none();
+        let mut messages = messages
+            .filter(|at| at.len() >= UNCOPIED_BYTES_MIN && stays && takes_parts(candidate, recognized.endpoint));
         debug_assert!(messages.iter().all(|at| octelium_llm::json::value_end(&sent, at.start) == Some(at.end)));
         let edit = |cleaned: Option<Vec<u8>>| {
             let rest = messages.as_ref().map(|at| [&sent[..at.start], &[PLACEHOLDER], &sent[at.end..]].concat());
