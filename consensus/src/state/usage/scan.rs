@@ -66,6 +66,8 @@ impl Usage {
         if days.is_empty() {
             return Ok(());
         }
+        // The table by model has no Users, so none of its blocks has such a name.
+        let endings: &[String] = if selection.daily_table() == Table::ModelDays { &[] } else { endings };
         let legacy = self.legacy.since(*days.start()).take_while(|(labels, _)| labels.day <= *days.end());
         legacy.for_each(|(labels, sums)| visit(labels, sums, Span::Day));
         let imported = self.complete_imports().map(|archive| Reader { archive, open: &[], selection, endings });

@@ -77,6 +77,12 @@ fn a_scan_for_one_name_finds_all_its_rows_and_skips_other_blocks() {
     let count = |name: &str| users.iter().filter(|user| *user == name).count();
     // One of Ann's days is still open.
     assert_eq!((count("bob.shop"), count("ann")), (5, 1));
+
+    // A paged report finds its months in this way.
+    let mut days = 0;
+    let nameless = Selection { needs_users: false, needs_models: false, needs_end_users: false, ..Selection::ALL };
+    usage.scan_for(&nameless, &[".shop".to_owned()], |_, _, _| days += 1).unwrap();
+    assert_eq!(days, 10);
 }
 
 #[test]
