@@ -1,15 +1,45 @@
 //! What releases stored opens whole, and goes on. See `replay/README.md`.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+};
 
 use octelium_api::Kind;
-use octelium_consensus::{Accounting, Command, Level, Options, Outcome, Replica, Write, state::usage::UsageBatch};
+use octelium_consensus::{
+    Accounting, Command, Level, Options, Outcome, Replica, Write,
+    state::{keyspace, usage::UsageBatch},
+};
+use tempfile::TempDir;
+
+const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/replay");
+
+/// What 0.3.0 could store already, but no directory holds. This list is closed.
+const UNRECORDED: &[&str] = &[
+    "Device",
+    keyspace::ACME_CA,
+    keyspace::CONTAINER_DIGEST,
+    keyspace::RECHECKS,
+    keyspace::ENDED_CONNECTIONS,
+    keyspace::DRAINED,
+    keyspace::STOPPING,
+    keyspace::PODS,
+    keyspace::ACME_SETTINGS,
+    keyspace::ROTATION_FREE,
+    keyspace::ROTATION_CLOSED,
+];
+
+/// A copy of a release's log and snapshot.
+fn copy(release: &str) -> TempDir {
+    let (stored, directory) = (Path::new(RELEASES).join(release).join("data/raft/."), tempfile::tempdir().unwrap());
+    assert!(std::process::Command::new("cp").arg("-r").args([&stored, directory.path()]).status().unwrap().success());
+    directory
+}
 
 #[tokio::test]
 async fn a_directory_of_format_1_opens_whole_and_takes_changes() {
-    let directory = tempfile::tempdir().unwrap();
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/replay/format-1/data/raft/.");
-    assert!(std::process::Command::new("cp").arg("-r").args([&stored, directory.path()]).status().unwrap().success());
+    let directory = copy("format-1");
     for start in 0..2 {
         let replica = Replica::open(Options::new(directory.path())).await.unwrap();
         let state = replica.state();
@@ -44,9 +74,7 @@ async fn a_directory_of_format_1_opens_whole_and_takes_changes() {
 
 #[tokio::test]
 async fn budgets_and_usage_are_read_from_a_snapshot_and_the_log_after_it() {
-    let directory = tempfile::tempdir().unwrap();
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/replay/accounting/data/raft/.");
-    assert!(std::process::Command::new("cp").arg("-r").args([&stored, directory.path()]).status().unwrap().success());
+    let directory = copy("accounting");
     let replica = Replica::open(Options::new(directory.path())).await.unwrap();
     let (state, now) = (replica.state(), replica.state().grants().log_time());
     let account = state.budgets().get(&[7; 16]).unwrap();
@@ -61,11 +89,7 @@ async fn budgets_and_usage_are_read_from_a_snapshot_and_the_log_after_it() {
 #[tokio::test]
 async fn usage_carries_over_to_the_level_of_the_ledger() {
     for release in ["accounting", "0.3.0"] {
-        let directory = tempfile::tempdir().unwrap();
-        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/replay/{release}/data/raft/."));
-        assert!(
-            std::process::Command::new("cp").arg("-r").args([&stored, directory.path()]).status().unwrap().success()
-        );
+        let directory = copy(release);
         let replica = Replica::open(Options::new(directory.path())).await.unwrap();
         let mut rows = replica.state().usage().rows().unwrap();
         let again = rows.first().expect(release).clone();
@@ -80,4 +104,42 @@ async fn usage_carries_over_to_the_level_of_the_ledger() {
         assert_eq!(replica.state().usage().rows().unwrap(), rows, "{release}");
         replica.close().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn every_kind_of_resource_and_record_is_in_some_directory() {
+    let kinds = Kind::ALL.iter().map(|kind| kind.name());
+    let mut missing: BTreeSet<_> = kinds.chain(keyspace::ENTRIES.iter().map(|entry| entry.name)).collect();
+    for entry in fs::read_dir(RELEASES).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_dir()) {
+        let directory = copy(entry.file_name().to_str().unwrap());
+        let replica = Replica::open(Options::new(directory.path())).await.unwrap();
+        let state = replica.state();
+        let kinds = Kind::ALL.iter().filter(|kind| state.count(**kind) > 0).map(|kind| kind.name());
+        for name in kinds.chain(state.keys().map(|(name, _)| keyspace::find(name).expect(name).name)) {
+            missing.remove(name);
+        }
+        replica.close().await.unwrap();
+    }
+    assert_eq!(missing, BTreeSet::from_iter(UNRECORDED.iter().copied()), "see tests/replay/README.md");
+}
+
+/// The log of this directory is complete, so each of its commands is applied once, and each part of its snapshot is read.
+#[tokio::test]
+async fn the_log_of_0_4_0_leads_to_the_same_state_as_its_snapshot() {
+    let mut states = Vec::new();
+    for has_snapshot in [true, false] {
+        let directory = copy("0.4.0");
+        if !has_snapshot {
+            fs::remove_file(directory.path().join("snapshot")).unwrap();
+        }
+        let replica = Replica::open(Options::new(directory.path())).await.unwrap();
+        let state = replica.state();
+        assert_eq!(state.level(), Level::NOTIFIERS);
+        let users: BTreeSet<_> = state.usage().rows().unwrap().into_iter().map(|row| row.labels.user).collect();
+        // Only the node's journal has the call of the User `late`.
+        assert_eq!(Vec::from_iter(users), ["ann", "olga", "root", "shop.payments"]);
+        states.push((state.index(), state.hash()));
+        replica.close().await.unwrap();
+    }
+    assert_eq!(states[0], states[1]);
 }

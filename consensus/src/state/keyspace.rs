@@ -43,7 +43,8 @@ macro_rules! keyspace {
     ($($(#[$doc:meta])+ $constant:ident = $name:literal, $scope:ident $(, $added:expr)?;)*) => {
         $($(#[$doc])+ pub const $constant: &str = $name;)*
 
-        const ENTRIES: &[Entry] = &[$(Entry { name: $name, scope: Scope::$scope, added: keyspace!(@added $($added)?) }),*];
+        /// All rows.
+        pub const ENTRIES: &[Entry] = &[$(Entry { name: $name, scope: Scope::$scope, added: keyspace!(@added $($added)?) }),*];
     };
 }
 

@@ -2,6 +2,8 @@
 //! `consensus/tests/replay.rs` and `node/control/tests/control/replay.rs`.
 
 mod people_and_models;
+mod spending_and_agents;
+mod support;
 
 use std::{
     fs::{self, Permissions},
@@ -13,7 +15,10 @@ use octelium_api::{
     Kind,
     control::{GetRotationRequest, rotation::Step},
 };
-use octelium_node::{config::Settings, node::Node};
+use octelium_node::{
+    config::{Config, Settings},
+    node::Node,
+};
 use tempfile::TempDir;
 
 use crate::support::{
@@ -41,6 +46,11 @@ fn copy(from: &Path, to: &Path) {
 
 /// Starts a node on a copy of a release's data. It listens for HTTP, and then for HTTPS.
 async fn start(release: &str, domain: &str) -> (Node, TempDir) {
+    start_with(release, domain, Settings::default(), |_| {}).await
+}
+
+/// The same with `more` settings. `adjust` changes what no setting can.
+async fn start_with(release: &str, domain: &str, more: Settings, adjust: fn(&mut Config)) -> (Node, TempDir) {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
@@ -52,9 +62,11 @@ async fn start(release: &str, domain: &str) -> (Node, TempDir) {
         cluster_listen: Some("127.0.0.1:0".to_owned()),
         access_log: Some("off".to_owned()),
         workers: Some(1),
-        ..Settings::default()
+        ..more
     };
-    let node = Node::start(&settings.check().unwrap()).await.unwrap();
+    let mut config = settings.check().unwrap();
+    adjust(&mut config);
+    let node = Node::start(&config).await.unwrap();
     assert!(!node.is_new_cluster);
     (node, directory)
 }

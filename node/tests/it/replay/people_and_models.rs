@@ -1,16 +1,17 @@
 //! What 0.3.0 stored for people, models, tools and certificates, and what it gave to their clients.
 
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
 };
 
-use octelium_node::node::Node;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::process::Command;
 
-use super::{RELEASES, start};
+use super::{
+    RELEASES, start,
+    support::{assert_printed, ctl, is_at},
+};
 use crate::{
     people::{
         oauth_clients::ide::{Ide, error, tokens},
@@ -22,47 +23,11 @@ use crate::{
         http::get,
         mcp,
         process::client_program,
-        tool,
     },
 };
 
 fn file(name: &str) -> PathBuf {
     Path::new(RELEASES).join("0.3.0").join(name)
-}
-
-/// Runs this test again with the clock stopped at `time`, unless this is that run. Most of what was stored has expired since.
-async fn is_at(time: i64) -> bool {
-    if env::var_os("FAKETIME").is_some() {
-        return true;
-    }
-    let Some(library) = tool("faketime/libfaketimeMT.so.1") else { return false };
-    let mut again = Command::new(env::current_exe().unwrap());
-    again.args(["--exact", std::thread::current().name().unwrap()]).kill_on_drop(true);
-    again.env("LD_PRELOAD", library).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-    let output =
-        again.env("FAKETIME", time.to_string()).env("FAKETIME_FMT", "%s").env("TZ", "UTC").output().await.unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(text.contains("test result: ok. 1 passed"), "{text}");
-    false
-}
-
-/// Runs `octeliumctl` with this process's clock.
-async fn ctl(node: &Node, home: &Path, arguments: &[&str]) -> String {
-    let mut command = Command::new(client_program("octeliumctl").unwrap());
-    command.args(arguments).env("OCTELIUM_DOMAIN", DOMAIN).env("OCTELIUM_HOME", home).env("NO_PROXY", "*");
-    command.env("OCTELIUM_ADDRESS", node.addresses[1].address.to_string()).env("OCTELIUM_CA_FILE", &node.ca_file);
-    let output = command.env("OCTELIUM_BACKUP_PASSPHRASE", "correct horse battery staple").output().await.unwrap();
-    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
-
-/// Later versions may add members, and items at the end of a list.
-fn holds(whole: &Value, part: &Value) -> bool {
-    match part {
-        Value::Object(members) => members.iter().all(|(name, value)| holds(&whole[name], value)),
-        Value::Array(items) => items.iter().enumerate().all(|(index, item)| holds(&whole[index], item)),
-        _ => whole == part,
-    }
 }
 
 #[tokio::test]
@@ -75,10 +40,7 @@ async fn everything_that_0_3_0_stored_and_handed_out_still_counts() {
     let (node, _directory) = start("0.3.0", DOMAIN).await;
     let (http, https, home) = (node.addresses[0].address, node.addresses[1].address, TempDir::new().unwrap());
     ctl(&node, home.path(), &["login", "--auth-token", text("root")]).await;
-    for (command, printed) in handed["printed"].as_object().unwrap() {
-        let now = ctl(&node, home.path(), &[command.split(' ').collect(), vec!["-o", "json"]].concat()).await;
-        assert!(holds(&serde_json::from_str(&now).unwrap(), printed), "{command}: {now}");
-    }
+    assert_printed(&node, home.path(), &handed["printed"], "").await;
     let export = file("export.yaml").display().to_string();
     ctl(&node, home.path(), &["diff", &export]).await;
 
