@@ -1,5 +1,6 @@
 //! `octeliumctl cluster rotate` on real nodes: under traffic here, with faults and after a theft in the modules.
 
+mod cookie;
 mod faults;
 mod support;
 mod theft;
