@@ -33,7 +33,7 @@ impl Level {
     pub const SLOTS: Self = Self(11);
     /// Kubernetes' routes and their listeners, redirects, and names in upstreams' certificates.
     pub const ROUTES: Self = Self(12);
-    /// The kind Notifier with its outbox, and recorded content.
+    /// The kind Notifier with its outbox, and recorded content. Release 0.4.0 has this level.
     pub const NOTIFIERS: Self = Self(13);
     /// This program's level.
     pub const CURRENT: Self = Self::NOTIFIERS;

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 use super::metrics;
 use crate::{llm::telemetry as gen_ai, mcp::telemetry as mcp};
 
-/// Those of release 0.3.0, a line for each label. `UPDATE=1` writes it: only for a release, and never to make a change pass.
+/// Those of release 0.4.0, a line for each label. `UPDATE=1` writes it: only for a release, and never to make a change pass.
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/telemetry/promises.txt");
 
 #[test]
