@@ -28,7 +28,7 @@ use tokio::time::Instant;
 
 use self::{
     faults::Faults, features::Features, history::History, load::World, network::Network, nodes::Nodes, pebble::Pebble,
-    relay::Relay, servers::Servers, slots::Slots,
+    relay::Relay, servers::Servers, slots::Slots, upgrade::Release,
 };
 
 /// So long all is quiet at the end, and then every node is asked.
@@ -60,9 +60,12 @@ pub struct Options {
     /// version 0.2.0 doesn't have is left out
     #[arg(long, value_name = "FILE")]
     other_binary: Option<PathBuf>,
-    /// Version 0.2.0 of that program, or 0.3.0 with --agents: all nodes begin with it, and are upgraded one at a time in the first half of the run
+    /// Release 0.3.0 or 0.2.0 of that program: all nodes begin with it, and are upgraded one at a time in the first half of the run
     #[arg(long, value_name = "FILE", conflicts_with = "other_binary")]
     upgrade_from: Option<PathBuf>,
+    /// Adds the callers of teams, approvals, batches and a full queue, and ends with `rotate --compromised`
+    #[arg(long, conflicts_with_all = ["other_binary", "agents", "slots"])]
+    all: bool,
     /// Only coding agents call, and spend budgets under kills, restarts and partitions
     #[arg(long, conflicts_with_all = ["other_binary", "loopback", "regions"])]
     agents: bool,
@@ -165,7 +168,7 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
         0 => Ok(ExitCode::SUCCESS),
         _ => {
             println!(
-                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}{}{}",
+                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}{}{}{}",
                 options.minutes,
                 options
                     .upgrade_from
@@ -173,6 +176,7 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
                     .map(|old| format!(" --upgrade-from {}", old.display()))
                     .unwrap_or_default(),
                 if options.regions { " --regions" } else { "" },
+                if options.all { " --all" } else { "" },
                 if options.agents { " --agents" } else { "" },
                 if options.slots { " --slots" } else { "" }
             );
@@ -183,12 +187,16 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
 
 /// How many promises were broken.
 async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, seed: u64) -> Result<usize> {
-    let count = nodes.len();
+    let (count, from) = (nodes.len(), options.upgrade_from.as_deref().map(Release::of).transpose()?);
+    if options.agents && from == Some(Release::V0_2) {
+        bail!("--agents needs budgets, which release 0.2.0 doesn't have");
+    }
     nodes.found().await?;
     let history = Arc::new(History::new(load::REGISTERS));
     let addresses = (0..count).map(|node| nodes.network.address(node)).collect();
     let (ca, token) = (directory.join("trusted.pem"), fs::read_to_string(nodes.data(0).join("root.token"))?);
     fs::copy(nodes.data(0).join("ca.pem"), &ca)?;
+    let first_ca = fs::read_to_string(&ca)?;
     let world = World::new(history.clone(), addresses, ca, token);
     world.prepare().await.context("making the resources")?;
     if nodes.healed(EQUAL_WITHIN, 0.0).await.is_none() {
@@ -226,13 +234,23 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     features.begin_common(&mut callers, seed);
     let mut slots = None;
     let made = Box::pin(async {
-        if options.upgrade_from.is_some() {
-            upgrade::run(&features, nodes, &mut faults, length / 2).await?;
+        // Each workload begins as soon as all nodes can serve it.
+        if has_new && from != Some(Release::V0_2) {
+            features.begin_new(&mut callers, seed).await?;
+        }
+        if let Some(from) = from {
+            upgrade::run(&features, nodes, &mut faults, from, length / 2).await?;
             until = Instant::now() + length / 2;
         }
-        if has_new {
+        if from == Some(Release::V0_2) {
             features.begin_new(&mut callers, seed).await?;
-            slots = Some(Slots::begin(&world, nodes, &mut callers, seed).await?);
+        }
+        if has_new {
+            let slots = slots.insert(Slots::begin(&world, nodes, &mut callers, seed).await?);
+            if options.all {
+                slots.judge_queue(&mut callers);
+                features.begin_all(&mut callers, seed).await?;
+            }
         }
         faults.until(nodes, until).await
     })
@@ -249,6 +267,9 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     if let Some(slots) = &slots {
         Box::pin(async { tokio::join!(features.finish_new(), slots.finish()) }).await;
     }
+    if options.all {
+        Box::pin(features.finish_all()).await;
+    }
     if nodes.healed(EQUAL_WITHIN, 0.0).await.is_none() {
         history.inner.lock().broken.push("heal: at the end the nodes don't agree on the state".to_owned());
     }
@@ -264,13 +285,22 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
         }
     }
     let revoked_within = if options.regions { 2 * REVOKED_WITHIN } else { REVOKED_WITHIN };
-    let broken = history.judge(revoked_within, features::PROMISE);
+    let mut broken = history.judge(revoked_within, features::PROMISE);
     let faults: Vec<_> = faults.counts.iter().map(|(fault, count)| format!("{count} × {fault}")).collect();
-    println!("\n{:<42}{}", "faults", faults.join(", "));
-    let mut summary = history.summary();
+    let mut summary = vec![("faults", faults.join(", "))];
+    summary.extend(history.summary());
     summary.extend(history.workloads(features::PROMISE));
     summary.push(("leaders of node 0's log", leaders(nodes).await));
     fs::write(directory.join("history.txt"), history.text())?;
+    if options.all {
+        println!("rotate --compromised");
+        let history = features::compromised::run(&features, nodes, first_ca, seed).await;
+        fs::write(directory.join("history-compromised.txt"), history.text())?;
+        broken.extend(history.judge(revoked_within, features::PROMISE));
+        summary.push(("\nduring `rotate --compromised`:", String::new()));
+        summary.extend(history.workloads(features::PROMISE));
+    }
+    println!();
     Ok(report(summary, &broken))
 }
 

@@ -16,11 +16,14 @@ use octelium_api::{
         api::main::{
             auth::v1::main_service_client::MainServiceClient as AuthClient,
             core::v1::main_service_client::MainServiceClient as CoreClient,
+            user::v1::main_service_client::MainServiceClient as UserClient,
         },
         control::v1::control_service_client::ControlServiceClient,
     },
     control::{ApplyRequest, Change, change},
+    core::{GenerateCredentialTokenRequest, credential_token},
     manifest,
+    meta::ObjectReference,
 };
 use rustls::{
     ClientConfig, RootCertStore,
@@ -33,7 +36,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{
-    Request, Status,
+    Code, Request, Status,
     metadata::{Ascii, MetadataValue},
     service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint},
@@ -213,6 +216,17 @@ async fn more(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>) -> Res
     }
 }
 
+/// The code with which the control API has refused a call; `Unknown` for any other error.
+pub fn code_of(error: &anyhow::Error) -> Code {
+    error.downcast_ref().map_or(Code::Unknown, Status::code)
+}
+
+/// The manifest of a person whose Session outlasts a run. `group` may be empty.
+pub fn person(name: &str, group: &str) -> String {
+    let session = "{accessTokenDuration: {days: 2}, clientDuration: {days: 2}, clientlessDuration: {days: 2}}";
+    format!("kind: User\nmetadata: {{name: {name}}}\nspec: {{type: HUMAN, groups: [{group}], session: {session}}}\n")
+}
+
 /// Sends a token with each call.
 #[derive(Clone)]
 pub struct TokenInterceptor(Option<MetadataValue<Ascii>>);
@@ -285,6 +299,37 @@ impl Api {
 
     pub fn control(&self) -> ControlServiceClient<Authenticated> {
         ControlServiceClient::with_interceptor(self.channel.clone(), self.interceptor.clone())
+    }
+
+    pub fn user(&self) -> UserClient<Authenticated> {
+        UserClient::with_interceptor(self.channel.clone(), self.interceptor.clone())
+    }
+
+    /// A new token of a Credential.
+    ///
+    /// # Errors
+    /// If the node refuses.
+    pub async fn generate_token(&self, credential: &str) -> Result<String> {
+        let credential_ref = Some(ObjectReference { name: credential.to_owned(), ..ObjectReference::default() });
+        let request = GenerateCredentialTokenRequest { credential_ref };
+        match self.core().generate_credential_token(request).await?.into_inner().r#type {
+            Some(credential_token::Type::AccessToken(token)) => Ok(token.access_token),
+            Some(credential_token::Type::AuthenticationToken(token)) => Ok(token.authentication_token),
+            _ => bail!("the Credential has no token"),
+        }
+    }
+
+    /// Makes a [`person`] and their Group, and returns the access token of their own log-in.
+    ///
+    /// # Errors
+    /// If the node refuses.
+    pub async fn add_person(&self, name: &str, group: &str) -> Result<String> {
+        let others = format!(
+            "kind: Group\nmetadata: {{name: {group}}}\nspec: {{}}\n---\n\
+             kind: Credential\nmetadata: {{name: {name}}}\nspec: {{type: AUTH_TOKEN, user: {name}}}\n"
+        );
+        self.apply(&format!("{}---\n{others}", person(name, group))).await?;
+        self.log_in(&self.generate_token(name).await?).await
     }
 
     /// Applies documents.

@@ -1,21 +1,28 @@
 //! The callers of budgets, log-ins, MCP sessions, ACME and rotation, and of the tokens and Secrets that must outlast them.
+//! With `--all`, there are also those of teams, approvals and batches.
 
 mod acme;
+pub mod approvals;
+pub mod batches;
 mod budgets;
 mod claims;
+pub mod compromised;
 mod logins;
 pub mod rotation;
 mod secrets;
+mod teams;
 mod tools;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, atomic::AtomicUsize},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize},
+    },
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
-use octelium_api::control::WaitForIndexRequest;
+use anyhow::Result;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -47,6 +54,10 @@ pub struct Features {
     hosts: Mutex<Vec<String>>,
     /// How often the callers' CA may have been replaced.
     callers_cas: AtomicUsize,
+    /// The number of the budget that most calls of the model spend.
+    pub newest_budget: Arc<AtomicU64>,
+    /// The request of each refund in the history.
+    refunds: Mutex<Vec<String>>,
 }
 
 impl Features {
@@ -65,8 +76,21 @@ impl Features {
         let member = world.visitor(random, FIRST_MEMBER).await?;
         let stranger = world.visitor(random, FIRST_MEMBER + 1).await?;
         let pace = (length / 200).max(Duration::from_secs(4));
-        let (proofs, hosts, callers_cas) = Default::default();
-        Ok(Arc::new(Self { world, servers, pebble, data, pace, member, stranger, proofs, hosts, callers_cas }))
+        let (proofs, hosts, callers_cas, newest_budget, refunds) = Default::default();
+        Ok(Arc::new(Self {
+            world,
+            servers,
+            pebble,
+            data,
+            pace,
+            member,
+            stranger,
+            proofs,
+            hosts,
+            callers_cas,
+            newest_budget,
+            refunds,
+        }))
     }
 
     /// What version 0.2.0 doesn't have and these callers need, with its name.
@@ -95,28 +119,48 @@ impl Features {
         }
     }
 
-    /// Applies the manifests, and starts the other callers.
+    /// Applies the manifests, and starts the callers that need 0.3.0.
     ///
     /// # Errors
     /// If a node refuses.
     pub async fn begin_new(self: &Arc<Self>, tasks: &mut JoinSet<()>, seed: u64) -> Result<()> {
         let (world, history) = (&self.world, &self.world.history);
         let text = self.manifests().into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("---\n");
-        let index = patiently(PATIENCE, async || world.api(0).await?.apply(&text).await).await?;
-        for node in world.nodes() {
-            let waiting = patiently(PATIENCE, async || {
-                let request = WaitForIndexRequest { index, timeout_milliseconds: 1_000 };
-                ensure!(world.api(node).await?.control().wait_for_index(request).await?.into_inner().reached);
-                Ok(())
-            });
-            waiting.await.with_context(|| format!("node {node} doesn't get the manifests"))?;
-        }
+        world.apply_everywhere(&text).await?;
         history.expect(&[&budgets::DEEDS[..], &logins::DEEDS, &tools::DEEDS, &rotation::DEEDS].concat());
         budgets::begin(self, tasks, seed);
         tasks.spawn(logins::run(self.clone(), Random::new(seed ^ 0x106)));
         tasks.spawn(tools::run(self.clone(), Random::new(seed ^ 0x700)));
         tasks.spawn(rotation::run(self.clone(), Random::new(seed ^ 0x407)));
         Ok(())
+    }
+
+    /// Starts the callers of teams, approvals and batches.
+    ///
+    /// # Errors
+    /// If a node refuses.
+    pub async fn begin_all(self: &Arc<Self>, tasks: &mut JoinSet<()>, seed: u64) -> Result<()> {
+        let world = &self.world;
+        let approver = patiently(PATIENCE, async || world.api(0).await?.add_person("fay", "finance").await).await?;
+        let manifests =
+            [teams::MANIFEST, include_str!("features/approvals.yaml"), include_str!("features/batches.yaml")];
+        world
+            .apply_everywhere(&manifests.join("---\n").replace("%UPSTREAM%", &self.servers.upstream.to_string()))
+            .await?;
+        world.history.expect(&[teams::DEEDS, approvals::DEEDS, batches::DEEDS].concat());
+        tasks.spawn(teams::run(self.clone(), Random::new(seed ^ 0x7ea)));
+        tasks.spawn(approvals::run(self.clone(), approver, Random::new(seed ^ 0xa99)));
+        batches::begin(self, tasks, seed);
+        Ok(())
+    }
+
+    /// Finds out what has come of their calls, once faults and callers have ended.
+    pub async fn finish_all(&self) {
+        let (teams, approvals) = tokio::join!(teams::finish(self), approvals::finish(self));
+        for (name, result) in [("teams", teams), ("approvals", approvals), ("batches", batches::finish(self).await)] {
+            let sentence = result.err().map(|error| format!("{name}: at the end: {error:#}"));
+            self.world.history.inner.lock().broken.extend(sentence);
+        }
     }
 
     /// Lets what was under way end, once faults and callers have.

@@ -14,13 +14,18 @@ use crate::invariants::{
     answered::{self, Excuse, Failed},
     answered_budget::{Books, Crash, ModelCall, Promise, Run},
     answered_window::{self, Span},
+    approved_once::{self, Refund},
     certified::{self, Certificates},
+    charged_once::{self, Batch},
     concurrent::{self, Arrival},
+    confined::{self, TeamCall},
     happened::Deeds,
     held_back::{self, Attempt},
     kept::{self, Claim},
     logged_in_once::{self, Redeemed},
+    queued::{self, QueuedCall},
     register::{self, Operation},
+    replaced::{self, Check},
     revoked::{self, LetIn, Revocation},
     rotated::{self, Rotated},
     tool_calls::{self, ToolCall},
@@ -60,11 +65,19 @@ pub struct Inner {
     pub model_calls: Vec<ModelCall>,
     /// At the model with few slots.
     pub arrivals: Vec<Arrival>,
+    /// The calls of that model, if its queue is judged.
+    pub queued: Option<Vec<QueuedCall>>,
+    pub team_calls: Vec<TeamCall>,
+    pub refunds: Vec<Refund>,
+    pub batches: Vec<Batch>,
     pub rotations: Vec<Rotated>,
+    /// Of tokens, cookies and CAs, before and after `rotate --compromised`.
+    pub checks: Vec<Check>,
     /// Tries of new features during an upgrade.
     pub attempts: Vec<Attempt>,
-    /// These two are read at the end, unless their workloads are left out.
+    /// These three are read at the end, unless their workloads are left out.
     pub books: Option<Books>,
+    pub batch_books: Option<Books>,
     pub certificates: Option<Certificates>,
     pub deeds: Deeds,
     pub crashes: Vec<Crash>,
@@ -143,7 +156,13 @@ impl History {
         broken.extend(inner.budgets(budgets).iter().flat_map(Run::broken));
         broken.extend(inner.certificates.iter().flat_map(certified::broken));
         broken.extend(concurrent::broken(&inner.arrivals, slots::CAP));
+        let wait_max = nanos(slots::WAIT_MAX);
+        broken.extend(inner.queued.iter().flat_map(|calls| queued::broken(calls, &inner.excuses, wait_max)));
+        broken.extend(confined::broken(&inner.team_calls, LAG_MAX));
+        broken.extend(approved_once::broken(&inner.refunds));
+        broken.extend(inner.batch_books.iter().flat_map(|books| charged_once::broken(&inner.batches, books)));
         broken.extend(rotated::broken(&inner.rotations));
+        broken.extend(replaced::broken(&inner.checks));
         broken.extend(held_back::broken(&inner.attempts));
         broken.extend(inner.deeds.broken(faults.last().map_or(0, |(_, to)| *to)));
         broken
@@ -169,7 +188,12 @@ impl History {
         lines.extend(inner.tool_calls.iter().enumerate().map(|(number, call)| format!("{number} {call:?}")));
         lines.extend(inner.model_calls.iter().enumerate().map(|(number, call)| format!("{number} {call:?}")));
         lines.extend(inner.arrivals.iter().map(|arrival| format!("{arrival:?}")));
-        lines.extend(inner.books.iter().map(|books| format!("{books:?}")));
+        lines.extend(inner.queued.iter().flatten().map(|call| format!("{call:?}")));
+        lines.extend(inner.team_calls.iter().map(|call| format!("{call:?}")));
+        lines.extend(inner.refunds.iter().enumerate().map(|(number, refund)| format!("{number} {refund:?}")));
+        lines.extend(inner.batches.iter().enumerate().map(|(number, batch)| format!("{number} {batch:?}")));
+        lines.extend(inner.checks.iter().map(|check| format!("{check:?}")));
+        lines.extend(inner.books.iter().chain(&inner.batch_books).map(|books| format!("{books:?}")));
         lines.extend(inner.rotations.iter().map(|one| format!("rotation {}: {}", one.id, one.progress)));
         lines.extend(inner.attempts.iter().map(|attempt| format!("{attempt:?}")));
         lines.join("\n")
@@ -226,6 +250,11 @@ impl History {
         rows.extend((!inner.arrivals.is_empty()).then(|| {
             let (count, peak) = (inner.arrivals.len(), concurrent::peak(&inner.arrivals));
             ("calls that got a slot", format!("{count}, at most {peak} of {} at once", slots::CAP))
+        }));
+        rows.extend(inner.batch_books.as_ref().map(|books| {
+            let run = inner.batches.iter().filter(|batch| !batch.created.is_empty()).count();
+            let held = books.budgets.values().filter(|(_, held)| *held > 0).count();
+            ("batches that the provider ran", format!("{run}; {held} still hold money"))
         }));
         let refused = inner.attempts.iter().filter(|attempt| attempt.old > 0 && attempt.is_conclusive()).count();
         rows.extend((refused > 0).then(|| ("new features refused with the reason", refused.to_string())));

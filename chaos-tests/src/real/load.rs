@@ -11,10 +11,9 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use octelium_api::{
-    control::SetLockRequest,
-    core::{GenerateCredentialTokenRequest, credential_token},
+    control::{SetLockRequest, WaitForIndexRequest},
     meta::{GetOptions, ObjectReference},
 };
 use parking_lot::Mutex;
@@ -22,8 +21,10 @@ use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use super::{
     client::{Answer, Api, Caller, send_once},
+    features::PATIENCE,
     history::History,
     nodes::{DOMAIN, HTTP, VIEW_AGE_MAX},
+    patiently,
 };
 use crate::{
     invariants::{
@@ -106,20 +107,58 @@ impl World {
         Self { history, addresses: Arc::new(addresses), ca, root_token, access: Arc::default() }
     }
 
+    /// A caller of a node's control API who hasn't logged in.
+    ///
+    /// # Errors
+    /// If the CA's certificate can't be read.
+    pub fn anonymous(&self, node: usize) -> Result<Api> {
+        Api::anonymous(self.addresses[node], &self.ca, CALL_WITHIN)
+    }
+
+    /// The administrator's calls show this token from now on.
+    pub fn use_access_token(&self, token: String) {
+        *self.access.lock() = (token, self.history.now());
+    }
+
     /// The administrator at a node.
     ///
     /// # Errors
     /// If that node doesn't let it in.
     pub async fn api(&self, node: usize) -> Result<Api> {
-        let api = Api::anonymous(self.addresses[node], &self.ca, CALL_WITHIN)?;
+        let api = self.anonymous(node)?;
         let (known, since) = self.access.lock().clone();
         let age = Duration::from_nanos(self.history.now().saturating_sub(since));
         if !known.is_empty() && age < LOG_IN_EVERY {
             return api.with(&known);
         }
         let token = api.log_in(&self.root_token).await.context("logging in")?;
-        *self.access.lock() = (token.clone(), self.history.now());
+        self.use_access_token(token.clone());
         api.with(&token)
+    }
+
+    /// The administrator applies documents at a node. Returns their index in the log.
+    ///
+    /// # Errors
+    /// If the node refuses.
+    pub async fn apply(&self, node: usize, text: &str) -> Result<u64> {
+        self.api(node).await?.apply(text).await
+    }
+
+    /// Applies documents between faults, and waits until all nodes have them.
+    ///
+    /// # Errors
+    /// If a node refuses, or doesn't get them.
+    pub async fn apply_everywhere(&self, text: &str) -> Result<()> {
+        let index = patiently(PATIENCE, async || self.apply(0, text).await).await?;
+        for node in self.nodes() {
+            let waiting = patiently(PATIENCE, async || {
+                let request = WaitForIndexRequest { index, timeout_milliseconds: 1_000 };
+                ensure!(self.api(node).await?.control().wait_for_index(request).await?.into_inner().reached);
+                Ok(())
+            });
+            waiting.await.with_context(|| format!("node {node} doesn't get the manifests"))?;
+        }
+        Ok(())
     }
 
     /// Makes the resources.
@@ -147,13 +186,7 @@ impl World {
              metadata: {{name: visitor-{number}-key}}\nspec: {{type: ACCESS_TOKEN, user: visitor-{number}}}\n"
         ))
         .await?;
-        let name = format!("visitor-{number}-key");
-        let credential_ref = Some(ObjectReference { name, ..ObjectReference::default() });
-        let request = GenerateCredentialTokenRequest { credential_ref };
-        match api.core().generate_credential_token(request).await?.into_inner().r#type {
-            Some(credential_token::Type::AccessToken(token)) => Ok(token.access_token),
-            _ => bail!("the Credential has no access token"),
-        }
+        api.generate_token(&format!("visitor-{number}-key")).await
     }
 
     fn http(&self, node: usize) -> SocketAddr {
@@ -177,23 +210,31 @@ impl World {
         send_once(self.http(node), request, ANSWER_WITHIN).await
     }
 
+    /// The callers of the open Service and of the registers.
+    pub fn begin_plain(&self, seed: u64) -> JoinSet<()> {
+        self.history.expect(&[WRITTEN]);
+        let (mut tasks, values) = (JoinSet::new(), Arc::new(AtomicU64::new(1)));
+        for node in self.nodes() {
+            tasks.spawn(self.clone().ask_open(node));
+        }
+        for number in 0..3 {
+            let random = Random::new(seed ^ (0xa11 + number));
+            tasks.spawn(self.clone().write_and_read(random, values.clone()));
+        }
+        tasks
+    }
+
     /// All callers.
     pub fn begin(&self, seed: u64) -> JoinSet<()> {
-        self.history.expect(&[ADMITTED, STILL_SPENT, WRITTEN, REVOKED]);
-        let mut tasks = JoinSet::new();
+        self.history.expect(&[ADMITTED, STILL_SPENT, REVOKED]);
+        let mut tasks = self.begin_plain(seed);
         let tokens = watch::Sender::new(String::new());
-        let values = Arc::new(AtomicU64::new(1));
         for node in self.nodes() {
             for _ in 0..2 {
                 tasks.spawn(self.clone().ask_limited(node));
             }
             tasks.spawn(self.clone().ask_daily(node));
-            tasks.spawn(self.clone().ask_open(node));
             tasks.spawn(self.clone().visit(node, tokens.subscribe()));
-        }
-        for number in 0..3 {
-            let random = Random::new(seed ^ (0xa11 + number));
-            tasks.spawn(self.clone().write_and_read(random, values.clone()));
         }
         tasks.spawn(self.clone().revoke(Random::new(seed ^ 0xbad), tokens));
         tasks

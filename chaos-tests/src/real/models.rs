@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{
     client::{Answer, Message, request, send_once},
-    features::PATIENCE,
+    features::{PATIENCE, batches},
     history::History,
     load::{ANSWER_WITHIN, World},
     nodes::{DOMAIN, HTTP},
@@ -123,7 +123,8 @@ impl Callers {
 
     async fn read_books(&self) -> Result<Books> {
         let mut books = Books::default();
-        for row in usage(&self.world).await?.rows.into_iter().filter(|row| row.names[1] != slots::MODEL) {
+        let others = [slots::MODEL, batches::MODEL];
+        for row in usage(&self.world).await?.rows.into_iter().filter(|row| !others.contains(&&*row.names[1])) {
             let user = row.names[0].trim_start_matches("visitor-").parse().ok();
             let names = user.zip(row.names[1].trim_start_matches("model-").parse().ok());
             let names = names.with_context(|| format!("usage has a row for {:?}", row.names))?;

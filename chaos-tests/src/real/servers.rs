@@ -1,5 +1,5 @@
-//! What the nodes call: a model, an MCP server, an upstream that wants a Secret, and an OpenID provider. The first two note in
-//! the history what reaches them.
+//! What the nodes call: a model with batches, an MCP server, an API for refunds, an upstream that wants a Secret, and an OpenID
+//! provider. The first three note in the history what reaches them.
 
 #[path = "../../bench/src/login/oidc.rs"]
 pub mod oidc;
@@ -18,7 +18,12 @@ use tokio::{
 };
 
 use self::oidc::Provider;
-use super::{client::Message, history::History, models};
+use super::{
+    client::Message,
+    features::{approvals, batches},
+    history::History,
+    models,
+};
 
 /// The text of a tool's result.
 pub const NOTED: &str = "noted";
@@ -91,6 +96,8 @@ async fn upstream_connection(mut stream: TcpStream, history: Arc<History>) -> Re
                 continue;
             }
             "/mcp" => serve_tools(&request, &history)?,
+            approvals::PATH => (200, String::new(), approvals::serve(&request, &history)?),
+            target if target.starts_with("/v1/") => (200, String::new(), batches::provider::serve(&request, &history)?),
             _ if request.header("authorization") == request.header("x-expected") => {
                 (200, String::new(), AS_EXPECTED.to_owned())
             }

@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     QUIET,
-    client::{Message, request, send_once},
+    client::{Answer, Message, request, send_once},
     faults::{Fault, Faults, Tools},
     features::PATIENCE,
     history::History,
@@ -31,7 +31,10 @@ use super::{
     servers::accept,
 };
 use crate::{
-    invariants::concurrent::{self, Arrival},
+    invariants::{
+        concurrent::{self, Arrival},
+        queued::{End, QueuedCall},
+    },
     sim::Random,
 };
 
@@ -45,9 +48,18 @@ const SHORT: Duration = Duration::from_secs(1);
 const OUTLASTING: Duration = Duration::from_secs(10);
 /// Most of these still have more than a lease to go when a fault begins.
 const LONG: Duration = Duration::from_secs(60);
+/// Twice the queue's timeout in `slots.yaml`.
+pub const WAIT_MAX: Duration = Duration::from_secs(10);
+/// A burst has more calls than the queue has room, and each keeps its slot for longer than the others may wait.
+const BURST: (usize, Duration) = (CAP + 2, Duration::from_secs(6));
+const BURST_PAUSE: Duration = Duration::from_secs(8);
+/// A call that took so many nanoseconds to arrive has waited in the queue.
+const WAITED: u64 = 500_000_000;
 const TOKEN_EVERY: Duration = Duration::from_millis(200);
 const END_MARK: &str = "data: [DONE]\n\n";
 const ANSWERED: &str = "answers of a model with few slots";
+const ANSWERED_LATER: &str = "answers after a wait in the queue";
+const REFUSED: &str = "calls refused by the queue";
 /// What `--slots` does, each to the leader and then to a follower.
 const FAULTS: [Fault; 5] =
     [Fault::Kill, Fault::LongCut(Cut::Both), Fault::Pause, Fault::LongCut(Cut::Deaf), Fault::LongCut(Cut::Mute)];
@@ -69,6 +81,7 @@ pub async fn run(world: &World, nodes: &mut Nodes, length: Duration, seed: u64) 
     ensure!(nodes.network.can_cut(), "it needs network namespaces, veth and iptables");
     let (mut callers, until) = (JoinSet::new(), Instant::now() + length);
     let slots = Slots::begin(world, nodes, &mut callers, seed).await?;
+    slots.judge_queue(&mut callers);
     let mut faults = Faults::new(&world.history, Tools::find(nodes), seed);
     for (fault, from_leader) in FAULTS.into_iter().flat_map(|fault| [(fault, 0), (fault, 1)]).cycle() {
         sleep(QUIET).await;
@@ -95,7 +108,7 @@ impl Slots {
         let manifest = manifest.replace("%CAP%", &CAP.to_string());
         let (mut server, history, running) = (JoinSet::new(), world.history.clone(), Running::default());
         server.spawn(accept(listener, move |stream| serve(stream, history.clone(), running.clone())));
-        patiently(PATIENCE, async || world.api(0).await?.apply(&manifest).await).await?;
+        world.apply_everywhere(&manifest).await?;
         world.history.expect(&[ANSWERED]);
         for node in world.nodes() {
             for number in 0..=SHORT_CALLERS {
@@ -104,6 +117,13 @@ impl Slots {
             }
         }
         Ok(Self { world: world.clone(), _server: server })
+    }
+
+    /// From now on, the end of each call is judged, and bursts fill the queue.
+    pub fn judge_queue(&self, callers: &mut JoinSet<()>) {
+        self.world.history.inner.lock().queued = Some(Vec::new());
+        self.world.history.expect(&[ANSWERED_LATER, REFUSED]);
+        callers.spawn(keep_bursting(self.world.clone()));
     }
 
     /// Once faults and callers have ended, all slots must be free again, and calls must keep them for longer than a lease.
@@ -132,15 +152,52 @@ async fn keep_calling(world: World, node: usize, longest: Duration, mut random: 
     }
 }
 
+async fn keep_bursting(world: World) {
+    let (count, takes) = BURST;
+    loop {
+        sleep(BURST_PAUSE).await;
+        let calls: Vec<_> = world.nodes().cycle().take(count).map(|node| call(&world, node, takes)).collect();
+        join_all(calls).await;
+    }
+}
+
 async fn call(world: &World, node: usize, takes: Duration) -> Result<()> {
-    let messages = json!([{ "role": "user", "content": format!("|{node}|{}|", takes.as_millis()) }]);
+    let (history, sent) = (&world.history, world.history.now());
+    let number = history.inner.lock().queued.as_mut().map(|calls| {
+        calls.push(QueuedCall { node, sent, ..QueuedCall::default() });
+        calls.len() - 1
+    });
+    let prompt = format!("|{node}|{}|{}|", takes.as_millis(), number.map(|it| it.to_string()).unwrap_or_default());
+    let messages = json!([{ "role": "user", "content": prompt }]);
     let body = json!({ "model": MODEL, "stream": true, "messages": messages }).to_string();
     let host = format!("{MODEL}.{DOMAIN}");
     let text = request("POST /v1/chat/completions", &host, "Content-Type: application/json\r\n", &body);
-    let answer = send_once((world.addresses[node], HTTP).into(), text, takes + PATIENCE).await?;
-    let body = &answer.message.body;
-    ensure!(body.contains("\"stop\"") && body.ends_with(END_MARK), "node {node} answered {answer}");
+    let answer = send_once((world.addresses[node], HTTP).into(), text, takes + PATIENCE).await;
+    let end = answer.map_or_else(|error| End::Failed(format!("{error:#}")), |answer| end_of(&answer));
+    let inner = &mut *history.inner.lock();
+    if let Some(call) = inner.queued.as_mut().zip(number).map(|(calls, number)| &mut calls[number]) {
+        call.end = Some((history.now(), end.clone()));
+        match end {
+            End::Answered if call.arrivals.iter().any(|at| at - sent > WAITED) => inner.deeds.add(ANSWERED_LATER, sent),
+            End::Refused => inner.deeds.add(REFUSED, sent),
+            _ => {}
+        }
+    }
+    ensure!(end == End::Answered, "a call at node {node} ended with {end:?}");
     Ok(())
+}
+
+fn end_of(answer: &Answer) -> End {
+    let body = &answer.message.body;
+    let last = body.trim_end().lines().next_back().unwrap_or_default();
+    match answer.code.as_deref() {
+        Some("QUEUE_FULL" | "QUEUE_TIMEOUT") => End::Refused,
+        Some("QUEUE_UNAVAILABLE") => End::Unavailable,
+        None if body.contains("\"stop\"") && body.ends_with(END_MARK) => End::Answered,
+        // A stream that has begun ends with an error event, which has the code's sentence but not its name.
+        None if last.contains("octelium_unavailable") && last.contains("can't reach the leader") => End::Unavailable,
+        code => End::Failed(format!("{} {} {last}", answer.status, code.unwrap_or_default())),
+    }
 }
 
 /// Streams one response, for as long as the prompt says.
@@ -149,6 +206,10 @@ async fn serve(mut stream: TcpStream, history: Arc<History>, running: Running) -
     let mut parts = request.body.split('|').skip(1);
     let node: usize = parts.next().context("no node")?.parse()?;
     let takes = Duration::from_millis(parts.next().context("no time")?.parse()?);
+    let number: Option<usize> = parts.next().and_then(|number| number.parse().ok());
+    if let Some((calls, number)) = history.inner.lock().queued.as_mut().zip(number) {
+        calls[number].arrivals.push(history.now());
+    }
     let connection = Arc::new(std::net::TcpStream::from(stream.as_fd().try_clone_to_owned()?));
     {
         let mut running = running.lock();

@@ -7,7 +7,7 @@ spec:
   isAnonymous: true
   config:
     llm:
-      queue: {timeout: {seconds: 5}}
+      queue: {size: %CAP%, timeout: {seconds: 5}}
       models:
       - {name: scarce, targets: [{config: gpu, maxConcurrent: %CAP%}]}
   dynamicConfig:

@@ -1,8 +1,8 @@
 //! Upgrades the nodes one at a time, with faults in between, while an administrator keeps trying what only the new version has.
 
-use std::time::Duration;
+use std::{path::Path, process::Command, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -16,12 +16,38 @@ use crate::invariants::held_back::Attempt;
 /// Its name, and the manifest that uses it. A rotation has none.
 type Feature = (&'static str, Option<String>);
 
-/// Takes about so long. The nodes must all run the old version.
+/// What an upgrade can begin with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Release {
+    V0_2,
+    V0_3,
+}
+
+impl Release {
+    /// # Errors
+    /// If the program doesn't run, or is of another release.
+    pub fn of(program: &Path) -> Result<Self> {
+        let output = Command::new(program).arg("--version").output().with_context(|| program.display().to_string())?;
+        match String::from_utf8_lossy(&output.stdout).split_whitespace().nth(1) {
+            Some("0.2.0") => Ok(Self::V0_2),
+            Some("0.3.0") => Ok(Self::V0_3),
+            _ => bail!("{} is neither release 0.3.0 nor 0.2.0", program.display()),
+        }
+    }
+}
+
+/// Takes about so long. The nodes must all run the release `from`.
 ///
 /// # Errors
 /// If a fault can't be made or undone.
-pub async fn run(features: &Features, nodes: &mut Nodes, faults: &mut Faults<'_>, length: Duration) -> Result<()> {
-    let (all, count) = (all(features), nodes.len());
+pub async fn run(
+    features: &Features,
+    nodes: &mut Nodes,
+    faults: &mut Faults<'_>,
+    from: Release,
+    length: Duration,
+) -> Result<()> {
+    let (all, count) = (all(features, from), nodes.len());
     for node in 0..count {
         let (old, until) = (count - node, Instant::now() + length / u32::try_from(count)?);
         tokio::select! {
@@ -36,18 +62,27 @@ pub async fn run(features: &Features, nodes: &mut Nodes, faults: &mut Faults<'_>
             patiently(PATIENCE, trying).await.ok();
         }
     }
+    // What a killed node of 0.3.0 has left held may block the present budget for good. Callers also use the one before.
+    features.newest_budget.fetch_add(2, Relaxed);
     Ok(())
 }
 
-fn all(features: &Features) -> Vec<Feature> {
+/// What the release `from` lacks. `after-0.3.0.yaml` has a feature of each level.
+fn all(features: &Features, from: Release) -> Vec<Feature> {
     let later = (jiff::Timestamp::now() + Duration::from_hours(48)).to_string();
     // Each document's first line names it.
-    let others = include_str!("upgrade.yaml").split("---\n").map(|text| {
+    let feature = |text: &'static str| {
         let name = text.lines().next().unwrap_or_default().trim_start_matches("# ");
-        (name, text.replace("%UPSTREAM%", &features.servers.upstream.to_string()).replace("%LATER%", &later))
-    });
-    let applied = features.manifests().into_iter().chain(others).map(|(name, text)| (name, Some(text)));
-    applied.chain([("rotation", None)]).collect()
+        (name, Some(text.replace("%UPSTREAM%", &features.servers.upstream.to_string()).replace("%LATER%", &later)))
+    };
+    let mut all = Vec::new();
+    if from == Release::V0_2 {
+        all.extend(features.manifests().into_iter().map(|(name, text)| (name, Some(text))));
+        all.extend(include_str!("upgrade/after-0.2.0.yaml").split("---\n").map(feature));
+        all.push(("rotation", None));
+    }
+    all.extend(include_str!("upgrade/after-0.3.0.yaml").split("---\n").map(feature));
+    all
 }
 
 /// An old member that is down or cut off must hold features back too.
@@ -61,7 +96,7 @@ async fn keep_trying(features: &Features, all: &[Feature], upgraded: usize, old:
 /// It is an error unless the answer decides about the feature.
 async fn attempt(features: &Features, (feature, manifest): &Feature, node: usize, old: usize) -> Result<()> {
     let tried = match manifest {
-        Some(text) => async { features.world.api(node).await?.apply(text).await.map(drop) }.await,
+        Some(text) => features.world.apply(node, text).await.map(drop),
         None => rotation::start(features, node, &rotation::KEYS).await,
     };
     let attempt = Attempt { feature, old, refusal: tried.err().map(|error| format!("{error:#}")) };

@@ -29,9 +29,9 @@ pub fn callers(features: &Features) -> Callers {
 }
 
 pub fn begin(features: &Features, tasks: &mut JoinSet<()>, seed: u64) {
-    let newest = Arc::new(AtomicU64::new(0));
     for node in features.world.nodes() {
-        tasks.spawn(run(callers(features), node, newest.clone(), Random::new(seed ^ (0xb0d0 + node as u64))));
+        let random = Random::new(seed ^ (0xb0d0 + node as u64));
+        tasks.spawn(run(callers(features), node, features.newest_budget.clone(), random));
     }
 }
 

@@ -150,8 +150,14 @@ fn gives_cookie(answer: &Answer) -> bool {
 
 /// Sends a callback. The provider takes its code any number of times, so only the nodes can refuse it.
 async fn redeem(features: &Features, node: usize, login: u64, callback: &str) -> Option<Answer> {
+    let (history, sent) = (&features.world.history, features.world.history.now());
     let answer = features.world.send(node, callback.to_owned()).await.ok()?;
-    features.world.history.inner.lock().redeemed.extend(gives_cookie(&answer).then_some(Redeemed { login, node }));
+    if gives_cookie(&answer) {
+        let mut inner = history.inner.lock();
+        let is_first = !inner.redeemed.iter().any(|other| other.login != login && other.login / 2 == login / 2);
+        let is_node_upgraded = node < inner.upgrades.len();
+        inner.redeemed.push(Redeemed { login, node, sent, answered: history.now(), is_first, is_node_upgraded });
+    }
     Some(answer)
 }
 

@@ -27,7 +27,7 @@ pub const KEYS: [Key; 5] = [Key::Sealing, Key::Tokens, Key::NodesCa, Key::Gossip
 const FILES: [(Key, &str); 2] = [(Key::Sealing, "sealing.key"), (Key::NodesCa, "cluster/ca.pem")];
 /// A cluster keeps no more former CAs of callers, and refuses to replace another while they are in use.
 const CALLERS_CAS_MAX: usize = 4;
-const ENDS_WITHIN: Duration = Duration::from_secs(90);
+pub const ENDS_WITHIN: Duration = Duration::from_secs(90);
 
 pub async fn run(features: Arc<Features>, mut random: Random) {
     loop {
@@ -51,13 +51,22 @@ pub async fn start(features: &Features, node: usize, keys: &[Key]) -> Result<()>
     let request = PrepareRotationRequest { keys: keys.iter().map(|key| *key as i32).collect(), ..Default::default() };
     let id = control.prepare_rotation(request).await?.into_inner().id;
     features.callers_cas.fetch_add(usize::from(keys.contains(&Key::CallersCa)), Relaxed);
-    let file = |(key, name): (Key, &'static str)| {
-        keys.contains(&key).then(|| KeyFile { name, before: read(features, name), after: Vec::new() })
-    };
-    let files = FILES.into_iter().filter_map(file).collect();
+    let files = files(features, keys);
     control.start_rotation(StartRotationRequest { id: id.clone() }).await?;
     features.world.history.inner.lock().rotations.push(Rotated { id, files, ..Rotated::default() });
     Ok(())
+}
+
+/// The files of these keys, as they are before a rotation.
+pub fn files(features: &Features, keys: &[Key]) -> Vec<KeyFile> {
+    let replaced = FILES.into_iter().filter(|(key, _)| keys.contains(key));
+    replaced.map(|(_, name)| KeyFile { name, before: read(features, name), after: Vec::new() }).collect()
+}
+
+/// Notes that a rotation has ended, and what its files are now.
+pub fn note_end(features: &Features, rotation: &mut Rotated) {
+    rotation.is_done = true;
+    rotation.files.iter_mut().for_each(|file| file.after = read(features, file.name));
 }
 
 fn read(features: &Features, name: &str) -> Vec<String> {
@@ -75,8 +84,7 @@ async fn follow(features: &Features, node: usize) -> Result<()> {
     let Some(last) = inner.rotations.last_mut() else { return Ok(()) };
     last.progress = format!("{} is at {:?}, and waits for {:?}", said.id, said.step(), said.pending);
     ensure!(said.id == last.id && said.step() == Step::Done);
-    last.is_done = true;
-    last.files.iter_mut().for_each(|file| file.after = read(features, file.name));
+    note_end(features, last);
     inner.deeds.add(ROTATED, world.history.now());
     // Until now, the administrator has trusted only the CA from before the rotation.
     Ok(fs::write(&world.ca, said.ca_certificate)?)
