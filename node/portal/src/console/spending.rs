@@ -30,7 +30,7 @@ use crate::{page, words};
 
 pub const SUMMARIZE_USAGE: Method<SummarizeUsageRequest, SummarizeUsageResponse> =
     Method::new("/octelium.control.v1.ControlService/SummarizeUsage");
-/// With more Users, the chart is by model. Other columns have a row for each User and day.
+/// With more Users, the chart is by [`quick_column`].
 const CHARTED_USERS_MAX: u32 = 2_000;
 
 #[derive(Template)]
@@ -120,10 +120,11 @@ impl Report {
 
     /// The rows for each day, and their column: the finest that the cluster still keeps by day, and can add up quickly.
     async fn days(&self, console: &Console) -> Option<(Vec<Usage>, Option<Column>)> {
-        let is_quick = matches!(self.column.value, "model" | "provider" | "service")
-            || !(self.request.user.is_empty() && self.request.key.is_empty())
+        let quick = quick_column(self.column, &self.request);
+        let is_quick = quick.is_some_and(|quick| quick.value == self.column.value)
             || count_users(console).await <= CHARTED_USERS_MAX;
-        let mut breakdowns = vec![Some(if is_quick { self.column } else { MODEL }), Some(MODEL), None];
+        let finest = if is_quick { Some(self.column) } else { quick };
+        let mut breakdowns = vec![finest, finest.and(Some(MODEL)), None];
         breakdowns.dedup_by_key(|column| column.map(|column| column.value));
         let month = self.month.value();
         for column in breakdowns {
@@ -138,6 +139,17 @@ impl Report {
             }
         }
         None
+    }
+}
+
+/// The column nearest to `wanted` by which the days of many Users are added up quickly.
+fn quick_column(wanted: Column, request: &SummarizeUsageRequest) -> Option<Column> {
+    match wanted.value {
+        _ if !(request.user.is_empty() && request.key.is_empty()) => Some(wanted),
+        // These filters read a row for each User and day, and any column would read them all twice.
+        _ if !(request.payer.is_empty() && request.team.is_empty()) => None,
+        "model" | "provider" | "service" => Some(wanted),
+        _ => Some(MODEL),
     }
 }
 
@@ -269,4 +281,25 @@ pub async fn download(console: &Console) -> Outcome {
     ]);
     headers.insert("cross-origin-resource-policy", HeaderValue::from_static("same-origin"));
     Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_days_of_many_users_are_read_at_most_once() {
+        for (filters, by, expected) in [
+            ("", "payer", Some("model")),
+            ("", "service", Some("service")),
+            ("payer", "model", None),
+            ("team", "service", None),
+            ("payer user", "key", Some("key")),
+            ("key", "payer", Some("payer")),
+        ] {
+            let request = columns::narrowed(|name| filters.split(' ').filter(|filter| *filter == name).collect());
+            let wanted = columns::ALL.into_iter().find(|column| column.value == by).unwrap();
+            assert_eq!(quick_column(wanted, &request).map(|column| column.value), expected, "{filters}: {by}");
+        }
+    }
 }
