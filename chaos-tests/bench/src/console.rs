@@ -96,9 +96,8 @@ pub async fn run(services: usize, options: &Options) -> Result<()> {
             let (status, body) = connection.stream(&request, |_| ()).await?;
             times.push(started.elapsed().as_secs_f64() * 1e3);
             let text = str::from_utf8(body)?;
-            // This cluster has no log-in by passkey, and not every revision can be rolled back. Those pages say so.
-            let may_refuse = path.starts_with("/console/invite") || path.starts_with("/console/rollback");
-            let is_expected = status < 400 || may_refuse && status < 500;
+            // This cluster has no log-in by passkey, which that form says.
+            let is_expected = status < 400 || status == 409 && path.starts_with("/console/invite");
             ensure!(is_expected, "{path} got status {status}: {text:.4000}");
             ensure!(path != "/console/budgets" || text.contains(">99%<"), "the Budgets aren't in use: {text:.4000}");
             bytes = body.len().max(bytes);

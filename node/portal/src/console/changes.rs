@@ -4,13 +4,13 @@ use askama::Template;
 use octelium_api::{
     Kind,
     control::{GetRevisionRequest, ListRevisionsRequest, Revision},
-    name,
 };
 
 use super::{
     Console, Outcome, api,
     difference::{Difference, PAGE_BYTES_MAX},
     lists::Pager,
+    rollback,
     text::{self, Prose, Room},
     url,
 };
@@ -20,6 +20,8 @@ const REVISIONS: u32 = 20;
 /// How much of a revision the list shows.
 const CHANGES_IN_LIST: usize = 3;
 const LINES_IN_LIST: usize = 14;
+/// The list updates itself, so it tries to roll back only its first revision, and only one of up to so many changes.
+const CHANGES_TRIED_IN_LIST: usize = 100;
 
 #[derive(Template)]
 #[template(path = "console/changes.html")]
@@ -31,6 +33,8 @@ struct Changes {
     search: String,
     is_filtered: bool,
     entries: Vec<Entry>,
+    /// Labels and links of what can be undone alone, if the one revision can't be undone as a whole.
+    parts: Vec<(String, String)>,
     /// `None` on the page of one revision.
     pager: Option<Pager>,
 }
@@ -47,7 +51,7 @@ pub struct Entry {
     pub is_cut: bool,
     /// Why it can't be undone.
     obstacle: Prose,
-    /// Empty unless the visitor may undo some of it.
+    /// Empty unless a dry run has shown that the visitor can undo it.
     rollback: String,
 }
 
@@ -57,42 +61,54 @@ pub async fn show(console: &Console) -> Outcome {
     let (name, search) = if kind.is_empty() && !name.is_empty() { (String::new(), name) } else { (name, search) };
     let kinds = Kind::ALL.iter().map(|one| (one.name(), one.name() == kind)).collect();
     let is_filtered = !kind.is_empty() || !search.is_empty();
+    let (entries, parts) = Default::default();
     let mut page =
-        Changes { kinds, name: name.clone(), search: search.clone(), is_filtered, entries: Vec::new(), pager: None };
+        Changes { kinds, name: name.clone(), search: search.clone(), is_filtered, entries, parts, pager: None };
+    let (mut room, now) = (Room(PAGE_BYTES_MAX), console.now_unix());
     if !id.is_empty() {
         let revision = console.call(api::GET_REVISION, GetRevisionRequest { id }).await?;
-        page.entries = entries(console, std::slice::from_ref(&revision), (usize::MAX, usize::MAX)).await;
+        let mut entry = Entry::of(&revision, (usize::MAX, usize::MAX), &mut room, now);
+        if !revision.is_abridged && console.may(api::ROLLBACK).await {
+            entry.offer_rollback(console, "", "").await;
+            if entry.rollback.is_empty() {
+                page.parts = rollback::offer_parts(console, &revision).await;
+            }
+        }
+        page.entries.push(entry);
         return Ok(console.page_every(0, &format!("Revision {}", revision.id), &page));
     }
-    let request = ListRevisionsRequest { kind, name, search, limit: REVISIONS, page_token, with_manifests: true };
+    let request = ListRevisionsRequest {
+        kind: kind.clone(),
+        name: name.clone(),
+        search,
+        limit: REVISIONS,
+        page_token,
+        with_manifests: true,
+    };
     let list = console.call(api::LIST_REVISIONS, request).await?;
-    page.entries = entries(console, &list.revisions, (CHANGES_IN_LIST, LINES_IN_LIST)).await;
+    let entry = |revision| Entry::of(revision, (CHANGES_IN_LIST, LINES_IN_LIST), &mut room, now);
+    page.entries = list.revisions.iter().map(entry).collect();
+    if list.revisions.first().is_some_and(|first| first.total() <= CHANGES_TRIED_IN_LIST)
+        && console.may(api::ROLLBACK).await
+    {
+        // A list for one kind or resource shows only those changes, so only those are undone.
+        page.entries[0].offer_rollback(console, &kind, &name).await;
+    }
     page.pager = Some(Pager::backwards(console, "", &list.next_page_token));
     Ok(console.page("Changes", &page))
 }
 
-async fn entries(console: &Console, revisions: &[Revision], limits: (usize, usize)) -> Vec<Entry> {
-    let (mut room, now) = (Room(PAGE_BYTES_MAX), console.now_unix());
-    let mut entries: Vec<_> = revisions.iter().map(|revision| Entry::of(revision, limits, &mut room, now)).collect();
-    if console.may(api::ROLLBACK).await {
-        let (positions, questions): (Vec<_>, Vec<_>) =
-            revisions.iter().enumerate().filter_map(|(at, revision)| Some((at, question(revision)?))).unzip();
-        let answers = console.permissions(&questions).await;
-        for (at, _) in positions.into_iter().zip(answers).filter(|(_, may)| *may) {
-            entries[at].rollback = url("/console/rollback", &[("id", &revisions[at].id)]);
+impl Entry {
+    /// Gives it the link that undoes it, or the reason why there is none.
+    async fn offer_rollback(&mut self, console: &Console, kind: &str, name: &str) {
+        if self.obstacle.is_empty() {
+            match rollback::offer(console, [&self.id, kind, name]).await {
+                Ok(link) => self.rollback = link,
+                Err(failure) => self.obstacle = text::prose(rollback::reason(&failure)),
+            }
         }
     }
-    entries
-}
 
-/// The right that it takes to undo the first of its changes that can be undone.
-fn question(revision: &Revision) -> Option<(&'static str, Kind, &str)> {
-    let change = revision.changes.iter().find(|change| change.obstacle.is_empty() && !revision.is_abridged)?;
-    let kind: Kind = change.kind.parse().ok()?;
-    name::violation(kind, &change.name).is_none().then_some(("update", kind, change.name.as_str()))
-}
-
-impl Entry {
     pub fn of(revision: &Revision, (changes_max, lines_max): (usize, usize), room: &mut Room, now: i64) -> Self {
         let mut changes = Vec::new();
         for change in revision.changes.iter().take(changes_max) {

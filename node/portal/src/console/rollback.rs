@@ -4,13 +4,13 @@ use askama::Template;
 use futures_util::future::join_all;
 use octelium_api::{
     Kind,
-    control::{GetRevisionRequest, Revision, RollbackRequest, RollbackResponse},
+    control::{Revision, RollbackRequest, RollbackResponse},
 };
 use tonic::Code;
 
 use super::{
     Console, Outcome,
-    api::{self, Failure},
+    api::{self, Failure, Need},
     changes::Entry,
     chart::Html,
     difference::PAGE_BYTES_MAX,
@@ -35,8 +35,6 @@ struct Rollback {
 #[derive(Template)]
 #[template(path = "console/rollback_refused.html")]
 struct Refusal {
-    /// Labels and links of the changes that can be undone alone.
-    parts: Vec<(String, String)>,
     back: String,
 }
 
@@ -49,10 +47,37 @@ fn back(console: &Console) -> String {
     url("/console/changes", &[("id", &console.parameter("id"))])
 }
 
+/// The link that undoes a revision's changes of this kind and name, or all of them if both are empty.
+///
+/// Only a dry run tells whether it works: later changes can stand in the way, and so can the visitor's own access.
+pub async fn offer(console: &Console, [id, kind, name]: [&str; 3]) -> Result<String, Failure> {
+    let request = RollbackRequest { id: id.to_owned(), dry_run: true, kind: kind.to_owned(), name: name.to_owned() };
+    console.send(api::ROLLBACK, request, Need::AnswerIfAllowed).await?;
+    Ok(url("/console/rollback", &[("id", id), ("kind", kind), ("name", name)]))
+}
+
+/// Labels and links of the changes that can be undone alone.
+pub async fn offer_parts(console: &Console, revision: &Revision) -> Vec<(String, String)> {
+    let mut parts = Vec::new();
+    if revision.changes.len() <= RESOURCES_MAX {
+        for change in revision.changes.iter().filter(|change| change.obstacle.is_empty()) {
+            let link = offer(console, [&revision.id, &change.kind, &change.name]).await;
+            parts.extend(link.ok().map(|link| (change.summary(), link)));
+        }
+    }
+    parts
+}
+
+/// Why it is refused, without the advice for the command line.
+pub fn reason(failure: &Failure) -> &str {
+    let starts = ["; add KIND", ". If that is meant"].into_iter().filter_map(|advice| failure.message.find(advice));
+    &failure.message[..starts.min().unwrap_or(failure.message.len())]
+}
+
 pub async fn show(console: &Console) -> Outcome {
     let planned = match console.call(api::ROLLBACK, request(console, true)).await {
         Ok(planned) => planned,
-        Err(failure) => return refused(console, failure).await,
+        Err(failure) => return refused(console, failure),
     };
     if let Some(revision) = &planned.revision {
         warn_of_owners(console, revision).await;
@@ -72,7 +97,7 @@ pub async fn act(console: &Console) -> Outcome {
             console.note("good", &format!("revision `{}` is rolled back", console.parameter("id")));
             Ok(page(console, "Rolled back", done, None))
         }
-        Err(failure) => refused(console, failure).await,
+        Err(failure) => refused(console, failure),
     }
 }
 
@@ -98,19 +123,10 @@ async fn warn_of_owners(console: &Console, revision: &Revision) {
     }
 }
 
-async fn refused(console: &Console, failure: Failure) -> Outcome {
+fn refused(console: &Console, failure: Failure) -> Outcome {
     if failure.code != Code::FailedPrecondition {
         return Err(failure);
     }
-    // What follows is advice for the command line.
-    console.note("bad", failure.message.split("; add KIND").next().unwrap_or_default());
-    let id = console.parameter("id");
-    let revision = console.read(api::GET_REVISION, GetRevisionRequest { id: id.clone() }).await.unwrap_or_default();
-    let has_parts = revision.changes.len() > 1 && !revision.is_abridged;
-    let parts = revision.changes.iter().filter(|change| has_parts && change.obstacle.is_empty());
-    let parts = parts.take(RESOURCES_MAX).map(|change| {
-        (change.summary(), url("/console/rollback", &[("id", &id), ("kind", &change.kind), ("name", &change.name)]))
-    });
-    let page = Refusal { parts: parts.collect(), back: back(console) };
-    Ok(frame::with_status(&failure, console.page_every(0, "Roll back", &page)))
+    console.note("bad", reason(&failure));
+    Ok(frame::with_status(&failure, console.page_every(0, "Roll back", &Refusal { back: back(console) })))
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::support::{CONSOLE, open, visit};
 use crate::{
     people::support::{
-        PORTAL,
+        Office, PORTAL,
         browser::{Browser, Page},
     },
     support::{
@@ -278,4 +278,37 @@ async fn only_those_who_may_write_a_resource_get_its_buttons() {
         assert_eq!(visit(&vic, &path).await.status, 403, "{path}");
     }
     assert_eq!(revisions(api).await[0].id, revision);
+}
+
+#[tokio::test]
+async fn only_rollbacks_that_work_are_offered() {
+    let office = Office::start().await;
+    let api = &office.cluster.api;
+    let full_access = json!({ "authorization": { "policies": ["octelium-api-full-access"] } });
+    api.apply(&[resource("Group", "admins", json!({}))]).await;
+    api.apply(&[resource("Group", "admins", full_access)]).await;
+    let granted = revisions(api).await.remove(0).id;
+    office.configure(json!({ "groupRules": [{ "group": "admins", "condition": { "matchAny": true } }] })).await;
+    let olga = office.logged_in("olga").await;
+    let offers = |page: &Page| page.text().matches("href=\"/console/rollback").count();
+
+    // The newest revision has created her own User, and an older one has given her access.
+    let list = visit(&olga, "/changes").await;
+    let own = olga.click(&list, "Details").await;
+    assert_page(&own, 200, &["User olga created", "delete your own User"]);
+    let access = visit(&olga, &format!("/changes?id={granted}")).await;
+    assert_page(&access, 200, &["this would shut you out"]);
+    assert!(!access.text().contains("--force"), "{access:?}");
+    assert_eq!([&list, &own, &access].map(offers), [0; 3]);
+
+    api.apply(&[workload("one"), workload("two")]).await;
+    let both = revisions(api).await.remove(0).id;
+    api.apply(&[resource("User", "one", json!({ "type": "WORKLOAD", "isDisabled": true }))]).await;
+    assert_eq!(offers(&visit(&olga, "/changes").await), 1);
+    let older = visit(&olga, &format!("/changes?id={both}")).await;
+    assert_page(&older, 200, &["<code>one</code> was changed since", "a part of it"]);
+    assert_eq!(offers(&older), 1);
+    assert_page(&olga.click(&older, "User two created").await, 200, &["will do: User two deleted"]);
+    let asked = olga.click(&visit(&olga, "/changes?kind=User&name=two").await, "Roll back").await;
+    assert_page(&olga.submit(&asked, "/console/rollback", &[]).await, 200, &["is rolled back", "User two deleted"]);
 }
