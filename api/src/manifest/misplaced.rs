@@ -27,6 +27,12 @@ const MEMBERS: [&str; 11] = [
 /// The most notes on one free-form member.
 const FOUND_MAX: usize = 10;
 
+/// Whether another protocol names the keys of this free-form member. A body has its own `model`, and a JWT its own `groups`.
+pub(super) fn is_foreign(field: &FieldDescriptor) -> bool {
+    let of_test = field.full_name().strip_prefix("octelium.control.v1.PolicyTest.");
+    matches!(of_test, Some("Request.json" | "Request.arguments" | "Caller.claims"))
+}
+
 /// Finds keys in `free`, the value of a free-form member of `owner`, that are names of members of `owner` and missing in `given`.
 pub(super) fn in_free_form(owner: &MessageDescriptor, given: &[Entry<'_>], free: &Node<'_>) -> Vec<(Mark, String)> {
     let known: Vec<FieldDescriptor> = owner.fields().collect();

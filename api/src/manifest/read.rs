@@ -291,7 +291,7 @@ impl<'s> Reader<'s> {
                         reader.fail(entry.at, message);
                     }
                 }
-                if is_free_form(&field) {
+                if is_free_form(&field) && !misplaced::is_foreign(&field) {
                     reader.note(misplaced::in_free_form(descriptor, &entries, &entry.value));
                 }
                 let mut child = SourceMap::new(value_mark(entry));

@@ -210,6 +210,13 @@ fn members_that_were_indented_too_far_are_noted() {
     ] {
         assert_eq!(notes(text), Vec::<String>::new(), "{text}");
     }
+    // A test's bodies, arguments and claims have names of their own.
+    let test = "kind: PolicyTest\nmetadata: {name: t1}\nspec:\n  tests:\n  - caller: {user: u1, claims: {groups: [g1]}}\n    \
+                allow:\n    - {request: ai, json: {model: m1}}\n    - {request: mcp, tool: t1, arguments: {body: x}}\n    \
+                - {request: mcp, tool: t1, annotations: {rule: r1}}\n";
+    let tests = manifest::parse_all("test.yaml", test, &Limits::default()).unwrap().tests;
+    let noted: Vec<_> = tests[0].notes.iter().map(|note| note.text.as_str()).collect();
+    assert_eq!(noted, ["`rule` is free data here; if the member is meant, indent it less"]);
 }
 
 #[test]
