@@ -12,6 +12,7 @@ use octelium_api::{
         Event,
         event::{Severity, Type},
     },
+    meta::DeleteOptions,
     user::{DecideApprovalRequest, decide_approval_request::Decision},
 };
 use prost_types::Timestamp;
@@ -22,7 +23,7 @@ use crate::{
     console::support::{CONSOLE, open, visit},
     people::support::browser::Browser,
     support::{
-        api::{Api, deletion},
+        api::{Api, by_name, deletion},
         http::{get, post},
         llm::{Gateway, ask::chat, budget, model, with},
         manifest::{inline, only, resource, rule, service, workload},
@@ -236,7 +237,7 @@ async fn services_tools_certificates_and_exports_are_shown_only_to_those_who_cou
 }
 
 #[tokio::test]
-async fn a_key_that_was_made_to_last_is_warned_of_until_it_is_extended_or_deleted() {
+async fn a_key_that_was_made_to_last_is_warned_of_until_it_is_extended_revoked_or_deleted() {
     let Some(library) = tool("faketime/libfaketimeMT.so.1") else { return };
     let directory = tempfile::tempdir().unwrap();
     let clock = directory.path().join("clock");
@@ -252,12 +253,22 @@ async fn a_key_that_was_made_to_last_is_warned_of_until_it_is_extended_or_delete
         let end = Timestamp::from(SystemTime::now() + Duration::from_secs(days * DAY));
         resource("Credential", name, json!({ "type": "API_KEY", "user": user, "expiresAt": end.to_string() }))
     };
-    let keys = [("due.shop", "app.shop", 18), ("over", "ann", 15), ("brief", "ann", 12), ("lasting", "ann", 90)];
+    let keys = [
+        ("due.shop", "app.shop", 18),
+        ("over", "ann", 15),
+        ("brief", "ann", 12),
+        ("lasting", "ann", 90),
+        ("revoked", "ann", 18),
+    ];
     gateway.apply(&[team("shop", json!({ "owners": null })), workload("app.shop")]).await;
     for (name, user, days) in keys {
         gateway.apply(&[key(name, user, days)]).await;
         gateway.api.generate(name).await;
     }
+    // The Session of a key has the ID of its token.
+    let revoked = gateway.api.core().get_credential(by_name("revoked")).await.unwrap().into_inner();
+    let session = DeleteOptions { uid: revoked.status.unwrap().token_id, ..Default::default() };
+    gateway.api.core().delete_session(session).await.unwrap();
 
     fs::write(gateway.nodes[0].path("clock.new"), "+16d").unwrap();
     fs::rename(gateway.nodes[0].path("clock.new"), &clock).unwrap();

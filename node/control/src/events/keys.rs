@@ -59,5 +59,5 @@ fn end_of(Credential { metadata, spec, status, .. }: &Credential) -> Option<(i64
     let end = spec.expires_at.iter().chain(&status.token_expires_at).map(|at| at.seconds).min()?;
     // Counted from the last rotation, a key that is rotated shortly before its end would pass for a short-lived one.
     let made = metadata.as_ref()?.created_at?.seconds;
-    (status.last_rotation_at.is_some() && end - made >= LIFE_SECONDS_MIN).then_some((end, spec.user.as_str()))
+    (!status.token_id.is_empty() && end - made >= LIFE_SECONDS_MIN).then_some((end, spec.user.as_str()))
 }
