@@ -44,7 +44,7 @@ mod upstream_auth;
 pub mod url;
 mod values;
 
-pub use headers::host;
+pub use headers::{host, is_reserved_in_routes};
 pub use identity::is_email;
 pub use references::{Reference, references};
 pub use secret::{READABLE, holds_pem};

@@ -56,12 +56,10 @@ enum Operation {
     RemoveFromResponse,
 }
 
-/// `is_route`: whether its Service stands for one of Kubernetes' routes. These have no other way to set the forwarded headers, and
-/// the gateway doesn't name itself at their ports.
+/// `is_route`: whether its Service stands for one of Kubernetes' routes.
 pub(super) fn check(path: &str, header: &Header, is_route: bool, report: &mut Report) {
     let check_name = |path: &str, name: &str, operation: Operation, report: &mut Report| {
-        let name_is = |free: &&str| name.eq_ignore_ascii_case(free);
-        if !(is_route && FORWARDED.iter().chain(&["server"]).any(name_is)) {
+        if !(is_route && is_left_to_routes(name)) {
             check_name(path, name, operation, report);
         }
     };
@@ -225,6 +223,17 @@ pub(super) fn is_name(path: &str, name: &str, report: &mut Report) -> bool {
 /// Normalises a name. Many upstreams take `x_real_ip` for `X-Real-IP`, so both are checked alike.
 fn spelled(name: &str) -> String {
     name.to_ascii_lowercase().replace('_', "-")
+}
+
+/// Kubernetes' routes have no other way to set the forwarded headers, and the gateway doesn't name itself at their ports.
+fn is_left_to_routes(name: &str) -> bool {
+    FORWARDED.iter().chain(&["server"]).any(|free| name.eq_ignore_ascii_case(free))
+}
+
+/// Whether one of Kubernetes' routes can't edit this header. More are reserved if it would add the header to a request.
+pub fn is_reserved_in_routes(name: &str, is_added_to_request: bool) -> bool {
+    let operation = if is_added_to_request { Operation::AddToRequest } else { Operation::AddToResponse };
+    !is_left_to_routes(name) && reserved(name, operation).is_some()
 }
 
 /// Why a rule can't edit this header; `None` if it can.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use octelium_api::validate;
 use serde_json::{Value, json};
 
 use super::types::{Cors, Filter, HeaderModifier, Mirror, PathModifier, Redirect, Retry, Timeouts};
@@ -12,24 +13,6 @@ use crate::{
 
 const DAY_MILLISECONDS: u64 = 86_400_000;
 const MIRRORS_MAX: usize = 8;
-/// They concern one connection, or say where a message ends.
-const FRAMING: [&str; 13] = [
-    "connection",
-    "content-length",
-    "expect",
-    "host",
-    "http2-settings",
-    "keep-alive",
-    "proxy-authenticate",
-    "proxy-authorization",
-    "proxy-connection",
-    "te",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-];
-/// An upstream gets them only from the gateway.
-const VOUCHED: [&str; 4] = ["x-request-id", "traceparent", "tracestate", "x-forwarded-client-cert"];
 
 /// What the filters of a rule, and then those of one of its backends, do to a request.
 #[derive(Clone, Default)]
@@ -181,14 +164,9 @@ impl Headers {
 }
 
 fn check_header(name: &str, is_sent_upstream: bool) -> Result<(), String> {
-    let spelled = name.replace('_', "-");
-    let is_vouched = VOUCHED.contains(&spelled.as_str()) || spelled.starts_with("x-envoy-");
     if !is_token(name) {
         Err(format!("`{name}` isn't the name of a header"))
-    } else if FRAMING.contains(&spelled.as_str())
-        || spelled.starts_with("x-octelium-")
-        || (is_sent_upstream && is_vouched)
-    {
+    } else if validate::is_reserved_in_routes(name, is_sent_upstream) {
         Err(format!("the header `{name}` is the gateway's own"))
     } else {
         Ok(())

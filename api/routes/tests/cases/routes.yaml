@@ -161,6 +161,7 @@
       - {sessionPersistence: {type: Cookie}, backendRefs: [{name: web, port: 80}]}
       - {filters: [{type: ExternalAuth, externalAuth: {}}], backendRefs: [{name: web, port: 80}]}
       - {filters: [{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: X_Octelium_User, value: root}]}}]}
+      - {filters: [{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: X-Real-IP, value: a}, {name: X_Real_IP, value: a}]}}]}
       - {filters: [{type: URLRewrite, urlRewrite: {path: {type: ReplaceFullPath, replaceFullPath: /a/%2E%2E/b}}}]}
       - matches: [{path: {type: RegularExpression, value: "/admin/(?!open)"}, headers: [{name: a, type: RegularExpression, value: "("}]}]
         backendRefs: [{name: web, port: 80}]
@@ -177,6 +178,7 @@
             - backends: [{error: "`sessionPersistence` isn't supported"}]
             - backends: [{error: "the filter `ExternalAuth` isn't supported"}]
             - backends: [{error: "the header `x_octelium_user` is the gateway's own"}]
+            - backends: [{error: "the header `x_real_ip` is the gateway's own"}]
             - backends: [{error: "the path `/a/%2E%2E/b` has `//`, or a segment `.` or `..`"}]
             - matches: [{regex: "(?i)(?:/admin/[/////]?).*", headers: [{name: a, value: ".*", isRegex: true}]}]
     HTTPRoute shop/void:
