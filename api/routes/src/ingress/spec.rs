@@ -77,8 +77,11 @@ impl Ingress {
         }
         let default = spec.get("defaultBackend").filter(|backend| !backend.is_null());
         let (rules, mut room) = (items(&spec["rules"]), ENTRIES_MAX);
-        if rules.len().max(rules.iter().map(|rule| items(&rule["http"]["paths"]).len()).sum()) > ENTRIES_MAX {
-            let text = format!("has more than {ENTRIES_MAX} rules or paths; divide the Ingress");
+        if let Some(first) = first_ignored(rules) {
+            let text = format!(
+                "has more than {ENTRIES_MAX} rules or paths; divide the Ingress. `{first}` and all after it are ignored, so \
+                 another Ingress may get their requests"
+            );
             ingress.refusals.push(Finding::refusal("spec.rules", text));
         }
         for (index, rule) in rules.iter().take(ENTRIES_MAX).enumerate() {
@@ -150,6 +153,18 @@ impl Ingress {
     pub(super) fn rewrite_target(&self, path: &Path) -> Option<&str> {
         self.annotations.rewrite_target.as_deref().filter(|target| path.is_listed() && *target != path.text)
     }
+}
+
+/// The field of the first rule or path beyond [`ENTRIES_MAX`].
+fn first_ignored(rules: &[Value]) -> Option<String> {
+    let mut room = ENTRIES_MAX;
+    for (index, rule) in rules.iter().take(ENTRIES_MAX).enumerate() {
+        match room.checked_sub(items(&rule["http"]["paths"]).len()) {
+            Some(left) => room = left,
+            None => return Some(format!("spec.rules[{index}].http.paths[{room}]")),
+        }
+    }
+    (rules.len() > ENTRIES_MAX).then(|| format!("spec.rules[{ENTRIES_MAX}]"))
 }
 
 impl Path {

@@ -366,8 +366,15 @@ fn an_invalid_regex_closes_all_that_it_may_mean_at_its_rank() {
 #[test]
 fn an_ingress_has_a_bounded_number_of_paths() {
     let mut world = World::new();
-    world.ingress("a/web", &[], rules("a.org", &["/a"; 2001]));
-    world.assert_closed("a/web", "more than 2000");
+    let rule = |paths: &[&str]| rules("a.org", paths)["rules"][0].take();
+    for (all, first) in [
+        (vec![rule(&["/a"; 1998]), rule(&["/b"; 3])], "spec.rules[1].http.paths[2]"),
+        ([vec![rule(&["/a"])], vec![rule(&[]); 2000]].concat(), "spec.rules[2000]"),
+    ] {
+        world.ingress("a/web", &[], with(rules("a.org", &[]), "rules", all.into()));
+        world.assert_closed("a/web", "more than 2000");
+        world.assert_closed("a/web", &format!("`{first}` and all after it are ignored"));
+    }
 }
 
 #[test]
