@@ -47,7 +47,7 @@ use self::{
     form::Form,
     frame::{Note, Surroundings},
 };
-use crate::Response;
+use crate::{Response, page::url};
 
 type Outcome = Result<Response, Failure>;
 
@@ -136,14 +136,5 @@ impl Console {
         let all: Vec<_> =
             kept.iter().map(|(name, value)| (&**name, &**value)).chain(replaced.iter().copied()).collect();
         url(&self.path, &all)
-    }
-}
-
-/// A path with those parameters that aren't empty.
-fn url(path: &str, parameters: &[(&str, &str)]) -> String {
-    let set = parameters.iter().filter(|(_, value)| !value.is_empty());
-    match form_urlencoded::Serializer::new(String::new()).extend_pairs(set).finish() {
-        query if query.is_empty() => path.to_owned(),
-        query => format!("{path}?{query}"),
     }
 }

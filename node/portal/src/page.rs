@@ -4,6 +4,7 @@ use askama::Template;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use octelium_control::login::Logins;
+use url::form_urlencoded;
 
 use crate::{Response, assets, visit::Visit, words};
 
@@ -161,4 +162,13 @@ pub fn refresh(visit: &Visit, url: &str) -> Response {
     let mut response = show(visit, &Refresh { frame: Frame::plain(&visit.logins, "One moment"), url });
     response.headers_mut().extend(HeaderValue::try_from(format!("0; url={url}")).map(|value| (header::REFRESH, value)));
     response
+}
+
+/// A path with those parameters that aren't empty.
+pub fn url(path: &str, parameters: &[(&str, &str)]) -> String {
+    let set = parameters.iter().filter(|(_, value)| !value.is_empty());
+    match form_urlencoded::Serializer::new(String::new()).extend_pairs(set).finish() {
+        query if query.is_empty() => path.to_owned(),
+        query => format!("{path}?{query}"),
+    }
 }

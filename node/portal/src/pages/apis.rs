@@ -15,7 +15,6 @@ use octelium_openapi::visible;
 
 use crate::{
     Outcome, Response,
-    flow::Flow,
     page::{self, Frame},
     visit::Visit,
     words,
@@ -32,15 +31,15 @@ pub fn path(service: &str) -> String {
     [PATH, words::service(service)].concat()
 }
 
-/// The Service that a path names, and what follows it.
-fn split(path: &str) -> Option<(&str, &str)> {
-    let rest = path.strip_prefix(PATH)?;
+/// The Service that a path names after `prefix`, and what follows it.
+pub(super) fn split<'a>(prefix: &str, path: &'a str) -> Option<(&'a str, &'a str)> {
+    let rest = path.strip_prefix(prefix)?;
     Some(rest.split_at(rest.find('/').unwrap_or(rest.len()))).filter(|(service, _)| name::is_service(service))
 }
 
 /// The path as the portal's table has it.
 pub fn route(path: &str) -> Option<String> {
-    split(path).map(|(_, rest)| format!("{PATH}SERVICE{rest}"))
+    split(PATH, path).map(|(_, rest)| format!("{PATH}SERVICE{rest}"))
 }
 
 /// What a page needs beside the document.
@@ -63,10 +62,9 @@ impl AsRef<[u8]> for Sending {
 }
 
 async fn serve(visit: &mut Visit, work: impl FnOnce(Site, &Documentation<'_>) -> Outcome + Send + 'static) -> Outcome {
-    let (path, query) = (&visit.request.path, &visit.request.query);
-    visit.flow = Flow::to(&if query.is_empty() { path.clone() } else { format!("{path}?{query}") });
+    visit.flow = super::service::return_here(visit);
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
-    let service = split(path).unwrap_or_default().0.to_owned();
+    let service = split(PATH, &visit.request.path).unwrap_or_default().0.to_owned();
     let (stored, site) = (name::canonical_service(&service), Site { frame: Frame::tab(visit, "", "/"), service });
     let (response, place) = visit.logins.documentation(&session, stored, move |api| work(site, api)).await?;
     Ok(response.map(|bytes| Bytes::from_owner(Sending { bytes, _place: place })))

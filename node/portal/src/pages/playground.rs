@@ -114,7 +114,7 @@ async fn bench(visit: &Visit, chosen: &str) -> Result<Option<Bench>, Refusal> {
     let (names, is_cut) = menu(all.map(|name| (name, name)), chosen.unwrap_or_default());
     Ok(Some(Bench {
         service: name.to_owned(),
-        path: service::link(&service::path(name), &[("list", if wants_tools { "tools" } else { "" })]),
+        path: page::url(&service::path(name), &[("list", if wants_tools { "tools" } else { "" })]),
         step_up: service::step_up(visit, &target),
         obstacle,
         wants_tools,

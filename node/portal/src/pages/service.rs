@@ -10,7 +10,6 @@ use octelium_api::name;
 use octelium_control::login::{Model, ModelMode, Reason, Refusal};
 use octelium_openapi::visible;
 use serde_json::Value;
-use url::form_urlencoded;
 
 use self::{address::Address, snippets::Snippet};
 use super::apis::{self, line};
@@ -33,22 +32,9 @@ pub fn path(service: &str) -> String {
     [PATH, words::service(service)].concat()
 }
 
-/// The Service that a path names, and what follows it.
-fn split(path: &str) -> Option<(&str, &str)> {
-    let rest = path.strip_prefix(PATH)?;
-    Some(rest.split_at(rest.find('/').unwrap_or(rest.len()))).filter(|(service, _)| name::is_service(service))
-}
-
 /// The path as the portal's table has it.
 pub fn route(path: &str) -> Option<String> {
-    split(path).map(|(_, rest)| format!("{PATH}SERVICE{rest}"))
-}
-
-/// A path with those parameters that have a value.
-pub fn link(path: &str, parameters: &[(&str, &str)]) -> String {
-    let given = parameters.iter().filter(|(_, value)| !value.is_empty());
-    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish();
-    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
+    apis::split(PATH, path).map(|(_, rest)| format!("{PATH}SERVICE{rest}"))
 }
 
 /// Leads back to this very page after a log-in.
@@ -181,8 +167,12 @@ fn model_rows(models: &[&Model], service: &str, search: &str) -> Vec<Row> {
             name: visible(&model.name).into_owned(),
             about: notes.iter().filter(|(holds, _)| *holds).map(|(_, note)| *note).collect::<Vec<_>>().join(" · "),
             figures: vec![rate(0), rate(1), context],
-            trial: if can_chat(model) { link("/playground", &[("service", service), chosen]) } else { String::new() },
-            example: if has_example { link(&path(service), &[chosen, ("q", search)]) } else { String::new() },
+            trial: if can_chat(model) {
+                page::url("/playground", &[("service", service), chosen])
+            } else {
+                String::new()
+            },
+            example: if has_example { page::url(&path(service), &[chosen, ("q", search)]) } else { String::new() },
         }
     };
     models.iter().map(row).collect()
@@ -192,7 +182,7 @@ fn tool_row(tool: &Value, service: &str) -> Row {
     Row {
         name: visible(text(tool, "name")).into_owned(),
         about: line(text(tool, "description")),
-        trial: link("/playground", &[("service", &format!("{service}/tools")), ("tool", text(tool, "name"))]),
+        trial: page::url("/playground", &[("service", &format!("{service}/tools")), ("tool", text(tool, "name"))]),
         ..Row::default()
     }
 }
@@ -222,7 +212,7 @@ fn login_options(visit: &Visit, api_has_own_ca: bool) -> String {
 
 pub async fn show(visit: &mut Visit) -> Outcome {
     visit.flow = return_here(visit);
-    let Some(target) = target(visit, split(&visit.request.path).unwrap_or_default().0)? else {
+    let Some(target) = target(visit, apis::split(PATH, &visit.request.path).unwrap_or_default().0)? else {
         return visit.continue_with(&visit.flow);
     };
     let parameter = |name| visit.parameter(name).filter(|text| text.len() <= NAME_BYTES_MAX).unwrap_or_default();
@@ -252,7 +242,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     rows.extend(tools.get(start..end).unwrap_or_default().iter().map(|tool| tool_row(tool, service)));
     let turn = |to: usize| {
         let list = if other_list.is_empty() { "" } else { list };
-        link(&path(service), &[("list", list), ("model", &asked), ("q", &search), ("page", &to.to_string())])
+        page::url(&path(service), &[("list", list), ("model", &asked), ("q", &search), ("page", &to.to_string())])
     };
 
     let (address, example) = (Address::of(&visit.logins, route), example(&offer.models, &asked));
@@ -266,7 +256,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
         description: metadata.description.clone(),
         urls: address.all(),
         documentation: route.openapi.as_ref().map(|_| apis::path(service)),
-        new_key: visit.logins.personal_key_life().map(|_| link("/keys", &[("service", &route.reference.name)])),
+        new_key: visit.logins.personal_key_life().map(|_| page::url("/keys", &[("service", &route.reference.name)])),
         needs_key: route.access == Access::Session,
         has_own_ca: authority(visit, &address.host).is_some(),
         api_has_own_ca,
@@ -292,7 +282,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
 }
 
 pub async fn download_ca(visit: &mut Visit) -> Outcome {
-    let Some(target) = target(visit, split(&visit.request.path).unwrap_or_default().0)? else {
+    let Some(target) = target(visit, apis::split(PATH, &visit.request.path).unwrap_or_default().0)? else {
         return visit.continue_with(&return_here(visit));
     };
     let pem = authority(visit, &Address::of(&visit.logins, &target.route).host);
