@@ -32,8 +32,10 @@ const UNRECORDED: &[&str] = &[
 
 /// A copy of a release's log and snapshot.
 fn copy(release: &str) -> TempDir {
-    let (stored, directory) = (Path::new(RELEASES).join(release).join("data/raft/."), tempfile::tempdir().unwrap());
-    assert!(std::process::Command::new("cp").arg("-r").args([&stored, directory.path()]).status().unwrap().success());
+    let stored = Path::new(RELEASES).join(release).join("data/raft/.");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let copying = std::process::Command::new("cp").arg("-r").args([&stored, directory.path()]).status();
+    assert!(copying.expect("cp runs").success());
     directory
 }
 
