@@ -304,8 +304,9 @@ async fn a_script_edits_the_request_before_its_budget_is_reserved() {
         json!({ "name": "script", "condition": { "matchAny": true }, "lua": { "inline": script } }),
         budget("output", json!({ "limit": 1000, "scope": "OUTPUT" })),
     ];
-    let gateway = Gateway::serving(json!({ "models": [model("fast", &["oai/ok"])], "plugins": plugins })).await;
     for ask in [chat("fast").max(5), chat("fast").max(5).stream()] {
+        // A node that has seen the model's answers reserves only their usual length.
+        let gateway = Gateway::serving(json!({ "models": [model("fast", &["oai/ok"])], "plugins": plugins })).await;
         let answer = gateway.ask(&ask).await;
         assert_eq!((answer.status, answer.header("x-script")), (200, Some("ran")), "{}", answer.text());
         assert_has(&gateway.openai.last_json(), json!({ "model": "ok", "max_tokens": 70 }));
