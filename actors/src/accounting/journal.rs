@@ -1,7 +1,9 @@
 //! The files of the journal: one for each start of the node, until a later start has reported it.
 //!
-//! A file has the magic, the kernel's boot ID, and then records: length u32, CRC-32 u32, Protocol Buffers. A write survives the
+//! A file has the magic, the kernel's boot ID, and then a frame for each record, in Protocol Buffers. A write survives the
 //! process at once, and the machine about a second later.
+
+mod frames;
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -19,6 +21,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use self::frames::{frame, unframe};
 use crate::budgets::{backlog::Record, recovery::Journal};
 
 const MAGIC: &[u8; 8] = b"octljrn1";
@@ -67,7 +70,7 @@ impl Writer {
         let (path, open) = (Arc::clone(&self.path), self.file.take().filter(|(_, room)| *room > 0));
         let record = if open.is_some() { record } else { checkpoint() };
         let writing = blocking(move || {
-            let bytes = frame(&record)?;
+            let bytes = frame(&record.encode_to_vec())?;
             let Some((mut file, room)) = open else { return Ok((create(&path, &bytes)?, bytes.len() + GROWTH_BYTES)) };
             file.write_all(&bytes)?;
             if record.is_closed {
@@ -111,21 +114,6 @@ fn path(directory: &Path, sender: u64) -> PathBuf {
     directory.join(format!("{sender:016x}"))
 }
 
-fn frame(record: &Record) -> io::Result<Vec<u8>> {
-    let payload = record.encode_to_vec();
-    let length = u32::try_from(payload.len()).map_err(io::Error::other)?;
-    // Inverted, so that a run of zeros isn't a valid record.
-    Ok([&length.to_le_bytes()[..], &(!crc32fast::hash(&payload)).to_le_bytes(), &payload].concat())
-}
-
-fn unframe(bytes: &[u8]) -> Option<(Record, &[u8])> {
-    let (length, bytes) = bytes.split_first_chunk()?;
-    let (checksum, bytes) = bytes.split_first_chunk()?;
-    let (payload, rest) = bytes.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    let payload = (!crc32fast::hash(payload) == u32::from_le_bytes(*checksum)).then_some(payload)?;
-    Some((Record::decode(payload).ok()?, rest))
-}
-
 fn create(path: &Path, first: &[u8]) -> io::Result<File> {
     let (directory, temporary) = (path.parent().unwrap_or(path), path.with_file_name("next"));
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
@@ -164,7 +152,9 @@ pub(super) async fn read(directory: &Path, sender: u64) -> Option<Journal> {
 fn parse(sender: u64, bytes: &[u8]) -> Journal {
     let (boot_id, mut rest) = bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).unwrap_or((&TORN, &[]));
     let mut records = Vec::new();
-    while let Some((record, after)) = unframe(rest) {
+    while let Some((payload, after)) = unframe(rest)
+        && let Ok(record) = Record::decode(payload)
+    {
         records.push(record);
         rest = after;
     }
@@ -196,7 +186,10 @@ mod tests {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x10;
             let journal = parse(7, &damaged);
-            assert_eq!((journal.records.len(), journal.is_torn), ((at - head) / frame(&record).unwrap().len(), true));
+            assert_eq!(
+                (journal.records.len(), journal.is_torn),
+                ((at - head) / frame(&record.encode_to_vec()).unwrap().len(), true)
+            );
         }
         assert!((0..head).all(|length| parse(7, &bytes[..length]).is_torn));
         assert!(parse(7, &[&bytes[..], &[0; 64]].concat()).is_torn);

@@ -6,6 +6,8 @@
 
 #[path = "values/access.rs"]
 mod access;
+#[path = "values/formats.rs"]
+mod formats;
 #[path = "values/messages.rs"]
 mod messages;
 #[path = "values/models.rs"]
@@ -44,10 +46,8 @@ mod llm {
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
-    // A certificate has zero bytes of its own.
-    if let Some(der) = input.strip_prefix(b"certificate\0") {
-        return access::certificate(der);
-    }
+    // A binary value has zero bytes of its own.
+    let rest = input.splitn(2, |byte| *byte == 0).nth(1).unwrap_or_default();
     let mut parts = input.splitn(3, |byte| *byte == 0);
     let [name, first, second] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let [one, other] = &[first, second].map(String::from_utf8_lossy);
@@ -55,18 +55,22 @@ fuzz_target!(|input: &[u8]| {
         b"amend" => models::amendments(one, second),
         b"amount" => texts::amount(one),
         b"approval" => access::approval(first, other),
+        b"certificate" => access::certificate(rest),
         b"error" => llm::diagnosis::check(first, second),
         b"etag" => messages::entity_tags(one),
         b"hosts" => access::hosts(one, other),
+        b"journal" => formats::journal(rest),
         b"list" => texts::list(one),
         b"models" => models::list(first),
         b"overrides" => models::overrides(one, second),
         b"owned" => access::owned_id(one, other),
         b"path" => messages::path(one, other),
         b"pattern" => texts::pattern(one, other),
+        b"proxy" => formats::proxy(rest),
         b"query" => messages::query(one, other),
         b"rego" => texts::rego(one, other),
         b"retry" => messages::retry_after(first),
+        b"sts" => formats::sts(one),
         _ => {}
     }
 });

@@ -5,10 +5,7 @@ use std::{
     net::IpAddr,
 };
 
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
@@ -18,7 +15,7 @@ fn refused(text: impl Into<String>) -> io::Error {
 
 /// HTTP's `CONNECT` (RFC 9110 §9.3.6).
 pub(super) async fn connect(
-    stream: &mut TcpStream,
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     host: &str,
     port: u16,
     authorization: Option<String>,
@@ -47,7 +44,7 @@ pub(super) async fn connect(
 
 /// SOCKS 5 (RFC 1928), with a user and a password if the proxy wants them (RFC 1929).
 pub(super) async fn socks5(
-    stream: &mut TcpStream,
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     host: &str,
     port: u16,
     credentials: Option<&[Vec<u8>; 2]>,
@@ -84,7 +81,7 @@ pub(super) async fn socks5(
 }
 
 /// Sends a message, and reads the first two bytes of the answer.
-async fn ask(stream: &mut TcpStream, message: &[u8]) -> io::Result<[u8; 2]> {
+async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), message: &[u8]) -> io::Result<[u8; 2]> {
     stream.write_all(message).await?;
     Ok(stream.read_u16().await?.to_be_bytes())
 }

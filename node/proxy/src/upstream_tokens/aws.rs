@@ -1,5 +1,7 @@
 //! Trades the pod's token for a temporary key: `AssumeRoleWithWebIdentity` of STS, version 2011-06-15.
 
+mod xml;
+
 use http::header;
 use octelium_http::client::Fetched;
 
@@ -9,18 +11,6 @@ use super::{
     workload::{endpoint, read},
 };
 use crate::sigv4::AccessKey;
-
-/// Only these are repeated in logs.
-const ERRORS: [&str; 8] = [
-    "AccessDenied",
-    "ExpiredTokenException",
-    "IDPCommunicationError",
-    "IDPRejectedClaim",
-    "InvalidIdentityToken",
-    "RegionDisabledException",
-    "Throttling",
-    "ValidationError",
-];
 
 impl TokenFetcher {
     pub(super) async fn assume_role(&self, owner: &str, workload: &Workload) -> Result<IssuedToken, FetchError> {
@@ -64,11 +54,6 @@ fn server(workload: &Workload) -> String {
     }
 }
 
-/// The content of the first element of this name. Those that are read have no attributes or entities.
-fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
-    Some(xml.split_once(&format!("<{name}>"))?.1.split_once(&format!("</{name}>"))?.0.trim())
-}
-
 /// A temporary key, if it has all parts and they can stand in headers.
 pub(super) fn access_key([id, secret, session]: [Option<&str>; 3]) -> Option<AccessKey> {
     let is_id = |id: &&str| {
@@ -82,13 +67,11 @@ pub(super) fn access_key([id, secret, session]: [Option<&str>; 3]) -> Option<Acc
 }
 
 fn key(fetched: &Fetched) -> Result<IssuedToken, FetchError> {
-    let xml = str::from_utf8(&fetched.body).unwrap_or_default();
+    let body = str::from_utf8(&fetched.body).unwrap_or_default();
     if !fetched.status.is_success() {
-        let code = element(xml, "Code");
-        return Err(refusal(fetched, ERRORS.into_iter().find(|known| Some(*known) == code)));
+        return Err(refusal(fetched, xml::error_code(body)));
     }
-    let key = element(xml, "Credentials")
-        .and_then(|xml| access_key(["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| element(xml, name))));
+    let key = access_key(xml::credentials(body));
     let key = key.ok_or_else(|| format!("answered {} without a key", fetched.status.as_u16()))?;
     Ok(IssuedToken { value: Issued::Key(key), lifetime: LIFETIME_ASKED, in_body: false })
 }
