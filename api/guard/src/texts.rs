@@ -121,7 +121,8 @@ pub(crate) fn each<'a>(
     shape: Shape,
     visit: &mut dyn FnMut(Text<'a>) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let utf8 = |bytes| str::from_utf8(bytes).map_err(|_| Error::Unreadable("it has a text that isn't UTF-8"));
+    let utf8 =
+        |bytes| simdutf8::basic::from_utf8(bytes).map_err(|_| Error::Unreadable("it has a text that isn't UTF-8"));
     let mut bare = |bytes: &'a [u8]| {
         let start = bytes.as_ptr().addr() - body.as_ptr().addr();
         visit(Text { written: utf8(bytes)?, range: start..start + bytes.len(), form: Form::Bare, key: "" })

@@ -5,7 +5,7 @@ pub(crate) mod scan;
 
 use std::{borrow::Cow, ops::Range};
 
-pub(crate) use self::check::check_for_longest;
+pub(crate) use self::check::{Found, survey};
 pub use self::check::{Malformed, check, check_members};
 
 /// The bytes of one value. A member that is missing, `null` or of another type reads as empty.

@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, ops::Range};
 
+use simdutf8::compat::from_utf8;
+
 use super::{scan, unescape};
 
 const DEPTH_MAX: usize = 128;
@@ -9,6 +11,7 @@ const DEPTH_MAX: usize = 128;
 const KEYS_MAX: usize = 1 << 19;
 /// So many are compared sooner than sorted.
 const FEW_KEYS: usize = 8;
+const LONG_STRING_BYTES: usize = 1024;
 
 /// Why a body is refused. It names a position and none of the body's text, which records must not hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -18,12 +21,21 @@ pub struct Malformed {
     at: usize,
 }
 
+/// What a check has found that a later reader can skip.
+#[derive(Default)]
+pub(crate) struct Found<'a> {
+    /// Where the outermost object has its longest value.
+    pub longest: Range<usize>,
+    /// In their order, with their quotes.
+    pub long_strings: Vec<&'a [u8]>,
+}
+
 /// Checks that `bytes` are one JSON value.
 ///
 /// # Errors
 /// The first fault.
 pub fn check(bytes: &[u8]) -> Result<(), Malformed> {
-    check_for_longest(bytes).map(drop)
+    survey(bytes).map(drop)
 }
 
 /// As [`check`], and finds members in the same pass.
@@ -41,34 +53,34 @@ pub fn check_members(
     run(bytes, number_of, spans).map(drop)
 }
 
-/// As [`check`], and returns where the outermost object has its longest value.
-pub(crate) fn check_for_longest(bytes: &[u8]) -> Result<Range<usize>, Malformed> {
+/// As [`check`], and returns what it has found.
+pub(crate) fn survey(bytes: &[u8]) -> Result<Found<'_>, Malformed> {
     run(bytes, |_, _| None, &mut [])
 }
 
-fn run(
-    bytes: &[u8],
+fn run<'a>(
+    bytes: &'a [u8],
     number_of: impl FnMut(usize, &[u8]) -> Option<usize>,
     spans: &mut [Range<u32>],
-) -> Result<Range<usize>, Malformed> {
-    str::from_utf8(bytes).map_err(|error| Malformed { reason: "invalid UTF-8", at: error.valid_up_to() })?;
+) -> Result<Found<'a>, Malformed> {
+    from_utf8(bytes).map_err(|error| Malformed { reason: "invalid UTF-8", at: error.valid_up_to() })?;
     let keys = Vec::with_capacity(if bytes.starts_with(b"\"") { 0 } else { 16 });
-    let mut checker = Checker { bytes, at: 0, keys, number_of, spans, longest: 0..0 };
+    let mut checker = Checker { bytes, at: 0, keys, number_of, spans, found: Found::default() };
     checker.value(0, Some(0))?;
-    if checker.peek().is_some() { checker.fail("text after the end") } else { Ok(checker.longest) }
+    if checker.peek().is_some() { checker.fail("text after the end") } else { Ok(checker.found) }
 }
 
-struct Checker<'a, F> {
+struct Checker<'a, 's, F> {
     bytes: &'a [u8],
     at: usize,
     /// Those of all open objects.
     keys: Vec<Cow<'a, [u8]>>,
     number_of: F,
-    spans: &'a mut [Range<u32>],
-    longest: Range<usize>,
+    spans: &'s mut [Range<u32>],
+    found: Found<'a>,
 }
 
-impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, F> {
+impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, '_, F> {
     fn fail<T>(&self, reason: &'static str) -> Result<T, Malformed> {
         Err(Malformed { reason, at: self.at })
     }
@@ -135,8 +147,8 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, F> {
             }
             let start = this.at;
             this.value(depth + 1, number)?;
-            if depth == 0 && this.at - start > this.longest.len() {
-                this.longest = super::skip_separators(this.bytes, start)..this.at;
+            if depth == 0 && this.at - start > this.found.longest.len() {
+                this.found.longest = super::skip_separators(this.bytes, start)..this.at;
             }
             if let Some(span) = number.and_then(|number| this.spans.get_mut(number)) {
                 *span = start as u32..this.at as u32;
@@ -165,6 +177,9 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, F> {
         let is_plain = self.bytes.get(self.at) == Some(&b'"');
         if !is_plain {
             self.rest_of_string()?;
+            if self.at - start >= LONG_STRING_BYTES {
+                self.found.long_strings.push(&self.bytes[start - 1..=self.at]);
+            }
         }
         self.at += 1;
         Ok((&self.bytes[start..self.at - 1], is_plain))

@@ -162,15 +162,9 @@ pub(super) fn container_end(bytes: &[u8], mut at: usize) -> Option<usize> {
 
 /// How many bytes are ASCII, plus twice as many as begin a longer character of UTF-8.
 pub(crate) fn weigh_characters(text: &[u8]) -> u64 {
-    let (mut weight, mut at) = (text.len() as u64, 0);
-    while let Some(block) = Block::at(text, at) {
-        let [a, b, c, d] = block.0;
-        if (a | b | c | d).move_mask() != 0 {
-            let others = block.mask(|lane| lane);
-            let first_bytes = others & block.mask(|lane| lane + lane);
-            weight = weight + 2 * u64::from(first_bytes.count_ones()) - u64::from(others.count_ones());
-        }
-        at += BLOCK_BYTES;
-    }
-    weight
+    let weigh = |byte: &u8| u8::from(byte.is_ascii()) + 2 * u8::from(*byte >= 0xc0);
+    // The sum of a block fits into a byte, so the compiler adds in vectors.
+    let sum = |bytes: &[u8]| u64::from(bytes.iter().map(weigh).fold(0, u8::wrapping_add));
+    let (blocks, rest) = text.as_chunks::<BLOCK_BYTES>();
+    blocks.iter().map(|block| sum(block)).sum::<u64>() + sum(rest)
 }

@@ -15,6 +15,8 @@ const TEXTS_MAX: usize = 1 << 18;
 pub(super) struct Content<'a> {
     /// The texts, if they are wanted.
     pub texts: Option<Vec<Cow<'a, str>>>,
+    /// Those whose ends are known, in the order of the body.
+    pub long_strings: Vec<&'a [u8]>,
     text_count: usize,
     /// A quarter of a token for an ASCII character, and half of one for any other.
     quarters: u64,
@@ -68,12 +70,12 @@ impl<'a> Content<'a> {
                 if first == b'[' || matches!(&*key, b"content" | b"parts" | b"text" | b"output") {
                     return self.walk(inner, depth + 1);
                 }
-                let value = inner.alone()?;
+                let value = self.alone(inner)?;
                 self.member(rest, &key, value, depth + 1);
                 Some(value.raw().len())
             });
         }
-        let value = rest.alone()?;
+        let value = self.alone(rest)?;
         match first {
             b'"' => self.text(value),
             b'{' | b'[' => {
@@ -84,6 +86,12 @@ impl<'a> Content<'a> {
             _ => {}
         }
         Some(value.raw().len())
+    }
+
+    /// The value that `rest` begins with.
+    fn alone(&self, rest: Json<'a>) -> Option<Json<'a>> {
+        let known = self.long_strings.binary_search_by_key(&rest.raw().as_ptr(), |string| string.as_ptr());
+        known.map_or_else(|_| rest.alone(), |index| Some(Json::new(self.long_strings[index])))
     }
 
     fn member(&mut self, object: Json<'a>, key: &[u8], value: Json<'a>, depth: usize) {

@@ -140,6 +140,17 @@ fn texts_give_the_estimate() {
 }
 
 #[test]
+fn long_texts_are_read_like_short_ones() {
+    for times in [1, 100, 127, 128, 129, 5000] {
+        let texts = ["a\"\\é.", "é\nb\t."].map(|part| part.repeat(times));
+        let messages = json!([{ "content": texts[0] }, { "content": [{ "thinking": texts[1] }, { "text": "four" }] }]);
+        let prompt = read(CHAT, json!({ "messages": messages })).unwrap();
+        // As written, each part has six ASCII characters and one other.
+        assert_eq!(prompt.estimate, 2 * 2 * times as u64 + 1 + 2 * 4, "{times}");
+    }
+}
+
+#[test]
 fn requests_of_coding_agents_have_a_bound() {
     let messages = json!({
         "max_tokens": 32000, "stream": true, "metadata": { "user_id": "u" }, "thinking": { "type": "adaptive" },
