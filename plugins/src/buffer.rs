@@ -3,9 +3,6 @@
 use bytes::{Bytes, BytesMut};
 use octelium_http::{Body, BodyError, Code, Rejection};
 
-/// A buffer gets its final size once that is at most so many times what has arrived.
-const AHEAD_FACTOR: usize = 16;
-
 /// A share of the node's memory for bodies, given back when dropped.
 pub trait Reservation: Send {
     /// Grows or shrinks the share to `bytes`. Returns whether there is room.
@@ -13,6 +10,11 @@ pub trait Reservation: Send {
 
     /// The largest share there is room for if nobody else has one.
     fn bytes_max(&self) -> usize;
+
+    /// What it counts before any byte has arrived.
+    fn bytes_min(&self) -> usize {
+        0
+    }
 }
 
 /// Why a body wasn't read whole.
@@ -90,11 +92,8 @@ pub async fn whole(
         if length == 0 {
             reading.first = piece;
         } else {
-            // Doubling the buffer would copy it again and again. But a declared length alone doesn't allocate either.
-            let rest = reading.body.length().and_then(|rest| usize::try_from(rest).ok());
-            if let Some(rest) = rest.filter(|rest| rest / AHEAD_FACTOR <= length) {
-                reading.all.reserve(reading.first.len() + piece.len() + rest);
-            }
+            // Doubling the buffer would copy it again and again. But nothing is allocated ahead of what is counted.
+            reading.all.reserve(reservation.bytes_min().min(bytes_max).saturating_sub(reading.all.len()));
             reading.all.extend_from_slice(&std::mem::take(&mut reading.first));
             reading.all.extend_from_slice(&piece);
         }

@@ -92,4 +92,8 @@ impl Reservation for AtLeast {
     fn bytes_max(&self) -> usize {
         self.0.bytes_max()
     }
+
+    fn bytes_min(&self) -> usize {
+        self.1
+    }
 }
