@@ -173,8 +173,9 @@ print("".join(block.text for block in answer.content if block.type == "text"))"#
             return Vec::new();
         }
         let (origin, key) = (&self.address.origin, self.key("$GW_KEY"));
+        // Claude Code sends both keys, and the other one would count.
         let claude = format!(
-            "export ANTHROPIC_BASE_URL={origin} ANTHROPIC_AUTH_TOKEN={key}\nANTHROPIC_DEFAULT_HAIKU_MODEL={name} claude --model {name}"
+            "unset ANTHROPIC_API_KEY\nexport ANTHROPIC_BASE_URL={origin} ANTHROPIC_AUTH_TOKEN={key}\nANTHROPIC_DEFAULT_HAIKU_MODEL={name} claude --model {name}"
         );
         let variable = if self.has_key { r#",env_key="GW_KEY""# } else { "" };
         let provider = format!(r#"model_providers.gw={{name="gw",base_url="{origin}/v1"{variable}}}"#);
