@@ -59,11 +59,11 @@ impl Refusal<'_> {
         format!("{}\n", self.json())
     }
 
-    /// The same for an error in one parameter, which OpenAI's format names.
-    pub fn body_about(&self, param: &str) -> String {
+    /// The same with a member that only OpenAI's errors have in this form, such as `param`.
+    pub fn body_with(&self, name: &str, value: &str) -> String {
         let mut json = self.json();
         if self.protocol == Protocol::OpenAi {
-            json["error"]["param"] = param.into();
+            json["error"][name] = value.into();
         }
         format!("{json}\n")
     }

@@ -81,6 +81,9 @@ fn assert_error(format: Format, answer: &Answer, status: u16) {
     let message = if format == Format::Converse { &body["message"] } else { &body["error"]["message"] };
     assert!(message.as_str().is_some_and(|text| !text.is_empty()), "{format:?}: {body}");
     match format {
+        Format::Responses if answer.code() == "BUDGET_EXCEEDED" => {
+            assert_has(&body, json!({ "error": { "type": "insufficient_quota" } }))
+        }
         Format::Chat | Format::Responses => assert_has(&body, json!({ "error": { "type": openai } })),
         Format::Messages => assert_has(&body, json!({ "type": "error", "error": { "type": anthropic } })),
         Format::Converse => assert!(answer.header("x-amzn-errortype").unwrap().starts_with(bedrock), "{answer:?}"),

@@ -5,7 +5,7 @@ use std::{rc::Rc, time::Duration};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use octelium_http::{Body, BodyError, Headers, Response, Transform};
-use octelium_llm::{Framing, Protocol, Refusal};
+use octelium_llm::{Endpoint, Framing, Protocol, Refusal};
 use octelium_plugins::rate_limit::whole_seconds;
 
 use super::Call;
@@ -81,6 +81,8 @@ fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, writ
 
 /// Writes the body of a refusal, and the headers that SDKs act on.
 pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut Response) {
+    let is_responses =
+        call.route.as_ref().is_some_and(|route| matches!(route.endpoint, Endpoint::Responses | Endpoint::Compact));
     with_refusal(call, rejection, response.status.as_u16(), id, |refusal| {
         response.status = StatusCode::from_u16(refusal.status).unwrap_or(response.status);
         response.headers.append(&header::CONTENT_TYPE, &HeaderValue::from_static("application/json"));
@@ -88,7 +90,11 @@ pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut
             response.headers.append("x-amzn-errortype", &HeaderValue::from_static(refusal.kind()));
         }
         response.body = Body::full(match &call.meter.borrow().param {
-            Some(param) => refusal.body_about(param),
+            Some(param) => refusal.body_with("param", param),
+            // After any other 429, Codex waits silently for as long as `Retry-After` says.
+            None if rejection.code == Code::BudgetExceeded && is_responses => {
+                refusal.body_with("type", "insufficient_quota")
+            }
             None => refusal.body(),
         });
     });
