@@ -162,9 +162,18 @@ pub(super) fn container_end(bytes: &[u8], mut at: usize) -> Option<usize> {
 
 /// How many bytes are ASCII, plus twice as many as begin a longer character of UTF-8.
 pub(crate) fn weigh_characters(text: &[u8]) -> u64 {
-    let weigh = |byte: &u8| u8::from(byte.is_ascii()) + 2 * u8::from(*byte >= 0xc0);
-    // The sum of a block fits into a byte, so the compiler adds in vectors.
-    let sum = |bytes: &[u8]| u64::from(bytes.iter().map(weigh).fold(0, u8::wrapping_add));
-    let (blocks, rest) = text.as_chunks::<BLOCK_BYTES>();
-    blocks.iter().map(|block| sum(block)).sum::<u64>() + sum(rest)
+    // Written out, as a release build's link-time optimization vectorizes no loops.
+    let (lanes, rest) = text.as_chunks::<LANE_BYTES>();
+    let mut weight = text.len() as i64;
+    for lanes in lanes.chunks(i8::MAX as usize) {
+        let mut surplus = u8x16::new([0; LANE_BYTES]);
+        for lane in lanes {
+            let kinds = u8x16::new(*lane) & u8x16::new([0xc0; LANE_BYTES]);
+            // A match is -1.
+            surplus = surplus - is(kinds, 0xc0) + is(kinds, 0x80);
+        }
+        weight += surplus.to_array().into_iter().map(|sum| i64::from(sum as i8)).sum::<i64>();
+    }
+    weight += rest.iter().map(|byte| [0, 0, -1, 1][usize::from(byte >> 6)]).sum::<i64>();
+    weight as u64
 }
