@@ -6,14 +6,12 @@
 mod alias;
 pub mod amend;
 pub mod batch;
-pub mod edit;
 pub mod end_user;
 mod endpoint;
 pub mod eventstream;
 mod failure;
 pub mod form;
 mod framing;
-pub mod json;
 pub mod list;
 pub mod model;
 mod native;
@@ -28,6 +26,7 @@ mod rewrite;
 mod stream;
 
 pub use octelium_catalog as catalog;
+pub use octelium_json::{self as json, edit};
 
 pub use self::{
     alias::Alias,

@@ -16,7 +16,7 @@ pub fn pretty(text: &[u8]) -> Option<String> {
 }
 
 fn spell(text: &[u8], indent: Option<&str>) -> Option<String> {
-    octelium_llm::json::check(text).ok()?;
+    octelium_json::check(text).ok()?;
     let mut out = String::with_capacity(text.len());
     write(Json::new(text.trim_ascii()), 0, indent, &mut out)?;
     Some(out)

@@ -18,9 +18,10 @@ pub mod sse;
 pub mod translate;
 mod version;
 
-pub use octelium_llm::{
+pub use octelium_json::{
+    Json,
     edit::{Change, Changes},
-    json::{Json, string},
+    string,
 };
 
 pub use self::{
@@ -39,5 +40,5 @@ pub fn raw(value: Json<'_>) -> &str {
 
 /// A copy of `object` with the changes.
 pub fn edited(object: Json<'_>, changes: &Changes) -> String {
-    String::from_utf8(octelium_llm::edit::apply_exactly(object, changes)).unwrap_or_default()
+    String::from_utf8(octelium_json::edit::apply_exactly(object, changes)).unwrap_or_default()
 }

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, ops::Range};
 
 use bytes::Bytes;
-use octelium_llm::{edit, json};
+use octelium_json::{self as json, edit};
 
 use crate::{
     Change, Changes, Fault, Json, Method,

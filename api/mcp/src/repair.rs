@@ -183,7 +183,7 @@ fn is_time(text: &[u8]) -> bool {
 /// Whether a schema is free of the usual mistakes for which Ajv throws. `resolved` has the references that were followed.
 fn compiles<'a>(schema: Json<'a>, root: Json<'a>, resolved: &mut HashSet<&'a [u8]>) -> bool {
     const TYPES: [&str; 7] = ["object", "array", "string", "number", "integer", "boolean", "null"];
-    let each = octelium_llm::json::repeated;
+    let each = octelium_json::repeated;
     schema.members().all(|member| {
         let value = member.value;
         match &*member.key {

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use crate::json::{Json, scan::weigh_characters};
+use crate::json::{Json, weigh_characters};
 
 /// What lies deeper counts as one text. A level may read the bytes below it once more.
 const DEPTH_MAX: usize = 8;

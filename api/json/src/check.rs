@@ -23,7 +23,7 @@ pub struct Malformed {
 
 /// What a check has found that a later reader can skip.
 #[derive(Default)]
-pub(crate) struct Found<'a> {
+pub struct Found<'a> {
     /// Where the outermost object has its longest value.
     pub longest: Range<usize>,
     /// In their order, with their quotes.
@@ -54,7 +54,10 @@ pub fn check_members(
 }
 
 /// As [`check`], and returns what it has found.
-pub(crate) fn survey(bytes: &[u8]) -> Result<Found<'_>, Malformed> {
+///
+/// # Errors
+/// The first fault.
+pub fn survey(bytes: &[u8]) -> Result<Found<'_>, Malformed> {
     run(bytes, |_, _| None, &mut [])
 }
 

@@ -1,12 +1,15 @@
 //! Reads JSON in place. [`check`] validates a caller's body; [`Json`] then finds values in it, and is safe on any bytes.
 
 mod check;
-pub(crate) mod scan;
+pub mod edit;
+mod scan;
 
 use std::{borrow::Cow, ops::Range};
 
-pub(crate) use self::check::{Found, survey};
-pub use self::check::{Malformed, check, check_members};
+pub use self::{
+    check::{Found, Malformed, check, check_members, survey},
+    scan::weigh_characters,
+};
 
 /// The bytes of one value. A member that is missing, `null` or of another type reads as empty.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,7 +23,7 @@ pub struct Member<'a> {
     /// Its value.
     pub value: Json<'a>,
     /// Where its value is in the object.
-    pub(crate) span: Range<usize>,
+    pub span: Range<usize>,
 }
 
 impl<'a> Json<'a> {
@@ -57,7 +60,7 @@ impl<'a> Json<'a> {
 
     /// The same without reading the value that is known to stand at `known`.
     #[inline]
-    pub(crate) fn members_around(self, known: Range<usize>) -> impl Iterator<Item = Member<'a>> {
+    pub fn members_around(self, known: Range<usize>) -> impl Iterator<Item = Member<'a>> {
         let (bytes, mut at) = (if self.is_object() { self.0 } else { &[] }, 1);
         std::iter::from_fn(move || {
             let (key, value) = key_at(bytes, at)?;
@@ -69,7 +72,7 @@ impl<'a> Json<'a> {
     /// Shows `visit` the members of an object, or the items of an array with empty keys, and returns its length.
     ///
     /// Each value comes with all that follows it, and `visit` returns its length. So a nested value is read only once.
-    pub(crate) fn walk(self, mut visit: impl FnMut(Cow<'a, [u8]>, Self) -> Option<usize>) -> Option<usize> {
+    pub fn walk(self, mut visit: impl FnMut(Cow<'a, [u8]>, Self) -> Option<usize>) -> Option<usize> {
         let (bytes, mut at) = (self.0, 1);
         loop {
             at = skip_separators(bytes, at);
@@ -82,7 +85,7 @@ impl<'a> Json<'a> {
     }
 
     /// A value without what follows it.
-    pub(crate) fn alone(self) -> Option<Self> {
+    pub fn alone(self) -> Option<Self> {
         Some(Self(&self.0[..value_end(self.0, 0)?]))
     }
 
@@ -156,7 +159,7 @@ pub fn string(text: &str) -> String {
 }
 
 /// Which of `names` some server may take `key` for. Go ignores case, by Unicode's rules, and Google's APIs ignore underscores.
-pub(crate) fn resembled<'n>(mut key: &[u8], names: impl IntoIterator<Item = &'n str>) -> Option<usize> {
+pub fn resembled<'n>(mut key: &[u8], names: impl IntoIterator<Item = &'n str>) -> Option<usize> {
     // No name is longer. The key is read once, however many names there are.
     let (mut folded, mut length) = ([0; 64], 0);
     loop {
@@ -180,7 +183,7 @@ pub(crate) fn resembled<'n>(mut key: &[u8], names: impl IntoIterator<Item = &'n 
 }
 
 /// The same for one name.
-pub(crate) fn resembles(key: &[u8], name: &str) -> bool {
+pub fn resembles(key: &[u8], name: &str) -> bool {
     resembled(key, [name]).is_some()
 }
 

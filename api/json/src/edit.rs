@@ -1,6 +1,6 @@
 //! Copies a JSON object with some members changed. All other bytes stay as they are.
 
-use crate::json::{Json, resembled};
+use crate::{Json, resembled};
 
 /// What happens to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -20,7 +20,7 @@ pub enum Change<Name = &'static str> {
 /// Changes by the names of their members. A name matches every spelling that some server takes for it.
 pub type Changes<Name = &'static str> = Vec<(Name, Change<Name>)>;
 
-/// `object` with the changes. It must have passed [`check`](crate::json::check).
+/// `object` with the changes. It must have passed [`check`](crate::check).
 pub fn apply<N: AsRef<str>>(object: Json<'_>, changes: &Changes<N>) -> Vec<u8> {
     copy(object, changes, |key, changes| resembled(key, changes.iter().map(|(name, _)| name.as_ref())))
 }

@@ -161,7 +161,7 @@ pub(super) fn container_end(bytes: &[u8], mut at: usize) -> Option<usize> {
 }
 
 /// How many bytes are ASCII, plus twice as many as begin a longer character of UTF-8.
-pub(crate) fn weigh_characters(text: &[u8]) -> u64 {
+pub fn weigh_characters(text: &[u8]) -> u64 {
     // Written out, as a release build's link-time optimization vectorizes no loops.
     let (lanes, rest) = text.as_chunks::<LANE_BYTES>();
     let mut weight = text.len() as i64;
