@@ -4,9 +4,11 @@ use std::{borrow::Cow, ops::Range};
 
 use simdutf8::compat::from_utf8;
 
-use super::{scan, unescape};
+use super::{Json, scan, strict::Counts, unescape};
 
 const DEPTH_MAX: usize = 128;
+/// That of `serde_json`.
+const STRICT_DEPTH_MAX: usize = 127;
 /// A short key takes five times its bytes in memory. A `logit_bias` for a whole vocabulary still fits.
 const KEYS_MAX: usize = 1 << 19;
 /// So many are compared sooner than sorted.
@@ -15,10 +17,21 @@ const LONG_STRING_BYTES: usize = 1024;
 
 /// Why a body is refused. It names a position and none of the body's text, which records must not hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{reason} at byte {at}")]
+#[error("{fault} at byte {at}")]
 pub struct Malformed {
-    reason: &'static str,
-    at: usize,
+    pub(crate) fault: Fault,
+    pub(crate) at: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Fault {
+    #[error("{0}")]
+    Syntax(&'static str),
+    #[error("more than {0} keys in an object and those around it")]
+    TooManyKeys(usize),
+    /// With the index of the member that repeats it.
+    #[error("a duplicate key in the object")]
+    RepeatedKey(usize),
 }
 
 /// What a check has found that a later reader can skip.
@@ -28,6 +41,8 @@ pub struct Found<'a> {
     pub longest: Range<usize>,
     /// In their order, with their quotes.
     pub long_strings: Vec<&'a [u8]>,
+    /// Only a strict check counts.
+    pub(crate) counts: Counts,
 }
 
 /// Checks that `bytes` are one JSON value.
@@ -50,7 +65,7 @@ pub fn check_members(
     number_of: impl FnMut(usize, &[u8]) -> Option<usize>,
     spans: &mut [Range<u32>],
 ) -> Result<(), Malformed> {
-    run(bytes, number_of, spans).map(drop)
+    run::<false>(bytes, KEYS_MAX, number_of, spans).map(drop)
 }
 
 /// As [`check`], and returns what it has found.
@@ -58,34 +73,45 @@ pub fn check_members(
 /// # Errors
 /// The first fault.
 pub fn survey(bytes: &[u8]) -> Result<Found<'_>, Malformed> {
-    run(bytes, |_, _| None, &mut [])
+    run::<false>(bytes, KEYS_MAX, |_, _| None, &mut [])
 }
 
-fn run<'a>(
+/// `IS_STRICT` is a constant, so that a prompt pays nothing for [`crate::strict`].
+pub(crate) fn run<'a, const IS_STRICT: bool>(
     bytes: &'a [u8],
+    keys_max: usize,
     number_of: impl FnMut(usize, &[u8]) -> Option<usize>,
     spans: &mut [Range<u32>],
 ) -> Result<Found<'a>, Malformed> {
-    from_utf8(bytes).map_err(|error| Malformed { reason: "invalid UTF-8", at: error.valid_up_to() })?;
+    from_utf8(bytes).map_err(|error| Malformed { fault: Fault::Syntax("invalid UTF-8"), at: error.valid_up_to() })?;
     let keys = Vec::with_capacity(if bytes.starts_with(b"\"") { 0 } else { 16 });
-    let mut checker = Checker { bytes, at: 0, keys, number_of, spans, found: Found::default() };
+    let mut checker =
+        Checker::<_, IS_STRICT> { bytes, at: 0, keys, keys_max, number_of, spans, found: Found::default() };
     checker.value(0, Some(0))?;
     if checker.peek().is_some() { checker.fail("text after the end") } else { Ok(checker.found) }
 }
 
-struct Checker<'a, 's, F> {
+/// The fault of the object at `start`. Its keys may have been sorted, so it is read again.
+#[cold]
+fn repeated_key(bytes: &[u8], start: usize, key: &[u8]) -> Malformed {
+    let second = Json(&bytes[start..]).members().enumerate().filter(|(_, member)| *member.key == *key).nth(1);
+    Malformed { fault: Fault::RepeatedKey(second.map_or(0, |(index, _)| index)), at: start }
+}
+
+struct Checker<'a, 's, F, const IS_STRICT: bool> {
     bytes: &'a [u8],
     at: usize,
     /// Those of all open objects.
     keys: Vec<Cow<'a, [u8]>>,
+    keys_max: usize,
     number_of: F,
     spans: &'s mut [Range<u32>],
     found: Found<'a>,
 }
 
-impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, '_, F> {
+impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>, const IS_STRICT: bool> Checker<'a, '_, F, IS_STRICT> {
     fn fail<T>(&self, reason: &'static str) -> Result<T, Malformed> {
-        Err(Malformed { reason, at: self.at })
+        Err(Malformed { fault: Fault::Syntax(reason), at: self.at })
     }
 
     /// The next byte that isn't white space.
@@ -107,6 +133,9 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, '_, F> {
     }
 
     fn value(&mut self, depth: usize, number: Option<usize>) -> Result<(), Malformed> {
+        if IS_STRICT {
+            self.count(depth)?;
+        }
         match self.peek() {
             Some(b'{' | b'[') if depth == DEPTH_MAX => self.fail("more than 128 levels of nesting"),
             Some(b'{') => self.object(depth, number),
@@ -120,6 +149,16 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, '_, F> {
                 Ok(())
             }
         }
+    }
+
+    /// Counts the next value.
+    fn count(&mut self, depth: usize) -> Result<(), Malformed> {
+        let first = self.peek();
+        let counts = &mut self.found.counts;
+        counts.values += 1;
+        counts.objects += usize::from(first == Some(b'{'));
+        counts.depth = counts.depth.max(depth + usize::from(matches!(first, Some(b'{' | b'['))));
+        if counts.depth > STRICT_DEPTH_MAX { self.fail("too many levels of nesting") } else { Ok(()) }
     }
 
     fn sequence(&mut self, end: u8, item: impl Fn(&mut Self) -> Result<(), Malformed>) -> Result<(), Malformed> {
@@ -138,8 +177,8 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, '_, F> {
         let (start, first) = (self.at, self.keys.len());
         self.sequence(b'}', |this| {
             let (key, is_plain) = if this.peek() == Some(b'"') { this.string()? } else { this.fail("no key")? };
-            if this.keys.len() == KEYS_MAX {
-                return this.fail("more than 524288 keys in an object and those around it");
+            if this.keys.len() == this.keys_max {
+                return Err(Malformed { fault: Fault::TooManyKeys(this.keys_max), at: this.at });
             }
             let key = if is_plain { key.into() } else { unescape(key) };
             let number = number.and_then(|object| (this.number_of)(object, &key));
@@ -159,14 +198,17 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, '_, F> {
             Ok(())
         })?;
         let keys = &mut self.keys[first..];
-        let has_twice = if keys.len() <= FEW_KEYS {
-            (1..keys.len()).any(|index| keys[..index].contains(&keys[index]))
+        if IS_STRICT {
+            self.found.counts.members += keys.len();
+        }
+        let repeated = if keys.len() <= FEW_KEYS {
+            (1..keys.len()).find(|&index| keys[..index].contains(&keys[index]))
         } else {
             keys.sort_unstable_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
-            keys.windows(2).any(|pair| pair[0] == pair[1])
+            keys.windows(2).position(|pair| pair[0] == pair[1])
         };
-        if has_twice {
-            return Err(Malformed { reason: "a duplicate key in the object", at: start });
+        if let Some(index) = repeated {
+            return Err(repeated_key(self.bytes, start, &keys[index]));
         }
         self.keys.truncate(first);
         Ok(())
@@ -209,6 +251,7 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, '_, F> {
     }
 
     fn number(&mut self) -> Result<(), Malformed> {
+        let start = self.at;
         self.take(b"-");
         if !self.take(b"0") {
             self.digits()?;
@@ -216,9 +259,14 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>> Checker<'a, '_, F> {
         if self.take(b".") {
             self.digits()?;
         }
-        if self.take(b"eE") {
+        let has_exponent = self.take(b"eE");
+        if has_exponent {
             self.take(b"+-");
             self.digits()?;
+        }
+        let may_overflow = has_exponent || self.at - start > f64::MAX_10_EXP as usize;
+        if IS_STRICT && may_overflow && serde_json::from_slice::<f64>(&self.bytes[start..self.at]).is_err() {
+            return self.fail("a number out of range");
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod check;
 pub mod edit;
 mod scan;
+pub mod strict;
 
 use std::{borrow::Cow, ops::Range};
 

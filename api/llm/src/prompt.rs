@@ -111,7 +111,7 @@ impl Prompt {
     pub fn read(route: &Recognized, body: &[u8]) -> Result<Self, Invalid> {
         let mut reader = Reader::new(route, None);
         if !reader.is_form(body) {
-            let json::Found { longest, long_strings } = json::survey(body)?;
+            let json::Found { longest, long_strings, .. } = json::survey(body)?;
             let blanks = body.len() - body.trim_ascii_start().len();
             reader.content.long_strings = long_strings;
             reader.longest = longest.start.saturating_sub(blanks)..longest.end.saturating_sub(blanks);

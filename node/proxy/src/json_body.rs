@@ -1,16 +1,8 @@
 //! Looks through JSON bodies without keeping them. A key that stands twice is refused: policy and upstream could read different ones.
 
-use std::{
-    borrow::Cow,
-    cell::Cell,
-    collections::HashSet,
-    fmt,
-    hash::{BuildHasher, RandomState},
-};
-
 use octelium_api::json::well_formed;
+use octelium_json::strict::{self, Counts};
 use octelium_policy::Value;
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 /// The most keys of nested objects together. Each is remembered until its object ends.
 const KEYS_MAX: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
@@ -48,16 +40,13 @@ fn begins_object(bytes: &[u8]) -> Result<(), String> {
     if is_object { Ok(()) } else { Err("not a JSON object".to_owned()) }
 }
 
-/// Checks that [`object`] would accept a body. It keeps only hashes of the keys of open objects.
+/// Checks that [`object`] would accept a body. It keeps only the keys of open objects.
 ///
 /// # Errors
 /// As there.
 pub fn check(bytes: &[u8]) -> Result<(), String> {
     begins_object(bytes)?;
-    let bytes = well_formed(bytes);
-    let mut deserializer = serde_json::Deserializer::from_slice(&bytes);
-    (&Checker::default()).deserialize(&mut deserializer).map_err(|error| error.to_string())?;
-    deserializer.end().map_err(|error| error.to_string())
+    shape(&well_formed(bytes)).map(drop)
 }
 
 /// What a JSON value takes once it is parsed.
@@ -80,121 +69,14 @@ impl Shape {
     }
 }
 
-/// Looks through any JSON value.
+/// Looks through any JSON value. Half of a surrogate pair is left for the parser to refuse.
 ///
 /// # Errors
 /// A sentence, if `bytes` aren't one JSON value, nest deeper than 128, or have a key twice.
 pub fn shape(bytes: &[u8]) -> Result<Shape, String> {
-    let checked = Checker::default();
-    let mut deserializer = serde_json::Deserializer::from_slice(bytes);
-    (&checked).deserialize(&mut deserializer).map_err(|error| error.to_string())?;
-    deserializer.end().map_err(|error| error.to_string())?;
-    let Checker { deepest, values, objects, members, .. } = checked;
-    Ok(Shape {
-        depth: deepest.get(),
-        values: values.get(),
-        objects: objects.get(),
-        members: members.get(),
-        text: bytes.len(),
-    })
-}
-
-/// The error for a key that stands twice. A long key is cut, as the text of a body belongs in no log.
-fn duplicate_key<E: Error>(key: &str) -> E {
-    let shown: String = key.chars().take(64).collect();
-    E::custom(format!("the key {shown:?} stands twice"))
-}
-
-#[derive(Default)]
-struct Checker {
-    hashes: RandomState,
-    /// Keys of the objects that are open.
-    open_keys: Cell<usize>,
-    depth: Cell<usize>,
-    deepest: Cell<usize>,
-    values: Cell<usize>,
-    objects: Cell<usize>,
-    members: Cell<usize>,
-}
-
-impl Checker {
-    fn enter(&self) {
-        self.depth.set(self.depth.get() + 1);
-        self.deepest.set(self.deepest.get().max(self.depth.get()));
-    }
-
-    fn leave(&self) {
-        self.depth.set(self.depth.get() - 1);
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for &Checker {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        self.values.set(self.values.get() + 1);
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for &Checker {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_bool<E: Error>(self, _: bool) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_i64<E: Error>(self, _: i64) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_u64<E: Error>(self, _: u64) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_f64<E: Error>(self, _: f64) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_str<E: Error>(self, _: &str) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        self.enter();
-        while items.next_element_seed(self)?.is_some() {}
-        self.leave();
-        Ok(())
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
-        // Two different keys have the same hash with a probability of 1 in 2^64. Such a body would be refused.
-        let mut seen = HashSet::new();
-        self.enter();
-        self.objects.set(self.objects.get() + 1);
-        while let Some(key) = entries.next_key::<Cow<'de, str>>()? {
-            if !seen.insert(self.hashes.hash_one(&*key)) {
-                return Err(duplicate_key(&key));
-            }
-            self.open_keys.set(self.open_keys.get() + 1);
-            if self.open_keys.get() > KEYS_MAX {
-                return Err(A::Error::custom(format!("more than {KEYS_MAX} keys")));
-            }
-            self.members.set(self.members.get() + 1);
-            entries.next_value_seed(self)?;
-        }
-        self.open_keys.set(self.open_keys.get() - seen.len());
-        self.leave();
-        Ok(())
-    }
+    let Counts { depth, values, objects, members } =
+        strict::check(bytes, KEYS_MAX).map_err(|error| error.to_string())?;
+    Ok(Shape { depth, values, objects, members, text: bytes.len() })
 }
 
 #[cfg(test)]
