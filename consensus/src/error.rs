@@ -49,6 +49,9 @@ pub enum Error {
     /// The command can't enter the log; nothing was written.
     #[error("the command cannot be proposed: {reason}")]
     Invalid { reason: String },
+    /// Only members may make this request. Nodes up to 0.4.0 recognize it by "is no member of this cluster".
+    #[error("node {node:016x} is no member of this cluster: it was removed, or is yet to join")]
+    NotMember { node: u64 },
     /// There is no room on the disk; nothing was written.
     #[error("{reason}")]
     Full { reason: String },

@@ -95,7 +95,7 @@ impl Replica {
         let answer = match answer {
             Ok(answer) => answer,
             Err(LinkError::Unreachable { .. }) => return Err(Error::NotLeader),
-            Err(LinkError::NoAnswer { .. }) => return Err(Error::Unknown),
+            Err(LinkError::NoAnswer { .. } | LinkError::NotMember { .. }) => return Err(Error::Unknown),
         };
         let told: wire::Proposed = wire::message(&answer).map_err(|reason| Error::Failed { reason })?;
         let outcome = told.result()?;
@@ -172,7 +172,7 @@ impl Replica {
             Some(Ok(answer)) => {
                 wire::message::<wire::Proposed>(&answer).map_err(|reason| Error::Failed { reason })?.result()
             }
-            Some(Err(LinkError::NoAnswer { .. })) => Err(Error::Unknown),
+            Some(Err(LinkError::NoAnswer { .. } | LinkError::NotMember { .. })) => Err(Error::Unknown),
             Some(Err(LinkError::Unreachable { .. })) | None => Err(Error::NotLeader),
         }
     }

@@ -84,6 +84,26 @@ pub struct Status {
     pub is_disk_full: bool,
 }
 
+/// Why a member's [`Status`] isn't known.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StatusError {
+    /// It says that the node that asks is no member.
+    #[error("{0}")]
+    NotMember(String),
+    /// It gave no answer that can be read.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<LinkError> for StatusError {
+    fn from(error: LinkError) -> Self {
+        match error {
+            LinkError::NotMember { reason } => Self::NotMember(reason),
+            error => Self::Other(error.into_reason()),
+        }
+    }
+}
+
 /// The name of the key in the state that says that this node is drained.
 pub fn drained_key(id: u64) -> String {
     format!("{}{id:016x}", keyspace::DRAINED)
@@ -120,7 +140,7 @@ impl Replica {
 
     /// The members as the leader sees them, each with what it says of itself, or why it doesn't answer at once. Without a leader nobody
     /// knows how they are, and who they are is told all the same.
-    pub async fn statuses(&self) -> Vec<(Member, Result<Status, String>)> {
+    pub async fn statuses(&self) -> Vec<(Member, Result<Status, StatusError>)> {
         let members = match self.members().await {
             Ok(members) => members,
             Err(_) => {
@@ -136,7 +156,7 @@ impl Replica {
         futures_util::future::join_all(asking).await
     }
 
-    pub(crate) async fn status_of(&self, member: &Member) -> Result<Status, String> {
+    pub(crate) async fn status_of(&self, member: &Member) -> Result<Status, StatusError> {
         let before = self.inner.wall_clock.unix_millis();
         let wire::Status { version, level, applied, decided, up_seconds, unix_millis, is_disk_full, .. } =
             self.ask_status(member).await?;
@@ -158,15 +178,16 @@ impl Replica {
         best.map_or(self.inner.node_id, |(.., id)| id)
     }
 
-    pub(crate) async fn ask_status(&self, member: &Member) -> Result<wire::Status, String> {
+    pub(crate) async fn ask_status(&self, member: &Member) -> Result<wire::Status, StatusError> {
         Ok(match member.id == self.inner.node_id {
             true => self.status_here(),
             false => {
                 let target = Some((member.id, BasicNode::new(&member.address)));
                 let deadline = Instant::now() + STATUS_WITHIN;
                 let answer = self.send(target, Method::Status, Vec::new(), deadline).await;
-                let answer = answer.ok_or("this node has no cluster address")?.map_err(LinkError::into_reason)?;
-                wire::message(&answer)?
+                let answer =
+                    answer.ok_or_else(|| StatusError::Other("this node has no cluster address".to_owned()))??;
+                wire::message(&answer).map_err(StatusError::Other)?
             }
         })
     }
@@ -251,7 +272,7 @@ impl Replica {
         loop {
             self.members().await?;
             let statuses = self.statuses().await;
-            let is_late = |(member, status): &(Member, Result<Status, String>)| match status {
+            let is_late = |(member, status): &(Member, Result<Status, StatusError>)| match status {
                 Ok(status) => status.decided < index,
                 // Who can't be reached has no say; it refuses when its view has become too old.
                 Err(_) => member.silent.is_some_and(|silent| silent <= LIVE_WITHIN),

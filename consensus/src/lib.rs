@@ -45,7 +45,7 @@ pub use command::{
 pub use directory::{has_begun, peek};
 pub use error::Error;
 pub use freshness::Freshness;
-pub use group::{Member, Status, drained_key, stopping_key};
+pub use group::{Member, Status, StatusError, drained_key, stopping_key};
 pub use log_clock::LogClock;
 pub use machine::boot_time_ns;
 pub use metrics::{GroupStatus, Metrics, Timed};

@@ -141,12 +141,18 @@ pub enum LinkError {
         /// Why.
         reason: String,
     },
+    /// The other node has refused the request with [`crate::Error::NotMember`].
+    #[error("{reason}")]
+    NotMember {
+        /// In its words.
+        reason: String,
+    },
 }
 
 impl LinkError {
     /// The reason, without the node and its address.
     pub fn into_reason(self) -> String {
-        let (Self::Unreachable { reason, .. } | Self::NoAnswer { reason, .. }) = self;
+        let (Self::Unreachable { reason, .. } | Self::NoAnswer { reason, .. } | Self::NotMember { reason }) = self;
         reason
     }
 }

@@ -56,6 +56,9 @@ pub enum FetchError {
     /// There was no response, or the destination isn't allowed.
     #[error("{0}")]
     Send(String),
+    /// The TLS handshake has failed over a certificate.
+    #[error("{0}")]
+    Certificate(String),
     /// A `Location` can't be read.
     #[error("invalid redirect: {0}")]
     Redirect(url::ParseError),

@@ -29,7 +29,8 @@ impl Replica {
     /// Answers a request of the node `from`.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the request is malformed or not that node's to make; else what keeps this node from answering.
+    /// [`Error::Invalid`] if the request is malformed or not that node's to make, [`Error::NotMember`] if only members may make it;
+    /// else what keeps this node from answering.
     pub async fn answer(&self, from: u64, method: Method, request: RequestStream) -> Result<Bytes, Error> {
         self.is_for(from, method)?;
         let answer = match method {
@@ -56,7 +57,7 @@ impl Replica {
         if is_raft || members.is_empty() || members.iter().any(|member| member.id == from) {
             return Ok(());
         }
-        Err(invalid(format!("node {from:016x} is no member of this cluster: it was removed, or is yet to join")))
+        Err(Error::NotMember { node: from })
     }
 
     async fn answer_whole(&self, from: u64, method: Method, request: Bytes) -> Result<Vec<u8>, Error> {

@@ -246,8 +246,7 @@ impl Reconciler {
 
 impl Entry {
     fn may_depend_on_clock(&self, key: &Key) -> bool {
-        key.0 == Kind::Credential
-            && matches!(&self.progress, Progress::Failed(report) if report.message.contains("spec.expiresAt"))
+        key.0 == Kind::Credential && matches!(&self.progress, Progress::Failed(report) if report.is_about_expiry)
     }
 
     fn is_current(&self, item: &Item, state: &State) -> bool {

@@ -35,6 +35,7 @@ pub struct Report {
     pub message: String,
     pub containers: Option<String>,
     pub warnings: Vec<String>,
+    pub is_about_expiry: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -57,6 +58,9 @@ impl From<&Refusal> for Report {
     fn from(refusal: &Refusal) -> Self {
         match refusal {
             Refusal::Invalid(message) => Self::new(Health::Stalled, "Invalid", message),
+            Refusal::InvalidExpiry(message) => {
+                Self { is_about_expiry: true, ..Self::new(Health::Stalled, "Invalid", message) }
+            }
             Refusal::Conflict(message) => Self::new(Health::Stalled, "Conflict", message),
             Refusal::NotPermitted(message) => Self::new(Health::Stalled, "NotPermitted", message),
             Refusal::QuotaExceeded(message) => Self::new(Health::Stalled, "QuotaExceeded", message),

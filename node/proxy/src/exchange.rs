@@ -174,6 +174,12 @@ pub struct Caller {
     pub token: LiveToken,
 }
 
+/// The request of a tool from an API, which its Service has refused.
+pub(crate) struct RefusedRequest {
+    pub service: String,
+    pub id: Id,
+}
+
 /// What was decided and done.
 #[derive(Default)]
 pub struct Outcome {
@@ -221,6 +227,7 @@ pub struct Outcome {
     pub(crate) shadows: Option<Rc<Shadows>>,
     /// For a call of the control API: the call to a model whose content it asks for.
     pub content_of: Option<Box<Id>>,
+    pub(crate) refused_request: Option<Box<RefusedRequest>>,
     /// Set if it is a step of a person's log-in.
     pub login: Option<Box<LoginStep>>,
     /// Whether it is a WebSocket, an event stream or a forwarded gRPC call. These have an opening record.

@@ -67,7 +67,7 @@ use self::{client::Client, target::Target};
 pub use self::{memory::Memory, preview::preview};
 use crate::{
     Proxy, body,
-    exchange::{Exchange, Outcome},
+    exchange::{Exchange, Outcome, RefusedRequest},
     guard::{self, Guards},
     in_flight,
     respond::{Code, Rejection},
@@ -117,6 +117,7 @@ pub(crate) struct Report {
     pub failure: Option<Rejection>,
     /// The approval that the request of an API's tool has asked for or used.
     approval: Option<Box<Approval>>,
+    refused_request: Option<Box<RefusedRequest>>,
     /// Servers that failed or whose lists were cut, and why.
     pub warnings: Vec<(Arc<str>, String)>,
     /// The code of the error that the caller got.
@@ -330,7 +331,7 @@ pub(crate) fn respond(
 }
 
 /// Completes a request that has ended, before its record is written.
-pub(crate) fn finish(call: &Call, Outcome { rejection, decision, approval, .. }: &mut Outcome) {
+pub(crate) fn finish(call: &Call, Outcome { rejection, decision, approval, refused_request, .. }: &mut Outcome) {
     call.client.take();
     let mut report = call.report.borrow_mut();
     if let Some(of_tool) = report.approval.take() {
@@ -341,6 +342,7 @@ pub(crate) fn finish(call: &Call, Outcome { rejection, decision, approval, .. }:
         }
         *approval = Some(of_tool);
     }
+    *refused_request = report.refused_request.take();
     if let Some(failure) = &report.failure {
         *rejection = Some(failure.clone());
     }

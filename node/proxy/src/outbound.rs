@@ -16,7 +16,7 @@ use octelium_http::{
     Body, Request, Response,
     client::{Destinations, Fetch, FetchError, Fetched, Limits},
 };
-use octelium_http1::{Connect, Pool};
+use octelium_http1::{Connect, Pool, SendError};
 use octelium_plugins::{Reservation, buffer};
 use tokio::time::timeout;
 use url::{Position, Url};
@@ -24,7 +24,7 @@ use url::{Position, Url};
 use crate::forward::{
     connect::{Dialer, UpstreamIo},
     resolver::Resolver,
-    tcp,
+    tcp, tls,
 };
 
 /// The headers that follow a redirect to another origin. Any other could hold a credential.
@@ -108,7 +108,10 @@ impl Outbound {
             connector.address(&mut request);
             self.pool.send(connector.pool_key(), &connector, request).await
         };
-        sent.map_err(|error| FetchError::Send(error.to_string()))
+        sent.map_err(|error| match &error {
+            SendError::Connect(cause) if tls::is_about_certificate(cause) => FetchError::Certificate(error.to_string()),
+            _ => FetchError::Send(error.to_string()),
+        })
     }
 }
 

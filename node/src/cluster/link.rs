@@ -341,6 +341,7 @@ impl Link for TlsLink {
                     }
                     Err(unreachable(error.to_string()))
                 }
+                Ok(Err(error)) if error.is::<NotMember>() => Err(LinkError::NotMember { reason: error.to_string() }),
                 Ok(Err(error)) => Err(no_answer(format!("{error:#}"))),
                 Err(_) => Err(no_answer(format!("nothing came within {within:?}"))),
             }
@@ -353,6 +354,11 @@ impl Link for TlsLink {
 #[derive(Debug, thiserror::Error)]
 #[error("it hears another process with this node's id")]
 struct DuplicateNode;
+
+/// A node doesn't know this one as a member.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NotMember(String);
 
 /// One request and its answer.
 pub(super) async fn exchange<B>(sender: &mut http2::SendRequest<B>, request: Request<B>) -> Result<Bytes>
@@ -372,6 +378,11 @@ where
     }
     if status != StatusCode::OK {
         let text: String = String::from_utf8_lossy(&body).chars().take(300).collect();
+        // Nodes up to 0.4.0 say it only in words.
+        let says_not_member = status == StatusCode::BAD_REQUEST && text.contains("is no member of this cluster");
+        if status == StatusCode::GONE || says_not_member {
+            return Err(NotMember(text).into());
+        }
         bail!("{text}");
     }
     Ok(body)

@@ -256,14 +256,16 @@ async fn answer(shared: &Shared, certificate: Option<&CertificateDer<'static>>, 
     });
     match shared.replica.answer(node, method, parts.boxed()).await {
         Ok(answer) => Response::new(Full::new(answer)),
-        Err(error @ Error::Invalid { .. }) if !is_cut.load(Ordering::Relaxed) => {
+        Err(error @ (Error::Invalid { .. } | Error::NotMember { .. })) if !is_cut.load(Ordering::Relaxed) => {
             let (id, method) = (format!("{node:016x}"), method.name());
             // Either may lag: this node may not know yet that the other was admitted, or the other that it was removed.
             match shared.replica.known_members().iter().any(|member| member.id == node) {
                 true => tracing::warn!(node = id, method, %error, "a node sent an invalid message"),
                 false => tracing::debug!(node = id, method, %error, "refused a node that isn't a member"),
             }
-            refuse(StatusCode::BAD_REQUEST, &error.to_string())
+            let status =
+                if matches!(error, Error::NotMember { .. }) { StatusCode::GONE } else { StatusCode::BAD_REQUEST };
+            refuse(status, &error.to_string())
         }
         Err(error) => refuse(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
     }

@@ -8,7 +8,7 @@ use octelium_api::{
     Kind, Object,
     control::{Cluster, Node, node::Role},
 };
-use octelium_consensus::{Member, Replica, Status, Write, drained_key, state::keyspace, stopping_key};
+use octelium_consensus::{Member, Replica, Status, StatusError, Write, drained_key, state::keyspace, stopping_key};
 use octelium_tokens::seal;
 use subtle::ConstantTimeEq;
 use tonic::Code;
@@ -159,13 +159,23 @@ pub(crate) async fn cluster(inner: &Inner) -> Cluster {
 /// The nodes of the cluster, as far as this one can tell: it needs neither a leader nor a majority. `peers`: what gossip says.
 pub async fn look(replica: &Replica, peers: &BTreeMap<u64, Peer>) -> Cluster {
     let statuses = replica.statuses().await;
+    let is_refused = statuses.iter().any(|(_, status)| matches!(status, Err(StatusError::NotMember(_))));
     let told = statuses.into_iter().map(|(member, status)| {
         let peer = peers.get(&member.id);
         node(member, status, peer)
     });
     let mut nodes: Vec<Node> = told.collect();
     nodes.sort_by(|a, b| a.id.cmp(&b.id));
-    Cluster { warning: warning(&nodes), nodes, level: replica.state().level().0 }
+    // A removed node is refused by the others, which still have their majority. `recover` would make it a second
+    // cluster beside them.
+    let warning = if is_refused && lacks_majority(&nodes) {
+        "the other nodes say that this one is no member of their cluster: it was removed, or is yet to join. If it was removed, stop it, \
+         empty its data directory and let it join again"
+            .to_owned()
+    } else {
+        warning(&nodes)
+    };
+    Cluster { warning, nodes, level: replica.state().level().0 }
 }
 
 /// How many of the nodes that vote answer, and how many there are.
@@ -174,17 +184,15 @@ pub fn voters(nodes: &[Node]) -> (usize, usize) {
     voters.fold((0, 0), |(answering, all), node| (answering + usize::from(node.is_reachable), all + 1))
 }
 
+fn lacks_majority(nodes: &[Node]) -> bool {
+    let (answering, all) = voters(nodes);
+    all > 0 && answering <= all / 2
+}
+
 /// Why the cluster can't decide anything, and the remedy; empty if it can.
 fn warning(nodes: &[Node]) -> String {
     let (answering, all) = voters(nodes);
-    if all > 0 && answering <= all / 2 {
-        // A removed node is refused by the others, which still have their majority. `recover` would make it a second
-        // cluster beside them.
-        if nodes.iter().any(|node| node.unreachable_reason.contains("is no member of this cluster")) {
-            return "the other nodes say that this one is no member of their cluster: it was removed, or is yet to join. If it was removed, stop it, \
-                    empty its data directory and let it join again"
-                .to_owned();
-        }
+    if lacks_majority(nodes) {
         let missing = nodes.iter().filter(|node| node.role() != Role::Learner && !node.is_reachable);
         let missing: Vec<_> = missing.map(|node| format!("{} ({})", node.id, node.address)).collect();
         return format!(
@@ -201,14 +209,14 @@ fn warning(nodes: &[Node]) -> String {
     String::new()
 }
 
-fn node(member: Member, status: Result<Status, String>, peer: Option<&Peer>) -> Node {
+fn node(member: Member, status: Result<Status, StatusError>, peer: Option<&Peer>) -> Node {
     let role = match &member {
         Member { is_leader: true, .. } => Role::Leader,
         Member { is_voter: true, .. } => Role::Voter,
         _ => Role::Learner,
     };
     let is_reachable = status.is_ok();
-    let unreachable_reason = status.as_ref().err().cloned().unwrap_or_default();
+    let unreachable_reason = status.as_ref().err().map(ToString::to_string).unwrap_or_default();
     let status = status.unwrap_or_default();
     Node {
         id: format!("{:016x}", member.id),

@@ -65,6 +65,9 @@ pub enum Refusal {
     /// It breaks a rule.
     #[error("{0}")]
     Invalid(String),
+    /// Its expiry breaks a rule, perhaps only by this node's clock.
+    #[error("{0}")]
+    InvalidExpiry(String),
     /// It names a resource that doesn't exist.
     #[error("{0}")]
     Missing(String),
@@ -386,6 +389,9 @@ fn blame(changes: &[Change], rejection: &Rejection) -> Vec<(Key, Refusal)> {
 }
 
 fn refusal(mut violations: Vec<Violation>) -> Refusal {
+    for violation in &mut violations {
+        violation.path = violation.path.split_once(SEPARATOR).unwrap_or_default().1.to_owned();
+    }
     let has = |reason: &str| violations.iter().any(|violation| violation.reason == reason);
     let variant = if has(FORBIDDEN) {
         Refusal::NotPermitted
@@ -393,11 +399,10 @@ fn refusal(mut violations: Vec<Violation>) -> Refusal {
         Refusal::Missing
     } else if violations.iter().all(|violation| violation.code == Code::ResourceExhausted) {
         Refusal::QuotaExceeded
+    } else if violations.iter().any(|violation| violation.path == "spec.expiresAt") {
+        Refusal::InvalidExpiry
     } else {
         Refusal::Invalid
     };
-    for violation in &mut violations {
-        violation.path = violation.path.split_once(SEPARATOR).unwrap_or_default().1.to_owned();
-    }
     variant(Rejection::from(violations).to_string())
 }

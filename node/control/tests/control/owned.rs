@@ -130,3 +130,16 @@ async fn a_rescue_is_not_undone() {
     let state = cluster.replica.state();
     assert_eq!(state.by_name(Kind::ClusterConfig, "default").unwrap().object.attached_policies(), ["deny-all"]);
 }
+
+#[tokio::test]
+async fn a_wrong_expiry_is_told_from_other_mistakes() {
+    let cluster = Cluster::start().await;
+    let refusal = |member: &str| {
+        let text = CREDENTIAL.replace("user:", &format!("{member}, user:"));
+        let object = manifest::parse("test.yaml", &text, &manifest::Limits::default()).unwrap().remove(0).object;
+        let owner = Owner { object: "git/key".into(), source: "list".into(), adopt: None };
+        cluster.control.check_owned(None, &[(object, owner)]).remove(0).err()
+    };
+    assert!(matches!(refusal("expiresAt: '2001-01-01T00:00:00Z'"), Some(Refusal::InvalidExpiry(_))));
+    assert!(matches!(refusal("autoDelete: true"), Some(Refusal::Invalid(_))));
+}

@@ -95,6 +95,15 @@ impl From<Failure> for Refused {
 }
 
 impl Problem {
+    /// What `change`, which this is about, would have created if its name weren't taken.
+    pub fn taken(&self, change: &Change) -> Option<Object> {
+        let is_taken = change.expected_version == ABSENT && self.path == "metadata.resourceVersion";
+        match &change.change {
+            Some(change::Change::Put(bytes)) if is_taken => change.kind.parse::<Kind>().ok()?.decode(bytes).ok(),
+            _ => None,
+        }
+    }
+
     fn at(field: &str, message: &str) -> Self {
         let (index, path) = change_of(field).map_or((None, field), |(index, path)| (Some(index), path));
         let message = match message.split_once(": its version is ") {

@@ -73,6 +73,12 @@ impl Record<'_> {
                 members.iter().filter(|(_, text)| !text.is_empty()).for_each(|(name, text)| out.text(name, text));
             });
         }
+        if let Some(refused) = &outcome.refused_request {
+            out.object("refusedRequest", |out| {
+                out.text("service", &refused.service);
+                out.id("id", refused.id);
+            });
+        }
         if let Some(id) = &outcome.content_of {
             out.id("contentOf", **id);
         }

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     Now, body,
-    exchange::{Exchange, Peer},
+    exchange::{Exchange, Peer, RefusedRequest},
     openapi::Tool,
     pipeline,
     respond::{Code, Rejection},
@@ -214,6 +214,7 @@ pub(super) async fn call(client: &Client, server: &Server, tool: &str, message: 
     // A 401 would make the client log in again at the Service that has accepted it.
     let code = if rejection.code.status() == http::StatusCode::UNAUTHORIZED { Code::Denied } else { rejection.code };
     let cause = format!("Service `{service}` has refused its request {id}: {}", rejection.cause);
+    call.report.borrow_mut().refused_request = Some(Box::new(RefusedRequest { service, id }));
     for_model(client, Rejection { code, cause, ..rejection })
 }
 

@@ -7,6 +7,7 @@ use octelium_api::{
         check_identity_provider_response::{Check, check::State},
     },
 };
+use octelium_http::client::FetchError;
 use octelium_login::{
     github::Github,
     jwt::SKEW_SECONDS,
@@ -40,6 +41,12 @@ impl Trial {
 
 pub(super) fn check(name: &str, state: State, message: impl ToString) -> Check {
     Check { name: name.to_owned(), state: state.into(), message: message.to_string() }
+}
+
+pub(super) fn failed_fetch(name: &str, error: &ProviderError) -> Check {
+    let is_tls = matches!(error, ProviderError::Unreachable { cause: FetchError::Certificate(_), .. });
+    let remedy = if is_tls { "; `spec.tls.trustedCAs` takes a private CA" } else { "" };
+    check(name, State::Failed, format!("{error}{remedy}"))
 }
 
 impl Logins {
@@ -103,11 +110,7 @@ impl Logins {
         };
         let (metadata, date) = match oidc::discover(client.http, spec).await {
             Ok(found) => found,
-            Err(error) => {
-                let is_tls = error.to_string().contains("certificate");
-                let remedy = if is_tls { "; `spec.tls.trustedCAs` takes a private CA" } else { "" };
-                return checks.push(check("discovery", State::Failed, format!("{error}{remedy}")));
-            }
+            Err(error) => return checks.push(failed_fetch("discovery", &error)),
         };
         let skew = date.map(|date| date - self.now_unix());
         checks.push(check("discovery", State::Passed, format!("the issuer is {}", metadata.issuer)));

@@ -22,9 +22,10 @@ const OF_HTTP: [Kept; 3] = [
     ("/request", "method scheme hasQuery path uri bodyBytes"),
     ("/response", "code contentType bodyBytes"),
 ];
-const OF_RECORD: [Kept; 9] = [
+const OF_RECORD: [Kept; 10] = [
     ("", "apiVersion kind metadata grpcStatus isAborted clientAddress host plugin versions requestId traceId"),
     ("/error", "code"),
+    ("/refusedRequest", "service id"),
     ("/approval", "id state"),
     (
         "/entry/common",

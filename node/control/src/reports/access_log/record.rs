@@ -126,6 +126,10 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
 /// Of the record of a tool from an API: the Service that has refused the tool's request, and that request's decision ID.
 pub(crate) fn refused_request(record: &serde_json::Value) -> Option<(&str, &str)> {
     let cause = record["entry"]["info"].get("mcp").and(record["error"]["cause"].as_str())?;
+    if let Some(request) = record.get("refusedRequest") {
+        return request["service"].as_str().zip(request["id"].as_str());
+    }
+    // Nodes up to 0.4.0 say it only in words.
     let (service, rest) = cause.strip_prefix("Service `")?.split_once('`')?;
     let id = rest.strip_prefix(" has refused its request ")?.get(..32)?;
     id.bytes().all(|byte| byte.is_ascii_hexdigit()).then_some((service, id))

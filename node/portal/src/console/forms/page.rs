@@ -285,12 +285,11 @@ impl<'c> Form<'c> {
             return Err(failure);
         }
         for problem in problems {
-            let paths = problem.index.and_then(|index| self.changes.get(index)).map_or(&[][..], |(_, paths)| *paths);
+            let change = problem.index.and_then(|index| self.changes.get(index));
+            let paths = change.map_or(&[][..], |(_, paths)| *paths);
             // The visitor hasn't named these, so they need to be told what they are.
-            let mut derived = self.objects.iter().filter(|it| it.kind().has_data()).map(|it| (it.kind(), it.name()));
-            let taken =
-                derived.find(|(kind, name)| problem.message.contains(&format!("{kind} `{name}` exists already")));
-            let message = match taken {
+            let taken = change.and_then(|(change, _)| problem.taken(change)).filter(|it| it.kind().has_data());
+            let message = match taken.as_ref().map(|it| (it.kind(), it.name())) {
                 Some((kind, name)) => {
                     self.links.push((format!("Open the {kind} {name}"), editor::link(kind, name)));
                     format!(

@@ -5,12 +5,22 @@ use std::io;
 use rustls::{AlertDescription, CertificateError, Error, pki_types::UnixTime};
 use time::OffsetDateTime;
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct CertificateFault(String);
+
+/// Whether [`explain`] has found a certificate, of either side, to be wrong or missing.
+pub fn is_about_certificate(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<CertificateFault>())
+}
+
 /// Replaces a TLS error by a sentence for the operator. Errors that aren't known here stay as they are.
 pub fn explain(error: io::Error, host: &str) -> io::Error {
     let sentence = match error.get_ref().and_then(|error| error.downcast_ref::<Error>()) {
         Some(Error::InvalidCertificate(fault)) => certificate(fault, host),
         Some(Error::InvalidMessage(_)) => {
-            "the upstream doesn't answer with TLS: if it speaks plain HTTP, its URL begins with http://".into()
+            let sentence = "the upstream doesn't answer with TLS: if it speaks plain HTTP, its URL begins with http://";
+            return io::Error::new(error.kind(), sentence);
         }
         Some(Error::AlertReceived(
             AlertDescription::CertificateRequired | AlertDescription::BadCertificate | AlertDescription::UnknownCA,
@@ -20,7 +30,7 @@ pub fn explain(error: io::Error, host: &str) -> io::Error {
         }
         _ => return error,
     };
-    io::Error::new(error.kind(), sentence)
+    io::Error::new(error.kind(), CertificateFault(sentence))
 }
 
 fn certificate(fault: &CertificateError, host: &str) -> String {

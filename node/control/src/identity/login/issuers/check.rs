@@ -12,7 +12,10 @@ use octelium_api::{
 
 use crate::{
     change::rejection::Rejection,
-    identity::login::{Logins, check::check},
+    identity::login::{
+        Logins,
+        check::{check, failed_fetch},
+    },
 };
 
 impl Logins {
@@ -71,8 +74,8 @@ impl Logins {
     /// Fetches them anew, whatever this node remembers.
     async fn check_keys(&self, issuer: &Issuer) -> Check {
         let fetched = match self.signer(issuer) {
-            Ok(cached) => cached.fetch_anew().await.map_err(|error| error.to_string()),
-            Err(refusal) => Err(refusal.cause),
+            Ok(cached) => cached.fetch_anew().await,
+            Err(refusal) => return check("keys", State::Failed, refusal.cause),
         };
         match fetched {
             Ok(signer) if signer.keys.count() == 0 => {
@@ -81,10 +84,7 @@ impl Logins {
             Ok(signer) => {
                 check("keys", State::Passed, format!("{} for signatures by {}", signer.keys.count(), signer.issuer))
             }
-            Err(error) if error.contains("certificate") => {
-                check("keys", State::Failed, format!("{error}; `spec.tls.trustedCAs` takes a private CA"))
-            }
-            Err(error) => check("keys", State::Failed, error),
+            Err(error) => failed_fetch("keys", &error),
         }
     }
 }
