@@ -29,26 +29,31 @@ pub struct Member<'a> {
 
 impl<'a> Json<'a> {
     /// The value that these bytes hold.
+    #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self(bytes.trim_ascii())
     }
 
     /// Its bytes, as they were sent.
+    #[inline]
     pub fn raw(self) -> &'a [u8] {
         self.0
     }
 
     /// Whether it exists and isn't `null`.
+    #[inline]
     pub fn is_set(self) -> bool {
         !matches!(self.0, b"" | b"null")
     }
 
     /// Whether it is an object.
+    #[inline]
     pub fn is_object(self) -> bool {
         self.0.starts_with(b"{")
     }
 
     /// Whether it is an array.
+    #[inline]
     pub fn is_array(self) -> bool {
         self.0.starts_with(b"[")
     }
@@ -86,11 +91,13 @@ impl<'a> Json<'a> {
     }
 
     /// A value without what follows it.
+    #[inline]
     pub fn alone(self) -> Option<Self> {
         Some(Self(&self.0[..value_end(self.0, 0)?]))
     }
 
     /// The items of an array.
+    #[inline]
     pub fn items(self) -> impl Iterator<Item = Self> {
         let (bytes, mut at) = (if self.is_array() { self.0 } else { &[] }, 1);
         std::iter::from_fn(move || {
@@ -118,6 +125,7 @@ impl<'a> Json<'a> {
     }
 
     /// What stands between the quotes of a string, with its escapes.
+    #[inline]
     pub fn escaped(self) -> Option<&'a [u8]> {
         self.0.strip_prefix(b"\"")?.strip_suffix(b"\"")
     }
@@ -140,6 +148,7 @@ impl<'a> Json<'a> {
     }
 
     /// A whole number that isn't negative. `100.0` is one, as some languages write it so.
+    #[inline]
     pub fn count(self) -> Option<u64> {
         // Most are indexes in a stream's events.
         if let [digit @ b'0'..=b'9'] = self.0 {
@@ -150,6 +159,7 @@ impl<'a> Json<'a> {
 }
 
 /// The items of a list. In Google's APIs, a single one needs no brackets.
+#[inline]
 pub fn repeated(value: Json<'_>) -> impl Iterator<Item = Json<'_>> {
     value.items().chain((value.is_set() && !value.is_array()).then_some(value))
 }
@@ -184,6 +194,7 @@ pub fn resembled<'n>(mut key: &[u8], names: impl IntoIterator<Item = &'n str>) -
 }
 
 /// The same for one name.
+#[inline]
 pub fn resembles(key: &[u8], name: &str) -> bool {
     resembled(key, [name]).is_some()
 }
