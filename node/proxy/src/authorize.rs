@@ -130,7 +130,8 @@ pub(crate) fn enforce(exchange: &mut Exchange, decision: AccessDecision) -> Resu
 pub fn api_call(
     proxy: &Proxy,
     exchange: &mut Exchange,
-    (api, method): (&Arc<Route>, Grpc<'_>),
+    api: &Arc<Route>,
+    method: Grpc<'_>,
     routes: &Routes,
     view_age: &ViewAge,
     now: Now,

@@ -38,7 +38,8 @@ pub fn exchange(proxy: &Proxy, page: &Request, path: &str) -> Exchange {
 pub fn admit(
     proxy: &Proxy,
     exchange: &mut Exchange,
-    (api, method): (&Arc<Route>, Grpc<'_>),
+    api: &Arc<Route>,
+    method: Grpc<'_>,
     (session, token): (u128, u128),
     now: Now,
 ) -> Result<(), Rejection> {

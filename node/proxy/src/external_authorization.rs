@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{HeaderName, Version};
-use octelium_actors::router::{EffectiveConfig, Route, Routes, subrequests::Subrequests};
+use octelium_actors::router::{EffectiveConfig, Route, subrequests::Subrequests};
 use octelium_http::{Body, Headers, Request, Response, normalized_name};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    Proxy,
+    Proxy, RouteContext,
     exchange::{self, Caller, Exchange},
     header_rules,
     protocol::Protocol,
@@ -51,13 +51,13 @@ pub(crate) fn remove_forged(exchange: &mut Exchange, subrequests: &Subrequests) 
 /// # Errors
 /// Why there is no response within `timeout`.
 pub(crate) async fn ask(
-    proxy: &Proxy,
+    cx: RouteContext<'_>,
     cause: (&exchange::Request, Option<&Caller>),
-    (route, routes): (&Route, &Routes),
     name: &str,
     request: Request,
     timeout: Duration,
 ) -> Result<Response, String> {
+    let route = cx.route;
     let config = route.subrequests.as_ref().and_then(|all| all.authorizers.get(name));
     let config = config.ok_or_else(|| format!("there is no configuration `{name}`"))?;
     let deadline = Instant::now() + timeout;
@@ -65,12 +65,12 @@ pub(crate) async fn ask(
         // As for Policies, every reading of the path must be allowed.
         let others = cause.0.has_readings.then(|| readings::others(cause.0.path(), &cause.0.target));
         for other in others.iter().flatten() {
-            let response = send(proxy, cause, (route, routes), config, &request, other.target.as_str()).await?;
+            let response = send(cx, cause, config, &request, other.target.as_str()).await?;
             if !response.status.is_success() {
                 return Ok(response);
             }
         }
-        send(proxy, cause, (route, routes), config, &request, cause.0.target.as_str()).await
+        send(cx, cause, config, &request, cause.0.target.as_str()).await
     };
     let sent = timeout_at(deadline, asking).await;
     let sent = sent.map_err(|_| format!("no response within `timeout` ({timeout:?})"))?;
@@ -85,13 +85,13 @@ pub(crate) async fn ask(
 }
 
 async fn send(
-    proxy: &Proxy,
+    cx: RouteContext<'_>,
     (cause, caller): (&exchange::Request, Option<&Caller>),
-    (route, routes): (&Route, &Routes),
     config: &Arc<EffectiveConfig>,
     request: &Request,
     about: &str,
 ) -> Result<Response, Rejection> {
+    let RouteContext { proxy, route, routes } = cx;
     let mut exchange = Exchange::child(cause.copy(), caller.cloned());
     header_rules::switch_config(&mut exchange, route, config)?;
     exchange.request = exchange::Request {

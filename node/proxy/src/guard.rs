@@ -27,7 +27,7 @@ use octelium_plugins::{BufferError, buffer};
 use octelium_policy::{Budget, Value};
 
 use crate::{
-    Now, Proxy,
+    Now, Proxy, RouteContext,
     access_log::capture,
     body,
     context::RequestContext,
@@ -134,11 +134,11 @@ impl Selected {
 impl Guards {
     /// `None` if no condition holds.
     pub fn select(
-        proxy: &Rc<Proxy>,
+        cx: RouteContext<'_>,
         exchange: &mut Exchange,
-        (route, routes): (&Arc<Route>, &Arc<Routes>),
         guards: &[Arc<Guard>],
     ) -> Result<Option<Rc<Self>>, Rejection> {
+        let route = cx.route;
         if guards.is_empty() {
             return Ok(None);
         }
@@ -148,15 +148,11 @@ impl Guards {
         {
             capture::guarded_request(exchange, &body);
         }
-        Ok((!all.is_empty()).then(|| Rc::new(Self::new(proxy, exchange, (route, routes), all))))
+        Ok((!all.is_empty()).then(|| Rc::new(Self::new(cx, exchange, all))))
     }
 
-    fn new(
-        proxy: &Rc<Proxy>,
-        exchange: &Exchange,
-        (route, routes): (&Arc<Route>, &Arc<Routes>),
-        all: Vec<Selected>,
-    ) -> Self {
+    fn new(cx: RouteContext<'_>, exchange: &Exchange, all: Vec<Selected>) -> Self {
+        let RouteContext { proxy, route, routes } = cx;
         let request = &exchange.request;
         let cause = all.iter().filter_map(|one| one.guard.external.as_ref()).map(|external| external.config.reads());
         let cause = cause.reduce(|all, reads| all | reads).map(|reads| {

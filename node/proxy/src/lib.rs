@@ -52,6 +52,7 @@ mod redirect;
 pub mod rehearsal;
 pub mod respond;
 pub mod response_guard;
+mod route_context;
 pub mod routed;
 pub mod scrub;
 pub mod secrets;
@@ -80,7 +81,8 @@ use octelium_actors::{Views, rate_limiter::local::LocalLimits, router::Routes, s
 pub use self::connection::{Connection, TrustedProxy};
 use self::{
     access_log::AccessLog, authenticate::TokenVerifier, built_in::BuiltInEndpoints, configure::GeneratedConfigs,
-    exchange::Id, forward::Forwarder, in_flight::InFlight, random::Random, view_age::ViewAge,
+    exchange::Id, forward::Forwarder, in_flight::InFlight, random::Random, route_context::RouteContext,
+    view_age::ViewAge,
 };
 
 /// How long a caller may take to send what a built-in endpoint reads, and to receive a response of the gateway itself.

@@ -62,7 +62,7 @@ use self::{
     relay::Relay, time_limit::TimeLimit,
 };
 use crate::{
-    Proxy,
+    Proxy, RouteContext,
     exchange::Exchange,
     guard::{self, Guards},
     in_flight,
@@ -146,51 +146,72 @@ impl Call {
     }
 }
 
+/// A [`RouteContext`] with what is known of a call once its configuration is chosen.
+#[derive(Clone, Copy)]
+pub(crate) struct ModelContext<'a> {
+    proxy: &'a Rc<Proxy>,
+    route: &'a Arc<Route>,
+    routes: &'a Arc<Routes>,
+    pub call: &'a Rc<Call>,
+    models: &'a Arc<Models>,
+    pub recognized: &'a Recognized,
+}
+
+impl<'a> ModelContext<'a> {
+    /// `None` if the configuration has no models, or the path is no route.
+    fn new(cx: RouteContext<'a>, call: &'a Rc<Call>, config: &'a EffectiveConfig) -> Option<Self> {
+        let RouteContext { proxy, route, routes } = cx;
+        Some(Self { proxy, route, routes, call, models: config.models.as_ref()?, recognized: call.route.as_ref()? })
+    }
+
+    fn of_route(self) -> RouteContext<'a> {
+        RouteContext { proxy: self.proxy, route: self.route, routes: self.routes }
+    }
+}
+
 /// Answers an allowed request.
 pub(crate) async fn send(
+    cx: RouteContext<'_>,
     call: Rc<Call>,
-    proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
     config: &EffectiveConfig,
     reads: Reads,
 ) -> Result<Response, Rejection> {
     call.plugin_headers.replace(exchange.outcome.effects.edits.added_names());
     // A cache plugin's copy would be charged to a request that has ended.
-    let models = config.models.as_ref().filter(|_| !exchange.outcome.is_background);
-    let (Some(models), Some(recognized)) = (models, &call.route) else {
+    let Some(cx) = ModelContext::new(cx, &call, config).filter(|_| !exchange.outcome.is_background) else {
         return Err(Rejection::new(Code::UpstreamMissing, format!("config `{}` has no models", config.name)));
     };
+    let ModelContext { route, models, recognized, .. } = cx;
     if recognized.endpoint.is_file_or_batch() {
-        return Box::pin(files::respond(&call, proxy, exchange, (route, routes), (models, recognized))).await;
+        return Box::pin(files::respond(cx, exchange)).await;
     }
     if recognized.endpoint.is_list() {
-        return Box::pin(list::respond(proxy, exchange, (route, routes), models, recognized)).await;
+        return Box::pin(list::respond(cx, exchange)).await;
     }
     if recognized.endpoint == octelium_llm::Endpoint::StoredResponse {
-        return Box::pin(stored::routes::respond(&call, proxy, exchange, (route, routes), (models, recognized))).await;
+        return Box::pin(stored::routes::respond(cx, exchange)).await;
     }
     if recognized.endpoint == octelium_llm::Endpoint::Conversation {
-        let responding = stored::conversation::respond(&call, proxy, exchange, (route, routes), (models, recognized));
-        return Box::pin(responding).await;
+        return Box::pin(stored::conversation::respond(cx, exchange)).await;
     }
-    let read = admit::after_plugins(&call, recognized, exchange, route).await?;
-    let recorder = Recorder::new(&call, proxy, exchange, route, &read.0).await?;
-    content::begin(&call, proxy, exchange, route);
-    let trials = guard::shadow::select(proxy, exchange, (route, routes), &models.shadow_guards);
+    let read = admit::after_plugins(cx, exchange).await?;
+    let recorder = Recorder::new(cx, exchange, &read.0).await?;
+    content::begin(cx, exchange);
+    let trials = guard::shadow::select(cx.of_route(), exchange, &models.shadow_guards);
     let answer = async |exchange: &mut Exchange, read: (Bytes, Rc<Prompt>)| {
         guard::models::try_request(&trials, &read.0);
         let read = match models.amendments.is_empty() {
             true => read,
             false => {
                 let selected = amend::Selected::new(exchange, route, &models.amendments)?;
-                Box::pin(selected.apply((&call, recognized), &exchange.request, route, read)).await?
+                Box::pin(selected.apply(cx, &exchange.request, read)).await?
             }
         };
-        answer(&call, proxy, exchange, (route, routes), (models, recognized), read, reads).await
+        answer(cx, exchange, read, reads).await
     };
-    let mut response = match Guards::select(proxy, exchange, (route, routes), &models.guards)? {
-        Some(guards) => Box::pin(guard::models::around(guards, (&call, recognized), exchange, read, answer)).await?,
+    let mut response = match Guards::select(cx.of_route(), exchange, &models.guards)? {
+        Some(guards) => Box::pin(guard::models::around(cx, guards, exchange, read, answer)).await?,
         None => {
             if let Some(recording) = call.content.get() {
                 Box::pin(recording.request(&read.0)).await;
@@ -207,22 +228,20 @@ pub(crate) async fn send(
 
 /// The response in the caller's format: from the cache, or from a target.
 async fn answer(
-    call: &Rc<Call>,
-    proxy: &Rc<Proxy>,
+    cx: ModelContext<'_>,
     exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    (models, recognized): (&Models, &Recognized),
     (body, prompt): (Bytes, Rc<Prompt>),
     reads: Reads,
 ) -> Result<Response, Rejection> {
-    let mut plan = Plan::new(proxy, exchange, (route, routes), (models, recognized), prompt, call.end_user())?;
-    stored::follow(proxy, exchange, (route, models), recognized, &mut plan, &body).await?;
+    let ModelContext { call, models, recognized, .. } = cx;
+    let mut plan = Plan::new(cx, exchange, prompt)?;
+    stored::follow(cx, exchange, &mut plan, &body).await?;
     let creation = match plan.prompt.is_background {
-        true => Some(Box::pin(Creation::reserve(call, proxy, exchange, route, (models, recognized), &mut plan)).await?),
+        true => Some(Box::pin(Creation::reserve(cx, exchange, &mut plan)).await?),
         false => None,
     };
     let keeper = match plan.cache {
-        Some(_) => match Box::pin(cache::look_up(call, proxy, exchange, route, &plan, &body)).await {
+        Some(_) => match Box::pin(cache::look_up(cx, exchange, &plan, &body)).await {
             cache::Found::Hit(response) => return conversations::renamed(call, exchange, response),
             cache::Found::Miss(keeper) => keeper,
         },
@@ -232,8 +251,8 @@ async fn answer(
     let (limit, keep_alive) = (TimeLimit::new(call.started, plan.model.timeout), models.keep_alive);
     let of_budgets = std::mem::take(&mut plan.shadow_limits);
     let shadows = (!of_budgets.is_empty() || !models.shadow_limits.is_empty() && recognized.endpoint.is_metered())
-        .then(|| shadow::Budgets::select(proxy, exchange, route, &models.shadow_limits, of_budgets));
-    let attempts = Attempts::new(call.clone(), proxy, exchange, (route, routes), plan, body, reads);
+        .then(|| shadow::Budgets::select(cx, exchange, of_budgets));
+    let attempts = Attempts::new(cx.of_route(), call.clone(), exchange, plan, body, reads);
     // A stream may last for minutes, and only rules that are evaluated again would need the prompt.
     call.drop_texts();
     exchange.request.buffered.take_if(|_| !(reads.body || reads.body_map || reads.texts));

@@ -54,7 +54,7 @@ use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
 use octelium_actors::{
     access::{AccessDecision, Reason},
-    router::{EffectiveConfig, Route, Routes, mcp::Servers},
+    router::{EffectiveConfig, mcp::Servers},
 };
 use octelium_api::user::{Approval, approval::State};
 use octelium_http::{Body, Response};
@@ -66,7 +66,7 @@ pub(crate) use self::client::IMPERSONAL;
 use self::{client::Client, target::Target};
 pub use self::{memory::Memory, preview::preview};
 use crate::{
-    Proxy, body,
+    RouteContext, body,
     exchange::{Exchange, Outcome, RefusedRequest},
     guard::{self, Guards},
     in_flight,
@@ -216,17 +216,17 @@ fn unknown_method(message: &Message) -> Rejection {
 
 /// Answers an allowed request.
 pub(crate) async fn send(
+    cx: RouteContext<'_>,
     call: Rc<Call>,
-    proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
     config: &EffectiveConfig,
 ) -> Result<Response, Rejection> {
+    let route = cx.route;
     let Some(servers) = &config.servers else {
         return Err(Rejection::new(Code::UpstreamMissing, format!("config `{}` has no MCP servers", config.name)));
     };
-    let guards = Guards::select(proxy, exchange, (route, routes), &servers.guards)?;
-    let trials = guard::shadow::select(proxy, exchange, (route, routes), &servers.shadow_guards);
+    let guards = Guards::select(cx, exchange, &servers.guards)?;
+    let trials = guard::shadow::select(cx, exchange, &servers.shadow_guards);
     if !body::is_large(&exchange.request) {
         call.arguments.take();
     }
@@ -234,7 +234,7 @@ pub(crate) async fn send(
     let scopes = guard::tools::scopes(message.as_ref());
     let answer = async |exchange: &mut Exchange, message: Option<Message>| {
         guard::tools::try_request(&trials, message.as_ref());
-        dispatch(&call, proxy, exchange, (route, routes), (config, servers), message).await
+        dispatch(cx, &call, exchange, config, servers, message).await
     };
     let mut response = match guards {
         Some(guards) => Box::pin(guard::tools::around(guards, exchange, message, answer)).await?,
@@ -250,17 +250,17 @@ pub(crate) async fn send(
 
 /// Brings a message to whoever answers it.
 async fn dispatch(
+    cx: RouteContext<'_>,
     call: &Rc<Call>,
-    proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    (config, servers): (&EffectiveConfig, &Arc<Servers>),
+    config: &EffectiveConfig,
+    servers: &Arc<Servers>,
     message: Option<Message>,
 ) -> Result<Response, Rejection> {
     // That one has a copy of the request from before the decision and the plugins.
     let is_unchanged = exchange.outcome.effects.edits.is_empty() && exchange.request.approvals.is_none();
     let client = call.client.take().filter(|_| is_unchanged);
-    let client = client.unwrap_or_else(|| Client::new(proxy, exchange, (route, routes), call.clone(), servers));
+    let client = client.unwrap_or_else(|| Client::new(cx, exchange, call.clone(), servers));
     if !exchange.outcome.effects.edits.is_empty() {
         Box::pin(target::find_again(&client, exchange)).await?;
     }

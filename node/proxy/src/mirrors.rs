@@ -17,7 +17,7 @@ use octelium_http::{Body, Headers, TimeLimit};
 use octelium_plugins::Reservation;
 
 use crate::{
-    Proxy, body, caller_headers,
+    Proxy, RouteContext, body, caller_headers,
     exchange::Exchange,
     header_rules,
     protocol::Protocol,
@@ -81,24 +81,16 @@ struct Duplicate {
 
 /// Starts the copies of a request that is about to be prepared for `primary`.
 #[inline]
-pub(crate) fn start(
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    primary: &EffectiveConfig,
-) {
+pub(crate) fn start(cx: RouteContext<'_>, exchange: &mut Exchange, primary: &EffectiveConfig) {
+    let route = cx.route;
     if route.subrequests.is_some() && !primary.mirrors.is_empty() {
-        start_all(proxy, exchange, (route, routes), primary);
+        start_all(cx, exchange, primary);
     }
 }
 
 #[inline(never)]
-fn start_all(
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    primary: &EffectiveConfig,
-) {
+fn start_all(cx: RouteContext<'_>, exchange: &mut Exchange, primary: &EffectiveConfig) {
+    let RouteContext { proxy, route, routes } = cx;
     let Exchange { request, outcome, .. } = &*exchange;
     // An approval is for one request, and what must not arrive twice mustn't at a mirror either.
     let is_single = request.approvals.is_some() || outcome.is_at_most_once;

@@ -20,7 +20,7 @@ use octelium_policy::Reads;
 use tokio::time::Instant;
 
 use super::{
-    BUILT_IN_TIMEOUT, Connection, Now, Proxy,
+    BUILT_IN_TIMEOUT, Connection, Now, Proxy, RouteContext,
     access_log::capture,
     approval, authorize, body, browser, compress, configure,
     context::RequestContext,
@@ -203,9 +203,10 @@ async fn run(
         Continue(route) => route,
         Break(response) => return Ok(response),
     };
+    let cx = RouteContext { proxy, route, routes };
     // Only now: an unauthenticated caller can't make us buffer.
     let reads = in_flight::reads(exchange.session(), route);
-    protocol::read(proxy, exchange, (route, routes), reads).await?;
+    protocol::read(cx, exchange, reads).await?;
     // The body may have taken a while.
     let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
     let selected = decide(proxy, exchange, route, reads, now)?;
@@ -226,7 +227,7 @@ async fn run(
     if exchange.request.approvals.is_some() {
         Box::pin(approval::obtain(proxy, exchange, route)).await?;
     }
-    serve(proxy, exchange, route, routes, &config, (&config.plugins, selected)).await
+    serve(cx, exchange, &config, (&config.plugins, selected)).await
 }
 
 /// Finds the Service and the caller, or answers what needs neither a caller nor a decision.
@@ -285,7 +286,8 @@ async fn admit<'r>(
     }
     // Plugins that need no caller run before the token is verified, which costs more.
     if !(route.pre_auth.is_empty() && route.pre_auth_shadows.is_empty())
-        && let Some(response) = Box::pin(plugins::pre_auth(proxy, exchange, route, routes, now)).await?
+        && let Some(response) =
+            Box::pin(plugins::pre_auth(RouteContext { proxy, route, routes }, exchange, now)).await?
     {
         return Ok(Break(response));
     }
@@ -355,18 +357,16 @@ fn decide(
 
 /// Gets the response to an allowed request: from one of the selected plugins, from the configuration, or from upstream.
 pub(crate) async fn serve(
-    proxy: &Rc<Proxy>,
+    cx: RouteContext<'_>,
     exchange: &mut Exchange,
-    route: &Arc<Route>,
-    routes: &Arc<Routes>,
     config: &Arc<EffectiveConfig>,
     (all, selected): (&[Plugin], Vec<Selected>),
 ) -> Result<Response, Rejection> {
+    let route = cx.route;
     // A copy that a cache sends has no record.
     let shadows: &[_] = if exchange.outcome.is_background { &[] } else { &config.shadows };
     if !(selected.is_empty() && shadows.is_empty())
-        && let Some(response) =
-            Box::pin(plugins::on_request(proxy, exchange, route, routes, (all, shadows), selected)).await?
+        && let Some(response) = Box::pin(plugins::on_request(cx, exchange, (all, shadows), selected)).await?
     {
         return Ok(response);
     }
@@ -376,7 +376,7 @@ pub(crate) async fn serve(
         None => {}
     }
     let reads = in_flight::reads(exchange.session(), route);
-    protocol::send(proxy, exchange, route, config, routes, reads).await
+    protocol::send(cx, exchange, config, reads).await
 }
 
 /// The configuration, if nothing has to be evaluated: nobody is asked for anything, no rule chooses it, and it has no expressions.

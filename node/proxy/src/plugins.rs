@@ -30,7 +30,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::snapshot::edit_head;
 use super::{
-    Now, Proxy, authorize, body, canonicalize, compress,
+    Now, Proxy, RouteContext, authorize, body, canonicalize, compress,
     context::RequestContext,
     exchange::{self, Exchange},
     header_rules, in_flight,
@@ -65,16 +65,15 @@ pub(crate) fn owner(route: &Route, session: Option<&Arc<SessionEntry>>, request:
 }
 
 /// Runs the plugins that come before the caller is known.
-pub async fn pre_auth(
-    proxy: &Rc<Proxy>,
+pub(crate) async fn pre_auth(
+    cx: RouteContext<'_>,
     exchange: &mut Exchange,
-    route: &Arc<Route>,
-    routes: &Arc<Routes>,
     now: Now,
 ) -> Result<Option<Response>, Rejection> {
+    let RouteContext { proxy, route, routes } = cx;
     let all = (&*route.pre_auth, &*route.pre_auth_shadows);
     if route.pre_auth.is_empty() {
-        return on_request(proxy, exchange, route, routes, all, Vec::new()).await;
+        return on_request(cx, exchange, all, Vec::new()).await;
     }
     // Plugins may wait. Until the User is known, the caller's address stands for it.
     exchange.charge()?;
@@ -90,7 +89,7 @@ pub async fn pre_auth(
         let seen = octelium_actors::context_of(route, None, Some(&context), now.unix_nanos);
         select(&route.pre_auth, route, None, &seen)
     };
-    let response = on_request(proxy, exchange, route, routes, all, selected?).await?;
+    let response = on_request(cx, exchange, all, selected?).await?;
     if let Some(received) = received {
         exchange.request.headers = received;
     }
@@ -105,14 +104,13 @@ pub async fn pre_auth(
 ///
 /// # Errors
 /// The refusal, of a plugin or because the caller may not go on.
-pub async fn on_request(
-    proxy: &Rc<Proxy>,
+pub(crate) async fn on_request(
+    cx: RouteContext<'_>,
     exchange: &mut Exchange,
-    route: &Arc<Route>,
-    routes: &Arc<Routes>,
     (plugins, left): (&[Plugin], &[Arc<Shadow>]),
     selected: Vec<Selected>,
 ) -> Result<Option<Response>, Rejection> {
+    let RouteContext { proxy, route, routes } = cx;
     let shadows = (!left.is_empty()).then(|| Shadows::of(proxy, exchange, route));
     // Plugins may read it, while the guard looks at the rest of the request.
     let mut body = std::mem::take(&mut exchange.request.body);
@@ -331,8 +329,8 @@ impl Host for PluginHost<'_> {
         request: octelium_http::Request,
         timeout: Duration,
     ) -> octelium_plugins::Asking<'a> {
-        let (cause, service) = ((self.request, self.caller), (&**self.route, &**self.routes));
-        Box::pin(crate::external_authorization::ask(self.proxy, cause, service, config, request, timeout))
+        let cx = RouteContext { proxy: self.proxy, route: self.route, routes: self.routes };
+        Box::pin(crate::external_authorization::ask(cx, (self.request, self.caller), config, request, timeout))
     }
 
     fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent> {

@@ -11,7 +11,7 @@ use octelium_telemetry::Recorder;
 use tokio::time::Instant;
 
 use crate::{
-    Proxy,
+    Proxy, RouteContext,
     access_log::{members::Members, record::Record},
     authenticate::TokenVerifier,
     body,
@@ -108,17 +108,13 @@ pub(crate) fn before_refusal(request: &mut Request, routes: &Routes, rejection: 
 }
 
 /// Reads as much of the body as rules need, and finds what else they see of the request.
-pub(crate) async fn read(
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    reads: Reads,
-) -> Result<(), Rejection> {
+pub(crate) async fn read(cx: RouteContext<'_>, exchange: &mut Exchange, reads: Reads) -> Result<(), Rejection> {
+    let RouteContext { proxy, route, routes } = cx;
     if let (Some(call), Some(service)) = (exchange.request.protocol.mcp().cloned(), &route.mcp) {
         let reading = async {
             mcp::admit::read(&call, Some(&**proxy), exchange, service, routes).await?;
             body::buffer(exchange, route, reads).await?;
-            mcp::target::find(call, proxy, exchange, (route, routes), reads).await
+            mcp::target::find(cx, call, exchange, reads).await
         };
         return Box::pin(reading).await;
     }
@@ -162,19 +158,18 @@ pub(crate) fn chosen(request: &Request) -> Option<Result<Option<Arc<EffectiveCon
 
 /// Gets the response from upstream. `config` is the configuration that was chosen.
 pub(crate) async fn send(
-    proxy: &Rc<Proxy>,
+    cx: RouteContext<'_>,
     exchange: &mut Exchange,
-    route: &Arc<Route>,
     config: &Arc<EffectiveConfig>,
-    routes: &Arc<Routes>,
     reads: Reads,
 ) -> Result<Response, Rejection> {
+    let RouteContext { proxy, route, routes } = cx;
     match &exchange.request.protocol {
         Protocol::Llm(call) => {
-            return Box::pin(llm::send(call.clone(), proxy, exchange, (route, routes), config, reads)).await;
+            return Box::pin(llm::send(cx, call.clone(), exchange, config, reads)).await;
         }
         Protocol::Mcp(call) => {
-            return Box::pin(mcp::send(call.clone(), proxy, exchange, (route, routes), config)).await;
+            return Box::pin(mcp::send(cx, call.clone(), exchange, config)).await;
         }
         // A call is open from here on: its response's head may come only with the last message.
         Protocol::Grpc(_) if !exchange.outcome.is_background => {
@@ -189,7 +184,7 @@ pub(crate) async fn send(
         }
         Protocol::Grpc(_) | Protocol::Http => {}
     }
-    crate::mirrors::start(proxy, exchange, (route, routes), config);
+    crate::mirrors::start(cx, exchange, config);
     let keeps_headers = reads.headers || exchange.request.is_matched_by_headers();
     let prepared = proxy.forwarder.prepare(exchange, route, config, routes, keeps_headers).await?;
     proxy.forwarder.deliver(exchange, route, routes, prepared).await

@@ -56,7 +56,8 @@ impl UserTokens {
         &self,
         client: &Arc<UserClient>,
         exchange: &mut Exchange,
-        (route, routes): (&Route, &Routes),
+        route: &Route,
+        routes: &Routes,
         refused: Option<&[u8]>,
     ) -> Result<HeaderValue, Rejection> {
         let unavailable = |cause: String| Rejection::new(Code::TokenUnavailable, cause);

@@ -177,9 +177,9 @@ impl<'a> Call<'a> {
             return Ok(None);
         }
         let decided = match self.entrance {
-            Entrance::Api(_) => authorize::api_call(proxy, exchange, (route, name), &routes, view_age, now),
+            Entrance::Api(_) => authorize::api_call(proxy, exchange, route, name, &routes, view_age, now),
             Entrance::Console { token, .. } => {
-                console_call::admit(proxy, exchange, (route, name), (token.session, token.id), now)
+                console_call::admit(proxy, exchange, route, name, (token.session, token.id), now)
             }
         };
         if let Err(rejection) = decided {

@@ -393,7 +393,7 @@ fn may_introspect_all(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, n
     exchange.outcome.decision = None;
     let method = grpc::parse_path(INTROSPECT).expect("it names a method");
     let received = exchange.request.headers.clone();
-    authorize::api_call(proxy, exchange, (&route, method), routes, &proxy.view_age, now)?;
+    authorize::api_call(proxy, exchange, &route, method, routes, &proxy.view_age, now)?;
     // The endpoint itself reads the credentials again.
     exchange.request.headers = received;
     Ok(true)

@@ -51,7 +51,7 @@ impl Forwarder {
                     return Err(self.user_tokens.missing(client, exchange, attempt.route));
                 }
                 let refused = replayable.head.headers.get(header::AUTHORIZATION);
-                let token = self.user_tokens.get(client, exchange, (attempt.route, attempt.routes), refused).await?;
+                let token = self.user_tokens.get(client, exchange, attempt.route, attempt.routes, refused).await?;
                 if !replayable.is_whole() {
                     return Ok(sent);
                 }

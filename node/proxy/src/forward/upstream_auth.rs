@@ -82,7 +82,7 @@ impl Forwarder {
                 Box::pin(signing).await
             }
             UpstreamAuth::UserToken(client) => {
-                let token = Box::pin(self.user_tokens.get(client, exchange, (route, routes), None)).await?;
+                let token = Box::pin(self.user_tokens.get(client, exchange, route, routes, None)).await?;
                 Ok(Credential::Header(header::AUTHORIZATION, token))
             }
             UpstreamAuth::Invalid(cause) => Err(Rejection::new(Code::ServiceInvalid, cause)),

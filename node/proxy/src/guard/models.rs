@@ -19,7 +19,7 @@ use crate::{
     body,
     exchange::Exchange,
     in_flight,
-    llm::Call,
+    llm::{Call, ModelContext},
     respond::{Code, Rejection},
 };
 
@@ -36,18 +36,19 @@ fn request_shape(guard: &Guard) -> Option<Shape> {
 
 /// Guards the request, and what `answer` responds to it.
 pub(crate) async fn around(
+    cx: ModelContext<'_>,
     guards: Rc<Guards>,
-    (call, route): (&Call, &Recognized),
     exchange: &mut Exchange,
     (sent, mut prompt): (Bytes, Rc<Prompt>),
     answer: impl AsyncFnOnce(&mut Exchange, (Bytes, Rc<Prompt>)) -> Result<Response, Rejection>,
 ) -> Result<Response, Rejection> {
+    let ModelContext { call, recognized, .. } = cx;
     if let Some(Selected { guard, .. }) = guards.all.iter().find(|one| one.guard.on_response) {
-        check_readable(&guards, guard, route.clone(), &sent).await?;
+        check_readable(&guards, guard, recognized.clone(), &sent).await?;
     }
     let body = in_flight::or_revoked(exchange, pin!(guards.whole(Leg::Request, sent.clone(), request_shape))).await??;
     if body.as_ptr() != sent.as_ptr() {
-        let route = route.clone();
+        let route = recognized.clone();
         let read = body::offload(guards.owner, &body, move |bytes| Prompt::read(&route, bytes)).await?;
         let invalid = |error| Rejection::new(Code::PromptInvalid, format!("after the guards, {error}"));
         prompt = Rc::new(read.map_err(invalid)?);
@@ -89,7 +90,7 @@ pub(crate) async fn around(
     if !is_settled {
         capture::guarded_request(exchange, &kept);
     }
-    in_flight::or_revoked(exchange, pin!(Box::pin(guarded(guards.clone(), route, response)))).await?
+    in_flight::or_revoked(exchange, pin!(Box::pin(guarded(guards.clone(), recognized, response)))).await?
 }
 
 /// Refuses a request whose response `guard` would have to block, before it costs anything.

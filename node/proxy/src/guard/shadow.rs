@@ -3,14 +3,14 @@
 use std::{rc::Rc, sync::Arc};
 
 use bytes::Bytes;
-use octelium_actors::router::{Route, Routes, guards::Guard};
+use octelium_actors::router::guards::Guard;
 use octelium_guard::Shape;
 use octelium_http::{Body, Response};
 use octelium_plugins::buffer;
 
 use super::{Guards, Leg, Outcome, models, selected};
 use crate::{
-    Proxy, body,
+    RouteContext, body,
     exchange::Exchange,
     protocol::Protocol,
     respond::{Code, Rejection},
@@ -29,12 +29,8 @@ pub(crate) struct Trial {
     guards: Rc<Guards>,
 }
 
-pub(crate) fn select(
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    guards: &[Arc<Guard>],
-) -> Vec<Trial> {
+pub(crate) fn select(cx: RouteContext<'_>, exchange: &mut Exchange, guards: &[Arc<Guard>]) -> Vec<Trial> {
+    let RouteContext { proxy, route, .. } = cx;
     let mut trials = Vec::new();
     for guard in guards {
         let shadows = Shadows::of(proxy, exchange, route);
@@ -48,7 +44,7 @@ pub(crate) fn select(
                         protocol: Protocol::Http,
                         owner: shadows.owner(),
                         reserver: body::Reserver::spare(shadows.owner()),
-                        ..Guards::new(proxy, exchange, (route, routes), all.clone())
+                        ..Guards::new(cx, exchange, all.clone())
                     });
                     trials.push(Trial { shadows: shadows.clone(), guard: guard.clone(), leg, guards });
                 }

@@ -5,7 +5,7 @@ use std::{rc::Rc, sync::Arc};
 use bytes::Bytes;
 use http::{HeaderName, Method};
 use octelium_actors::router::{
-    Route, Routes,
+    Routes,
     models::{LlmService, Models},
 };
 use octelium_http::Body;
@@ -13,7 +13,7 @@ use octelium_llm::{Alias, Endpoint, Invalid, Prompt, Protocol, Recognized, end_u
 use octelium_plugins::buffer;
 use percent_encoding::percent_decode_str;
 
-use super::{Call, conversations};
+use super::{Call, ModelContext, conversations};
 use crate::{
     Proxy,
     authenticate::TokenVerifier,
@@ -263,11 +263,10 @@ pub(super) fn check_limits(prompt: &Prompt, LlmService { limits, .. }: &LlmServi
 
 /// Takes the body as plugins have left it. One that they have changed is read again.
 pub(super) async fn after_plugins(
-    call: &Call,
-    recognized: &Recognized,
+    cx: ModelContext<'_>,
     exchange: &mut Exchange,
-    route: &Route,
 ) -> Result<(Bytes, Rc<Prompt>), Rejection> {
+    let ModelContext { route, call, recognized, .. } = cx;
     let taken = match (call.prompt.get(), &route.llm) {
         (Some(known), _) if !exchange.outcome.effects.edits.has_body() => {
             (body::whole(exchange, usize::MAX).await?, known.clone())

@@ -17,14 +17,14 @@ use octelium_actors::{
     },
 };
 use octelium_llm::{
-    Prompt, Reasoning, Recognized,
+    Prompt, Reasoning,
     amend::{self, Amendment, Step},
     json::{self, Json},
 };
 use octelium_plugins::buffer;
 use octelium_policy::{Budget, Context, Expression, Value};
 
-use super::{Call, admit};
+use super::{Call, ModelContext, admit};
 use crate::{
     Now, body,
     context::RequestContext,
@@ -208,11 +208,11 @@ impl<'a> Selected<'a> {
     /// The request as limits, the cache, budgets and targets get it.
     pub async fn apply(
         mut self,
-        (call, recognized): (&Call, &Recognized),
+        cx: ModelContext<'_>,
         request: &Request,
-        route: &Route,
         (mut bytes, mut prompt): (Bytes, Rc<Prompt>),
     ) -> Result<(Bytes, Rc<Prompt>), Rejection> {
+        let ModelContext { route, call, recognized, .. } = cx;
         if !self.steps.is_empty() && !recognized.endpoint.is_passed() {
             // For the new body and the part of it that is being written.
             let reservation = body::Reserver::of(request).wait_for(2 * bytes.len()).await?;

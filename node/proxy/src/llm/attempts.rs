@@ -41,7 +41,7 @@ use super::{
     stored::{self, Accounts, Owner, Sealing},
 };
 use crate::{
-    Proxy, body,
+    Proxy, RouteContext, body,
     exchange::{self, Exchange},
     header_rules,
     respond::{Code, Rejection},
@@ -85,15 +85,8 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    pub fn new(
-        call: Rc<Call>,
-        proxy: &Rc<Proxy>,
-        outer: &Exchange,
-        (route, routes): (&Arc<Route>, &Arc<Routes>),
-        plan: Plan,
-        body: Bytes,
-        reads: Reads,
-    ) -> Self {
+    pub fn new(cx: RouteContext<'_>, call: Rc<Call>, outer: &Exchange, plan: Plan, body: Bytes, reads: Reads) -> Self {
+        let RouteContext { proxy, route, routes } = cx;
         let edits = &outer.outcome.effects.edits;
         let mut request = exchange::Request {
             timeline: outer.request.timeline.share(),
@@ -260,8 +253,7 @@ impl Attempts {
             if failed.cause == Cause::Credential {
                 warn(&self.route, &target.config.name, &failed.rejection.cause);
             }
-            let sent = (&self.incoming, &self.exchange.request);
-            Box::pin(diagnosis::note(&call, &mut failed, sent, (&self.plan, recognized))).await;
+            Box::pin(diagnosis::note(&call, &mut failed, &self.incoming, &self.exchange.request, &self.plan)).await;
             shortest_pause = shortest_pause.into_iter().chain(failed.asked).min();
             if is_last {
                 failed.set_pause(shortest_pause, &call);
@@ -330,7 +322,7 @@ impl Attempts {
 
     async fn accounts_in(&self, translated: &Bytes) -> Result<Option<Rc<Accounts>>, Rejection> {
         let Some(models) = &self.models else { return Ok(None) };
-        Accounts::find(&self.proxy, &self.exchange, (&self.route, models), &self.incoming.reserver, translated, false)
+        Accounts::find(&self.proxy, &self.exchange, &self.route, models, &self.incoming.reserver, translated, false)
             .await
     }
 
@@ -408,7 +400,7 @@ impl Attempts {
         let config = exchange.outcome.config.clone().expect("the request was made for one");
         // A check is no caller's request.
         if self.models.is_some() {
-            crate::mirrors::start(proxy, exchange, (&*route, &*routes), &config);
+            crate::mirrors::start(RouteContext { proxy, route, routes }, exchange, &config);
         }
         let prepared =
             proxy.forwarder.prepare(exchange, route, &config, routes, may_fall_back || self.reads.headers).await?;

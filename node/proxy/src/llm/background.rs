@@ -1,18 +1,17 @@
 //! Creates a response that its provider runs in the background. It outlasts the request, so [`settlement`] reserves and charges for
 //! it as for a batch, and the meter only reads it.
 
-use std::{rc::Rc, sync::Arc};
+use std::rc::Rc;
 
-use octelium_actors::router::{Route, models::Models};
 use octelium_llm::{
-    Cause, Recognized,
+    Cause,
     references::{Kind, Scanner},
 };
 use octelium_translate::Way;
 use tokio::time::Instant;
 
 use super::{
-    Call,
+    Call, ModelContext,
     attempts::{Answer, Attempts},
     budgets,
     failed::Failed,
@@ -22,7 +21,6 @@ use super::{
     stored::Owner,
 };
 use crate::{
-    Proxy,
     exchange::Exchange,
     respond::{Code, Rejection},
 };
@@ -37,13 +35,11 @@ pub(super) struct Creation {
 impl Creation {
     /// Leaves the plan with one candidate, and without cache and budgets.
     pub async fn reserve(
-        call: &Rc<Call>,
-        proxy: &Rc<Proxy>,
+        cx: ModelContext<'_>,
         exchange: &mut Exchange,
-        route: &Arc<Route>,
-        (models, recognized): (&Models, &Recognized),
         plan: &mut Plan,
     ) -> Result<Box<Self>, Rejection> {
+        let ModelContext { proxy, route, call, recognized, .. } = cx;
         let refusal = |why: &str| {
             call.meter.borrow_mut().param = Some("background".to_owned());
             Rejection::new(Code::PromptInvalid, format!("`background` {why}; use `stream` instead"))
@@ -64,7 +60,7 @@ impl Creation {
         budgets::prepare(plan, recognized.endpoint, route.llm.as_ref().and_then(|service| service.output_max()))?;
         plan.candidates.truncate(1);
         let mut estimate = Estimate::default();
-        estimate.add(exchange, route, (models, recognized), plan, "background")?;
+        estimate.add(cx, exchange, plan, "background")?;
         let reservation = settlement::reserve(proxy, exchange, route, estimate, "", Vec::new()).await?;
         plan.candidates[0].is_output_limited |= !plan.limits.is_empty();
         (plan.cache, plan.limits) = (None, Vec::new());

@@ -5,7 +5,7 @@ use std::{rc::Rc, sync::Arc};
 use aws_lc_rs::digest::{Context, Digest, SHA256};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
-use octelium_actors::router::{Route, models::Cache};
+use octelium_actors::router::models::Cache;
 use octelium_http::{Body, BodyError, Headers, Response, Transform};
 use octelium_llm::{
     Endpoint, Recognized, Usage,
@@ -20,8 +20,8 @@ use octelium_plugins::{
 use octelium_translate::Way;
 use serde_json::json;
 
-use super::{Call, admit, outgoing::OF_FORMAT, plan::Plan, receive::set_type, stored::Sealing};
-use crate::{Proxy, body, exchange::Exchange, plugins};
+use super::{Call, ModelContext, admit, outgoing::OF_FORMAT, plan::Plan, receive::set_type, stored::Sealing};
+use crate::{body, exchange::Exchange, plugins};
 
 const X_CACHE: HeaderName = HeaderName::from_static("x-cache");
 /// Two notes among an entry's headers: its [`shape`], and the usage of a Chat stream that doesn't show it.
@@ -53,18 +53,12 @@ pub(super) fn add_header(cache: &Cache, outcome: Outcome, headers: &mut Headers)
 }
 
 /// Looks up a request whose plan has a cache.
-pub(super) async fn look_up(
-    call: &Rc<Call>,
-    proxy: &Proxy,
-    exchange: &Exchange,
-    route: &Route,
-    plan: &Plan,
-    body: &Bytes,
-) -> Found {
-    let (Some((cache, _)), Some(recognized)) = (&plan.cache, &call.route) else { return Found::Miss(None) };
+pub(super) async fn look_up(cx: ModelContext<'_>, exchange: &Exchange, plan: &Plan, body: &Bytes) -> Found {
+    let ModelContext { call, recognized, .. } = cx;
+    let Some((cache, _)) = &plan.cache else { return Found::Miss(None) };
     let note = |outcome| call.meter.borrow_mut().cache = Some((cache.clone(), outcome));
     let control = CacheControl::of(&exchange.request.headers);
-    let Some(place) = place(proxy, exchange, route, recognized, plan, body).await.filter(|_| !control.no_store) else {
+    let Some(place) = place(cx, exchange, plan, body).await.filter(|_| !control.no_store) else {
         note(Outcome::Bypass);
         return Found::Miss(None);
     };
@@ -98,14 +92,8 @@ fn shape(recognized: &Recognized, plan: &Plan) -> &'static str {
 }
 
 /// `None` if the request isn't cached.
-async fn place(
-    proxy: &Proxy,
-    exchange: &Exchange,
-    route: &Route,
-    recognized: &Recognized,
-    plan: &Plan,
-    body: &Bytes,
-) -> Option<Place> {
+async fn place(cx: ModelContext<'_>, exchange: &Exchange, plan: &Plan, body: &Bytes) -> Option<Place> {
+    let ModelContext { proxy, route, recognized, .. } = cx;
     let (request, endpoint, (cache, scope)) = (&exchange.request, recognized.endpoint, plan.cache.as_ref()?);
     // A node that is cut off may have missed a purge. With a Session, authentication has checked that.
     let is_cut_off = exchange.session().is_none() && proxy.view_age.is_too_old();

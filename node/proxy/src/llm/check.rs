@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{HeaderValue, header};
 use octelium_actors::router::{
-    Route, Routes,
+    Route,
     models::{ModelName, ModelRoute, Target},
 };
 use octelium_api::control::{CheckModelsRequest, CheckModelsResponse, TargetCheck, target_check};
@@ -29,7 +29,7 @@ use super::{
     time_limit::TimeLimit,
 };
 use crate::{
-    Proxy,
+    Proxy, RouteContext,
     exchange::{self, Caller, Exchange},
     protocol,
 };
@@ -55,9 +55,7 @@ pub enum Error {
 }
 
 struct Checker<'a> {
-    proxy: &'a Rc<Proxy>,
-    route: &'a Arc<Route>,
-    routes: &'a Arc<Routes>,
+    cx: RouteContext<'a>,
     cause: &'a exchange::Request,
     caller: Option<Caller>,
 }
@@ -81,7 +79,7 @@ pub async fn run(
     let mut targets = targets
         .filter(|(name, _, target)| seen.insert((&target.config.name, target.model_for(name), &target.overrides)))
         .skip(request.skip as usize);
-    let checker = Checker { proxy, route, routes: &routes, cause, caller };
+    let checker = Checker { cx: RouteContext { proxy, route, routes: &routes }, cause, caller };
     let checks = targets.by_ref().take(TARGETS_MAX).map(|(name, model, target)| checker.check(name, model, target));
     Ok(CheckModelsResponse { targets: join_all(checks).await, has_more: targets.next().is_some() })
 }
@@ -144,7 +142,7 @@ impl Checker<'_> {
     }
 
     fn mode(&self, target: &Target, model: &str) -> Mode {
-        match target.describe(model, self.route.llm.as_deref()).1.mode {
+        match target.describe(model, self.cx.route.llm.as_deref()).1.mode {
             Mode::Unknown if model.contains("embed") => Mode::Embedding,
             mode => mode,
         }
@@ -153,10 +151,10 @@ impl Checker<'_> {
     /// A name that a wildcard matches: if possible, that of the cheapest model for chat that the provider lists.
     async fn example(&self, model: &ModelRoute, target: &Target) -> Option<String> {
         let cause = (self.cause, self.caller.as_ref());
-        let list = list::provider_list(self.proxy, cause, (self.route, self.routes), target).await;
+        let list = list::provider_list(self.cx, cause, target).await;
         let mut listed: Vec<_> = list.models.iter().map(|(name, _)| name).collect();
         listed.sort_by_cached_key(|name| matches!(self.mode(target, name), Mode::Embedding | Mode::Other));
-        let known = target.current_models(self.route.llm.as_deref());
+        let known = target.current_models(self.cx.route.llm.as_deref());
         let known = known.iter().filter(|name| listed.is_empty() || listed.contains(name));
         known.chain(listed.iter().copied()).find_map(|name| target.asked_for(model, name))
     }
@@ -173,7 +171,7 @@ impl Checker<'_> {
         let recognized = Recognized::of("POST", probe.path(), Protocol::OpenAi).expect("probes have routes");
         let body = Bytes::from(probe.request(asked).to_string());
         let prompt = Rc::new(Prompt::read(&recognized, &body).map_err(Problem::unsent)?);
-        let mut candidate = Candidate::new(self.route, target, check.model.as_str().into(), &recognized, &prompt)
+        let mut candidate = Candidate::new(self.cx.route, target, check.model.as_str().into(), &recognized, &prompt)
             .map_err(Problem::unsent)?;
         candidate.output_max = probe.output_max();
         let call = Rc::new(Call::new(Protocol::OpenAi, Some(recognized)));
@@ -187,16 +185,15 @@ impl Checker<'_> {
             shadow_limits: Vec::new(),
             payer: Rc::default(),
             place: super::queue::Place::unranked(
-                self.route.models().next().map_or(&Default::default(), |it| &it.queue),
+                self.cx.route.models().next().map_or(&Default::default(), |it| &it.queue),
             ),
-            unix_nanos: self.proxy.views.clock.unix_nanos(crate::Now::at(exchange.request.started).unix_nanos),
+            unix_nanos: self.cx.proxy.views.clock.unix_nanos(crate::Now::at(exchange.request.started).unix_nanos),
             caller_id: None,
             unsupported: Default::default(),
             cache: None,
             accounts: None,
         };
-        let routes = (self.route, self.routes);
-        let attempts = Attempts::new(call.clone(), self.proxy, &exchange, routes, plan, body, target.config.reads());
+        let attempts = Attempts::new(self.cx, call.clone(), &exchange, plan, body, target.config.reads());
         let response = match Box::pin(attempts.run(limit.deadline, None)).await {
             Ok(answer) => {
                 let body = Relay::pass(call.clone(), answer, limit, None).body.collect(RESPONSE_BYTES_MAX);
@@ -224,11 +221,11 @@ impl Checker<'_> {
         let mut headers = Headers::new();
         headers.append(&header::CONTENT_TYPE, &HeaderValue::from_static("application/json"));
         let request = exchange::Request {
-            host: self.route.fqdn.to_string(),
+            host: self.cx.route.fqdn.to_string(),
             target: probe.path().to_owned().into(),
             headers,
             protocol: protocol::Protocol::Llm(call.clone()),
-            route: Some(self.route.clone()),
+            route: Some(self.cx.route.clone()),
             ..self.cause.copy()
         };
         Exchange::child(request, self.caller.clone())

@@ -17,7 +17,6 @@ use std::{
 
 use bytes::Bytes;
 use http::header;
-use octelium_actors::router::Route;
 use octelium_api::control::{CallContent, ContentPart};
 use octelium_http::{Headers, Response};
 use octelium_llm::{Framing, Protocol, Recognized};
@@ -25,9 +24,9 @@ use prost::Message;
 
 use self::store::{Key, Request};
 pub use self::{answer::Answer, request::read_request, store::Store};
-use super::{Call, receive::has_type};
+use super::{Call, ModelContext, receive::has_type};
 use crate::{
-    Proxy, body,
+    body,
     exchange::Exchange,
     guard::{Leg, Outcome},
     share::Holding,
@@ -56,7 +55,8 @@ enum Progress {
 
 /// Begins to record a call, if its Service asks for that.
 #[inline]
-pub(super) fn begin(call: &Call, proxy: &Proxy, exchange: &Exchange, route: &Route) {
+pub(super) fn begin(cx: ModelContext<'_>, exchange: &Exchange) {
+    let ModelContext { proxy, route, call, .. } = cx;
     if route.llm.as_ref().is_some_and(|service| service.records_content) && proxy.content.is_on() {
         call.content.get_or_init(|| {
             Rc::new(Recording {

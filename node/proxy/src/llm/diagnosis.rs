@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 use http::HeaderValue;
 use octelium_actors::router::models::Target;
 use octelium_http::Headers;
-use octelium_llm::{Cause, Recognized};
+use octelium_llm::Cause;
 use smallvec::SmallVec;
 
 pub(super) use self::error::RawError;
@@ -63,19 +63,14 @@ impl Evidence {
 }
 
 /// Diagnoses the last attempt, which had no content.
-pub(super) async fn note(
-    call: &Call,
-    failed: &mut Failed,
-    (incoming, request): (&Incoming, &Request),
-    (plan, recognized): (&Plan, &Recognized),
-) {
+pub(super) async fn note(call: &Call, failed: &mut Failed, incoming: &Incoming, request: &Request, plan: &Plan) {
     let prepared = failed.error.take().and_then(|error| prepare(&call.meter.borrow(), *error, failed.cause));
     let mut diagnosis = Diagnosis::default();
     if let Some((error, redactor)) = prepared {
         let redact = move |body: &[u8]| error.redacted(&redactor, Some(body));
         diagnosis.error = body::offload(request.owner(), &incoming.body, redact).await.ok();
         if matches!(failed.cause, Cause::Request | Cause::ContextTooLong) && incoming.body.len() <= COMPARED_BYTES_MAX {
-            let comparing = compare(call, (incoming, request), (plan, recognized));
+            let comparing = compare(call, incoming, request, plan);
             diagnosis.edits = tokio::time::timeout(COMPARE_TIMEOUT, comparing).await.ok().flatten().unwrap_or_default();
         }
     } else {
@@ -114,11 +109,8 @@ fn prepare(meter: &Meter, mut error: RawError, cause: Cause) -> Option<(RawError
 }
 
 /// Makes the last attempt's request again, because keeping it would cost each call that succeeds its memory.
-async fn compare(
-    call: &Call,
-    (incoming, request): (&Incoming, &Request),
-    (plan, recognized): (&Plan, &Recognized),
-) -> Option<Vec<Edit>> {
+async fn compare(call: &Call, incoming: &Incoming, request: &Request, plan: &Plan) -> Option<Vec<Edit>> {
+    let recognized = call.route.as_ref()?;
     let (candidate, is_translated) = {
         let meter = call.meter.borrow();
         (meter.attempts.last()?.candidate.clone(), meter.translated.is_some())

@@ -29,9 +29,9 @@ use octelium_llm::{Endpoint, Protocol, Recognized};
 use octelium_policy::{Context, Value};
 
 use self::input::Input;
-use super::{Call, failed::Failed, receive::set_type, stored::Owner};
+use super::{Call, ModelContext, failed::Failed, receive::set_type, stored::Owner};
 use crate::{
-    Now, Proxy, body,
+    Now, Proxy, RouteContext, body,
     exchange::Exchange,
     in_flight,
     respond::{Code, Rejection},
@@ -55,13 +55,8 @@ struct Files {
 }
 
 /// Answers an allowed request.
-pub(super) async fn respond(
-    call: &Rc<Call>,
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    (models, recognized): (&Arc<Models>, &Recognized),
-) -> Result<Response, Rejection> {
+pub(super) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<Response, Rejection> {
+    let ModelContext { proxy, route, routes, call, models, recognized } = cx;
     let owner = Owner::of(proxy, exchange, route).await?;
     let mut headers = exchange.request.headers.clone();
     exchange.outcome.effects.edits.apply(&mut headers);
@@ -116,6 +111,10 @@ impl Files {
             RecordKind::Batch if self.is_anthropic() => Box::pin(self.create_inline(input)).await,
             RecordKind::Batch => Box::pin(self.create_from_file(input)).await,
         }
+    }
+
+    fn of_route(&self) -> RouteContext<'_> {
+        RouteContext { proxy: &self.proxy, route: &self.route, routes: &self.routes }
     }
 
     fn check_type(&self, media_type: &str) -> Result<(), Rejection> {

@@ -11,18 +11,16 @@ use futures_util::future::join_all;
 use http::{HeaderValue, Method, StatusCode, header};
 use octelium_actors::{
     access,
-    router::{
-        Route, Routes,
-        models::{List, ModelRoute, Models, Target},
-    },
+    router::models::{List, ModelRoute, Target},
 };
 use octelium_http::{Body, Request, Response};
-use octelium_llm::{Endpoint, Protocol, Recognized, list};
+use octelium_llm::{Endpoint, Protocol, list};
 use octelium_policy::{Budget, Context, Value};
 use tokio::time::timeout;
 
+use super::ModelContext;
 use crate::{
-    Now, Proxy,
+    Now, RouteContext,
     exchange::{self, Caller, Exchange},
     in_flight,
     respond::{Code, Rejection},
@@ -35,17 +33,12 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 const LIST_BYTES_MAX: usize = 8 << 20;
 const LIST_MODELS_MAX: usize = 2000;
 
-pub(super) async fn respond(
-    proxy: &Proxy,
-    exchange: &mut Exchange,
-    (route, routes): (&Route, &Routes),
-    models: &Models,
-    recognized: &Recognized,
-) -> Result<Response, Rejection> {
+pub(super) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<Response, Rejection> {
+    let ModelContext { route, models, recognized, .. } = cx;
     let (guard, watched, _) = exchange.guarded();
     let cause = (watched.request, watched.caller);
     let wildcards: Vec<_> = models.routes.iter().filter_map(|model| Some((model, lister(model)?))).collect();
-    let lists = join_all(wildcards.iter().map(|(_, target)| provider_list(proxy, cause, (route, routes), target)));
+    let lists = join_all(wildcards.iter().map(|(_, target)| provider_list(cx.of_route(), cause, target)));
     let lists = in_flight::until_revoked(guard, watched, pin!(lists)).await?;
 
     let protocol = recognized.protocol;
@@ -99,11 +92,11 @@ fn lister(model: &ModelRoute) -> Option<&Arc<Target>> {
 
 /// A provider that fails costs only its own names.
 pub(super) async fn provider_list(
-    proxy: &Proxy,
+    cx: RouteContext<'_>,
     cause: (&exchange::Request, Option<&Caller>),
-    (route, routes): (&Route, &Routes),
     target: &Target,
 ) -> Arc<List> {
+    let RouteContext { proxy, route, routes } = cx;
     if let Some(known) = target.health.list.load_full().filter(|known| Instant::now() < known.expires) {
         return known;
     }

@@ -7,8 +7,8 @@ use std::{
 };
 
 use octelium_actors::router::{
-    Route, Routes,
-    models::{Cache, ModelName, ModelRoute, Models, Target, TokenLimit, budget::CompiledBudget},
+    Route,
+    models::{Cache, ModelName, ModelRoute, Target, TokenLimit, budget::CompiledBudget},
 };
 use octelium_api::core::service::spec::config::llm::{Unsupported, model_route::Choose};
 use octelium_llm::{Endpoint, Prompt, Protocol, Recognized, price::Price};
@@ -16,9 +16,9 @@ use octelium_plugins::RequestView;
 use octelium_policy::{Budget, Expression, Value};
 use octelium_translate::{Provider, Refused, Way, way};
 
-use super::{queue::Place, stored::Accounts};
+use super::{ModelContext, queue::Place, stored::Accounts};
 use crate::{
-    Now, Proxy, body,
+    Now, body,
     context::RequestContext,
     exchange::Exchange,
     plugins,
@@ -123,14 +123,8 @@ impl Candidate {
 }
 
 impl Plan {
-    pub fn new(
-        proxy: &Proxy,
-        exchange: &Exchange,
-        (route, routes): (&Route, &Routes),
-        (models, recognized): (&Models, &Recognized),
-        prompt: Rc<Prompt>,
-        end_user: &str,
-    ) -> Result<Self, Rejection> {
+    pub fn new(cx: ModelContext<'_>, exchange: &Exchange, prompt: Rc<Prompt>) -> Result<Self, Rejection> {
+        let ModelContext { proxy, route, routes, call, models, recognized } = cx;
         let chosen = super::amend::model(&exchange.request);
         let name = chosen.unwrap_or(&prompt.model);
         let model = models.find(name).ok_or_else(|| super::unknown_model(name))?;
@@ -153,7 +147,7 @@ impl Plan {
         }
         let budgets = if recognized.endpoint.is_metered() { budgets.as_slice() } else { &[] };
         let user_name = session.map(|session| session.user.reference.name.as_str());
-        let (mut limits, shadow_limits) = limits_of(budgets, user_name, end_user, unix_nanos)?;
+        let (mut limits, shadow_limits) = limits_of(budgets, user_name, call.end_user(), unix_nanos)?;
         for limit in models.limits.iter().filter(|_| recognized.endpoint.is_metered()) {
             select(&mut limits, limit, &mut view)?;
         }

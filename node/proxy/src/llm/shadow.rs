@@ -7,7 +7,7 @@ use octelium_plugins::{RequestView, shadow::SUFFIX};
 use octelium_policy::Budget;
 
 use super::{
-    Call,
+    Call, ModelContext,
     budgets::{self, Admission},
     meter::Meter,
     plan::{self, Limits, Plan},
@@ -53,17 +53,12 @@ pub(super) fn add_plugins(
 }
 
 impl Budgets {
-    /// Those of `limits`, and the plugins among `all` whose conditions hold.
-    pub fn select(
-        proxy: &Proxy,
-        exchange: &mut Exchange,
-        route: &Arc<Route>,
-        all: &[Arc<TokenLimit>],
-        mut limits: Limits,
-    ) -> Self {
+    /// Those of `limits`, and the plugins whose conditions hold.
+    pub fn select(cx: ModelContext<'_>, exchange: &mut Exchange, mut limits: Limits) -> Self {
+        let ModelContext { proxy, route, models, .. } = cx;
         let shadows = Shadows::of(proxy, exchange, route);
         let note = |limit: &TokenLimit, rejection: Rejection| shadows.note(Kind::Budget, name(limit), rejection.into());
-        add_plugins(exchange, route, all, &mut limits, note);
+        add_plugins(exchange, route, &models.shadow_limits, &mut limits, note);
         Self { shadows, limits }
     }
 
@@ -85,7 +80,7 @@ impl Budgets {
             let (proxy, route, shadows, call) = (proxy.clone(), route.clone(), self.shadows.clone(), call.clone());
             self.shadows.spawn(Kind::Budget, name, async move {
                 let meter = RefCell::<Meter>::default();
-                let verdict = match reserve(&proxy, &exchange, &route, (plan, admission), &meter).await {
+                let verdict = match reserve(&proxy, &exchange, &route, plan, admission, &meter).await {
                     Ok(verdict) => verdict,
                     Err(rejection) => return Some(rejection.into()),
                 };
@@ -105,7 +100,8 @@ async fn reserve(
     proxy: &Proxy,
     exchange: &Exchange,
     route: &Route,
-    (mut plan, admission): (Plan, Admission),
+    mut plan: Plan,
+    admission: Admission,
     meter: &RefCell<Meter>,
 ) -> Result<Option<Verdict>, Rejection> {
     let first = |plan: &Plan| plan.candidates.first().map(|first| (first.label(), first.output_max));

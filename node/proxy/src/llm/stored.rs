@@ -101,7 +101,8 @@ pub(crate) fn target_at<'a>(route: &'a Route, models: &'a Models, at: Home) -> O
 /// Where something new goes whose content names no model. The parameter `model` can name one.
 pub(super) fn new_home<'a>(
     exchange: &Exchange,
-    (route, models): (&Route, &'a Models),
+    route: &Route,
+    models: &'a Models,
     has_routes: impl Fn(&Target) -> bool,
 ) -> Result<Option<&'a Arc<Target>>, Rejection> {
     let mut parameters = url::form_urlencoded::parse(exchange.request.query().unwrap_or_default().as_bytes());

@@ -26,7 +26,7 @@ use octelium_policy::{Context, Prospect, Value};
 
 use super::{Call, patience, redirect, reply::Reply, seal::Seal};
 use crate::{
-    Now, Proxy, bearer, caller_headers, configure,
+    Now, Proxy, RouteContext, bearer, caller_headers, configure,
     context::RequestContext,
     exchange::{self, Caller, Exchange, Outcome},
     header_rules, in_flight,
@@ -124,13 +124,8 @@ pub(super) fn lost() -> Rejection {
 }
 
 impl Client {
-    pub fn new(
-        proxy: &Rc<Proxy>,
-        exchange: &Exchange,
-        (route, routes): (&Arc<Route>, &Arc<Routes>),
-        call: Rc<Call>,
-        servers: &Arc<Servers>,
-    ) -> Rc<Self> {
+    pub fn new(cx: RouteContext<'_>, exchange: &Exchange, call: Rc<Call>, servers: &Arc<Servers>) -> Rc<Self> {
+        let RouteContext { proxy, route, routes } = cx;
         let edits = &exchange.outcome.effects.edits;
         let mut request = exchange::Request {
             timeline: exchange.request.timeline.share(),

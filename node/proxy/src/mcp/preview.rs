@@ -12,7 +12,7 @@ use super::{
     lists::{Lists, Shown},
 };
 use crate::{
-    Now, Proxy, configure,
+    Now, Proxy, RouteContext, configure,
     context::RequestContext,
     exchange::{self, Caller, Exchange},
     protocol::Protocol,
@@ -74,7 +74,7 @@ pub async fn preview(
         configure::choose(route, &context, &proxy.generated_configs).map_err(|rejection| rejection.cause)?
     };
     let servers = config.as_ref().and_then(|config| config.servers.as_ref()).ok_or("no configuration applies")?;
-    let client = Client::new(proxy, &exchange, (route, &routes), call.clone(), servers);
+    let client = Client::new(RouteContext { proxy, route, routes: &routes }, &exchange, call.clone(), servers);
     client.is_preview.set(true);
     if with_definitions {
         return Box::pin(definitions(&client)).await;

@@ -17,7 +17,7 @@ use super::{
     target::{self, Target},
     view,
 };
-use crate::{body, exchange::Exchange, in_flight, rehearsal::Means, respond::Rejection};
+use crate::{RouteContext, body, exchange::Exchange, in_flight, rehearsal::Means, respond::Rejection};
 
 /// The path and the body of a call of the sample's tool, in the newest version that the Service serves.
 pub(crate) fn call(
@@ -55,7 +55,7 @@ pub(crate) async fn read(
     }
     body::buffer(exchange, route, reads).await?;
     if let Some(proxy) = means.proxy {
-        Box::pin(target::find(call.clone(), proxy, exchange, (route, routes), reads)).await?;
+        Box::pin(target::find(RouteContext { proxy, route, routes }, call.clone(), exchange, reads)).await?;
     } else if let Some((message, _, servers)) = target::choose(&call, means.generated, exchange, route, reads).await? {
         let target = by_name(message, servers).map(|target| api::complete(target, message, routes));
         seen.unknown.extend(target.is_none().then_some(["server", "tool"]).into_iter().flatten());

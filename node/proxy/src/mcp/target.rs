@@ -5,7 +5,7 @@ use std::{rc::Rc, sync::Arc, time::Duration};
 use bytes::Bytes;
 use hashbrown::HashSet;
 use octelium_actors::router::{
-    EffectiveConfig, Route, Routes,
+    EffectiveConfig, Route,
     mcp::{Server, Servers},
 };
 use octelium_mcp::{Fault, Json, Kind, Listing, Message, Method, alias, fault::INVALID_PARAMS, fields::unpack, folded};
@@ -18,7 +18,7 @@ use super::{
     suspend, view,
 };
 use crate::{
-    Now, Proxy, approval, authorize, body, configure,
+    Now, RouteContext, approval, authorize, body, configure,
     context::RequestContext,
     exchange::Exchange,
     in_flight,
@@ -114,15 +114,15 @@ pub(super) async fn choose<'c>(
 
 /// Chooses the configuration, and finds the target among its servers.
 pub(crate) async fn find(
+    cx: RouteContext<'_>,
     call: Rc<Call>,
-    proxy: &Rc<Proxy>,
     exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
     reads: Reads,
 ) -> Result<(), Rejection> {
+    let RouteContext { proxy, route, .. } = cx;
     let chosen = choose(&call, &proxy.generated_configs, exchange, route, reads).await?;
     let Some((message, config, servers)) = chosen else { return Ok(()) };
-    let client = Client::new(proxy, exchange, (route, routes), call.clone(), servers);
+    let client = Client::new(cx, exchange, call.clone(), servers);
     if super::connect::may_ask(&client) {
         in_flight::or_revoked(
             exchange,

@@ -1,14 +1,14 @@
 //! The gateway's side of the cache plugin: what it knows of a request, and revalidation in the background.
 
-use std::{rc::Rc, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use octelium_actors::router::{Access, EffectiveConfig, Route, Routes, header_rules::Forwarded};
+use octelium_actors::router::{Access, EffectiveConfig, header_rules::Forwarded};
 use octelium_http::Response;
 use octelium_plugins::cache::{self, Environment, Revalidation};
 
 use super::PluginHost;
 use crate::{
-    Now, Proxy,
+    Now, Proxy, RouteContext,
     context::RequestContext,
     exchange::{Exchange, Outcome},
     header_rules, pipeline,
@@ -81,7 +81,8 @@ pub(super) fn revalidate(host: &PluginHost<'_>, Revalidation { effects, rank, bo
     exchange.guard = Some(proxy.in_flight.enter(&exchange, &route));
     tokio::task::spawn_local(async move {
         let fetching = Box::pin(async {
-            let Some(mut response) = send(&proxy, &mut exchange, &route, &routes, rank).await? else { return Ok(()) };
+            let cx = RouteContext { proxy: &proxy, route: &route, routes: &routes };
+            let Some(mut response) = send(cx, &mut exchange, rank).await? else { return Ok(()) };
             super::pass(&mut exchange, &mut response, None).await?;
             let mut bytes = 0;
             while bytes <= body_bytes_max
@@ -101,13 +102,8 @@ pub(super) fn revalidate(host: &PluginHost<'_>, Revalidation { effects, rank, bo
 }
 
 /// Has the request pass the plugins behind the cache, and forwards it; `None` if one of them answers.
-async fn send(
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    route: &Arc<Route>,
-    routes: &Arc<Routes>,
-    rank: u16,
-) -> Result<Option<Response>, Rejection> {
+async fn send(cx: RouteContext<'_>, exchange: &mut Exchange, rank: u16) -> Result<Option<Response>, Rejection> {
+    let route = cx.route;
     let Some(config) = exchange.outcome.config.clone() else { return Ok(None) };
     let [early, late] = [&route.pre_auth, &config.plugins].map(|phase| cache::behind(phase, rank));
     let select = |exchange: &Exchange, plugins| {
@@ -116,10 +112,10 @@ async fn send(
         super::select(plugins, route, session, &octelium_actors::context_of(route, session, Some(&request), now))
     };
     let selected = select(exchange, early)?;
-    if Box::pin(super::on_request(proxy, exchange, route, routes, (early, &[]), selected)).await?.is_some() {
+    if Box::pin(super::on_request(cx, exchange, (early, &[]), selected)).await?.is_some() {
         return Ok(None);
     }
     let selected = select(exchange, late)?;
-    let response = pipeline::serve(proxy, exchange, route, routes, &config, (late, selected)).await?;
+    let response = pipeline::serve(cx, exchange, &config, (late, selected)).await?;
     Ok(Some(response).filter(|_| !exchange.outcome.is_from_plugin))
 }

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::header;
 use memchr::memmem;
-use octelium_actors::router::Route;
 use octelium_http::{Body, BodyError, Response, Source};
 use octelium_llm::{
     Endpoint, Framing,
@@ -24,10 +23,10 @@ use tokio::time::Instant;
 
 use super::{Conversations, SUMMARY_LABEL, Scope, store::Record};
 use crate::{
-    Proxy, body,
+    body,
     exchange::Exchange,
     llm::{
-        Call,
+        Call, ModelContext,
         stored::{Home, Owner},
     },
     respond::{Code, Rejection},
@@ -55,13 +54,8 @@ struct Compaction {
 
 impl Recorder {
     /// `None` if there will be nothing to do. `edited` is the body as plugins have left it.
-    pub async fn new(
-        call: &Rc<Call>,
-        proxy: &Proxy,
-        exchange: &Exchange,
-        route: &Route,
-        edited: &Bytes,
-    ) -> Result<Option<Self>, Rejection> {
+    pub async fn new(cx: ModelContext<'_>, exchange: &Exchange, edited: &Bytes) -> Result<Option<Self>, Rejection> {
+        let ModelContext { proxy, route, call, .. } = cx;
         let Some(recognized) = call.route.as_ref().filter(|route| super::is_recorded(route)) else { return Ok(None) };
         let (has_own_route, sharer) = (recognized.endpoint == Endpoint::Compact, exchange.request.owner());
         let request = exchange.request.buffered.as_ref().unwrap_or(edited).clone();

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use octelium_actors::router::Route;
 use octelium_http::{Body, Response};
 use octelium_plugins::buffer;
 use octelium_translate::conversation::{Id, Key, Page, list_items};
@@ -10,9 +9,9 @@ use serde_json::json;
 
 use super::{Scope, unavailable, why_missing};
 use crate::{
-    Proxy, body,
+    body,
     exchange::{Exchange, Request},
-    llm::receive::set_type,
+    llm::{ModelContext, receive::set_type},
     respond::{Code, Rejection},
 };
 
@@ -26,11 +25,11 @@ pub(in crate::llm) fn key_of(id: &str) -> Option<Key> {
 }
 
 pub(in crate::llm) async fn respond(
-    proxy: &Proxy,
+    cx: ModelContext<'_>,
     exchange: &Exchange,
-    route: &Route,
     key: Key,
 ) -> Result<Response, Rejection> {
+    let ModelContext { proxy, route, .. } = cx;
     let (request, scope) = (&exchange.request, Scope::of(exchange, route));
     let (hash, is_list) = (scope.key(key), request.escaped_path().ends_with("/input_items"));
     let mut found = proxy.conversations.get(scope.owner, vec![hash], is_list.then_some(hash)).await;

@@ -53,7 +53,7 @@ impl Files {
         response.headers.append(&header::CONTENT_DISPOSITION, &HeaderValue::from_static("attachment"));
         let Some(notes) = Notes::of(&object.record) else { return Ok(response) };
         let mut exchange = Exchange::child(self.exchange.request.copy(), self.exchange.caller.clone());
-        let guards = Guards::select(&self.proxy, &mut exchange, (&self.route, &self.routes), &self.guards_of(&notes))?;
+        let guards = Guards::select(self.of_route(), &mut exchange, &self.guards_of(&notes))?;
         let download = Download {
             files: self.clone(),
             home: stored::home(&object.target.config.name),

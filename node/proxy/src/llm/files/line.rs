@@ -29,7 +29,7 @@ use crate::{
     exchange::{Exchange, Request},
     guard::{self, Guards},
     in_flight,
-    llm::{Call, admit, amend, budgets, outgoing::Incoming, plan::Plan, stored},
+    llm::{Call, ModelContext, admit, amend, budgets, outgoing::Incoming, plan::Plan, stored},
     plugins,
     protocol::{self, Protocol},
     respond::{Code, Rejection},
@@ -80,18 +80,19 @@ impl Checker<'_> {
         let models = config.models.clone().filter(|_| config.direct.is_none());
         let models = models.ok_or_else(|| invalid("the Service sends this request to no model"))?;
         if !selected.is_empty() {
-            let running = plugins::on_request(proxy, &mut exchange, route, routes, (&config.plugins, &[]), selected);
+            let running = plugins::on_request(self.files.of_route(), &mut exchange, (&config.plugins, &[]), selected);
             if let Some(response) = Box::pin(running).await? {
                 return Err(invalid(format!("a plugin answers this request itself, with status {}", response.status)));
             }
         }
-        let mut read = admit::after_plugins(&call, &recognized, &mut exchange, route).await?;
-        let guards = self.guard((&call, &recognized), &mut exchange, &models, &mut read).await?;
+        let cx = ModelContext { proxy, route, routes, call: &call, models: &models, recognized: &recognized };
+        let mut read = admit::after_plugins(cx, &mut exchange).await?;
+        let guards = self.guard(cx, &mut exchange, &mut read).await?;
         if !models.amendments.is_empty() {
             let selected = amend::Selected::new(&exchange, route, &models.amendments)?;
             let is_written = route.configs().any(|own| Arc::ptr_eq(own, &config));
             match self.uploaded {
-                None => read = Box::pin(selected.apply((&call, &recognized), &exchange.request, route, read)).await?,
+                None => read = Box::pin(selected.apply(cx, &exchange.request, read)).await?,
                 // The provider's copy was amended at the upload, and the caller's own lines are gone.
                 Some(notes) if selected.changes_body() && (notes.revision != route.revision || !is_written) => {
                     return Err(outdated("the Service, whose plugins change requests,"));
@@ -99,7 +100,7 @@ impl Checker<'_> {
                 Some(_) => selected.only_note(&call),
             }
         }
-        let plan = self.plan(&exchange, (&models, &recognized), &read, call.end_user()).await?;
+        let plan = self.plan(cx, &exchange, &read).await?;
         let body = match self.uploaded {
             Some(_) => sent.clone(),
             None => rewritten(&exchange.request, &recognized, &plan, read.0).await?,
@@ -169,13 +170,12 @@ impl Checker<'_> {
     /// Returns the labels of the guards that apply.
     async fn guard(
         self,
-        call: (&Call, &Recognized),
+        cx: ModelContext<'_>,
         exchange: &mut Exchange,
-        models: &Arc<Models>,
         read: &mut (Bytes, Rc<Prompt>),
     ) -> Result<Vec<String>, Rejection> {
-        let Files { proxy, route, routes, .. } = self.files;
-        let Some(guards) = Guards::select(proxy, exchange, (route, routes), &models.guards)? else {
+        let ModelContext { route, call, models, .. } = cx;
+        let Some(guards) = Guards::select(cx.of_route(), exchange, &models.guards)? else {
             return Ok(Vec::new());
         };
         let config = route.configs().find(|config| config.models.as_ref().is_some_and(|own| Arc::ptr_eq(own, models)));
@@ -193,27 +193,27 @@ impl Checker<'_> {
             *read = guarded;
             Ok(Response::new(StatusCode::OK))
         };
-        let result = Box::pin(guard::models::around(guards, call, exchange, before.clone(), keep)).await;
-        self.files.call.guards.extend(&call.0.guards);
+        let result = Box::pin(guard::models::around(cx, guards, exchange, before.clone(), keep)).await;
+        self.files.call.guards.extend(&call.guards);
         result?;
         if self.uploaded.is_some() && before.0 != read.0 { Err(outdated("what guards remove")) } else { Ok(labels) }
     }
 
     async fn plan(
         self,
+        cx: ModelContext<'_>,
         exchange: &Exchange,
-        (models, recognized): (&Models, &Recognized),
         (body, prompt): &(Bytes, Rc<Prompt>),
-        end_user: &str,
     ) -> Result<Plan, Rejection> {
-        let (Files { proxy, route, routes, .. }, model) = (self.files, &prompt.model);
+        let ModelContext { route, recognized, .. } = cx;
+        let model = &prompt.model;
         if prompt.is_background {
             return Err(invalid("a batch has no background responses; leave `background` out"));
         }
         if prompt.is_stream {
             return Err(invalid("a batch has no streams; leave `stream` out"));
         }
-        let mut plan = Plan::new(proxy, exchange, (route, routes), (models, recognized), prompt.clone(), end_user)?;
+        let mut plan = Plan::new(cx, exchange, prompt.clone())?;
         plan.candidates.retain(|candidate| candidate.way == Way::Same && self.files.has_routes(&candidate.target));
         if plan.candidates.is_empty() {
             return Err(invalid(format!("no provider of `{model}` has this API, and batches aren't translated")));
@@ -231,7 +231,7 @@ impl Checker<'_> {
                     "`{model}` isn't at the first request's provider; put it into another batch"
                 )));
             }
-            (false, None) => stored::follow(proxy, exchange, (route, models), recognized, &mut plan, body).await?,
+            (false, None) => stored::follow(cx, exchange, &mut plan, body).await?,
             (false, Some(notes)) if stored::refuses_raw_ids(route) && !notes.has_only_owned_ids => {
                 // All IDs are raw in the provider's copy, so any of them may be another's.
                 let has_ids = |body: &[u8]| references::find(body, &mut |_| Err(())).is_err();

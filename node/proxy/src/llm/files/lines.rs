@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Now,
-    llm::{failed::Failed, settlement::Estimate, stored},
+    llm::{ModelContext, failed::Failed, settlement::Estimate, stored},
     respond::{Code, Rejection},
 };
 
@@ -147,7 +147,9 @@ impl<'a> Lines<'a> {
                 notes.guards.push(label);
             }
         }
-        self.estimate.add(&exchange, &self.files.route, (&models, &recognized), &plan, &custom_id)?;
+        let Files { proxy, route, routes, .. } = self.files;
+        let cx = ModelContext { proxy, route, routes, call: &call, models: &models, recognized: &recognized };
+        self.estimate.add(cx, &exchange, &plan, &custom_id)?;
         self.passed.push_back(pieces);
         Ok(())
     }

@@ -136,7 +136,7 @@ impl Files {
 
     /// Where a file goes whose content names no model.
     fn home_of_file(&self) -> Result<Arc<Target>, Rejection> {
-        let home = stored::new_home(&self.exchange, (&self.route, &self.models), |target| self.has_routes(target))?;
+        let home = stored::new_home(&self.exchange, &self.route, &self.models, |target| self.has_routes(target))?;
         let cause =
             || format!("no model that you may use is at a provider of the protocol {}", self.call.protocol.name());
         home.cloned().ok_or_else(|| invalid(cause()))

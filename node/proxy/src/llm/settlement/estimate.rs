@@ -7,10 +7,7 @@ use std::{
 };
 
 use octelium_actors::{
-    router::{
-        Route,
-        models::{Models, OUTPUT_DEFAULT, TokenLimit},
-    },
+    router::models::{OUTPUT_DEFAULT, TokenLimit},
     stored::Part,
     usage::Sums,
 };
@@ -21,6 +18,7 @@ use super::results::hash;
 use crate::{
     exchange::Exchange,
     llm::{
+        ModelContext,
         budgets::need::Need,
         plan::{Candidate, Plan},
         shadow,
@@ -80,12 +78,12 @@ impl Estimate {
     /// Adds a line that goes to the first candidate of a plan that the budgets have prepared.
     pub fn add(
         &mut self,
+        cx: ModelContext<'_>,
         line: &Exchange,
-        route: &Route,
-        (models, recognized): (&Models, &Recognized),
         plan: &Plan,
         custom_id: &str,
     ) -> Result<(), Rejection> {
+        let ModelContext { route, call, models, recognized, .. } = cx;
         let hash = hash(self.number, custom_id);
         if custom_id.is_empty() || !self.hashes.insert(hash) {
             return Err(Rejection::new(Code::PromptInvalid, "`custom_id` must be a unique string that isn't empty"));
@@ -113,7 +111,7 @@ impl Estimate {
             self.demands[place].amount = self.demands[place].amount.saturating_add(most);
             demands.push(place);
         }
-        let end_user = line.request.protocol.llm().map_or("", |call| call.end_user()).to_owned();
+        let end_user = call.end_user().to_owned();
         // Its target, and so its price, is found again by this name.
         let model = crate::llm::amend::model(&line.request).unwrap_or(&plan.prompt.model);
         let (model, target_model) = (model.clone(), candidate.model.clone());

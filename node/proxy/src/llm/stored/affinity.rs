@@ -8,7 +8,7 @@ use octelium_actors::router::{
     models::{Models, Target},
 };
 use octelium_api::core::service::spec::config::llm::Unsupported;
-use octelium_llm::{Recognized, references::Elsewhere};
+use octelium_llm::references::Elsewhere;
 use octelium_plugins::{Reservation, buffer};
 use octelium_translate::{Refused, Way};
 
@@ -17,7 +17,7 @@ use crate::{
     Proxy, body,
     exchange::Exchange,
     llm::{
-        caller_key,
+        ModelContext, caller_key,
         plan::{Candidate, Plan},
     },
     respond::{Code, Rejection},
@@ -36,7 +36,8 @@ impl Accounts {
     pub async fn find(
         proxy: &Proxy,
         exchange: &Exchange,
-        (route, models): (&Route, &Models),
+        route: &Route,
+        models: &Models,
         reserver: &body::Reserver,
         bytes: &Bytes,
         has_conversation: bool,
@@ -111,19 +112,18 @@ impl Accounts {
 
 /// Checks the references of a request, and narrows and orders its candidates by them.
 pub(in crate::llm) async fn follow(
-    proxy: &Proxy,
+    cx: ModelContext<'_>,
     exchange: &Exchange,
-    (route, models): (&Route, &Models),
-    recognized: &Recognized,
     plan: &mut Plan,
     bytes: &Bytes,
 ) -> Result<(), Rejection> {
+    let ModelContext { proxy, route, models, recognized, .. } = cx;
     if !plan.prompt.has_references && !refuses_raw_ids(route) {
         return Ok(());
     }
     let reserver = body::Reserver::of(&exchange.request);
     plan.accounts =
-        Box::pin(Accounts::find(proxy, exchange, (route, models), &reserver, bytes, plan.prompt.has_conversation))
+        Box::pin(Accounts::find(proxy, exchange, route, models, &reserver, bytes, plan.prompt.has_conversation))
             .await?;
     let Plan { accounts, candidates, prompt, model, .. } = plan;
     let required = accounts.as_ref().and_then(|accounts| accounts.references.required());

@@ -6,10 +6,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, header};
 use octelium_actors::{
     access,
-    router::{
-        Route, Routes,
-        models::{ModelRoute, Models, Target},
-    },
+    router::models::{ModelRoute, Target},
 };
 use octelium_http::{Body, Request, Response};
 use octelium_llm::{Endpoint, Prompt, Protocol, Recognized, upstream_path};
@@ -22,11 +19,11 @@ use super::{
     target_at,
 };
 use crate::{
-    Now, Proxy, body,
+    Now, body,
     context::RequestContext,
     exchange::{self, Exchange},
     guard::{self, Guards},
-    llm::{Call, admit},
+    llm::{Call, ModelContext, admit},
     protocol,
     respond::{Code, Rejection},
 };
@@ -45,42 +42,30 @@ pub(super) fn not_created() -> Rejection {
 }
 
 /// Answers an allowed request.
-pub(in crate::llm) async fn respond(
-    call: &Rc<Call>,
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    (models, recognized): (&Models, &Recognized),
-) -> Result<Response, Rejection> {
+pub(in crate::llm) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<Response, Rejection> {
+    let ModelContext { route, models, .. } = cx;
     let read = match exchange.request.method {
-        Method::POST => admit::after_plugins(call, recognized, exchange, route).await?,
+        Method::POST => admit::after_plugins(cx, exchange).await?,
         _ => (Bytes::from_static(b"{}"), Rc::default()),
     };
-    let answer = async |exchange: &mut Exchange, (body, _): (Bytes, Rc<Prompt>)| {
-        Box::pin(forward(call, proxy, exchange, (route, routes), (models, recognized), body)).await
-    };
+    let answer =
+        async |exchange: &mut Exchange, (body, _): (Bytes, Rc<Prompt>)| Box::pin(forward(cx, exchange, body)).await;
     let mut guards = routes::possible_guards(exchange, route, models);
     guards.retain(|guard| guard.on_response || exchange.request.method == Method::POST);
-    let mut response = match Guards::select(proxy, exchange, (route, routes), &guards)? {
-        Some(guards) => Box::pin(guard::models::around(guards, (call, recognized), exchange, read, answer)).await?,
+    let mut response = match Guards::select(cx.of_route(), exchange, &guards)? {
+        Some(guards) => Box::pin(guard::models::around(cx, guards, exchange, read, answer)).await?,
         None => answer(exchange, read).await?,
     };
     response.headers.insert(&header::CACHE_CONTROL, &HeaderValue::from_static("private, no-store"));
     Ok(response)
 }
 
-async fn forward(
-    call: &Rc<Call>,
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    (models, recognized): (&Models, &Recognized),
-    mut body: Bytes,
-) -> Result<Response, Rejection> {
+async fn forward(cx: ModelContext<'_>, exchange: &mut Exchange, mut body: Bytes) -> Result<Response, Rejection> {
+    let ModelContext { proxy, route, call, models, recognized, .. } = cx;
     let owner = Owner::of(proxy, exchange, route).await?;
     let owner = owner.ok_or_else(|| Rejection::new(Code::ControlUnavailable, "not all nodes are upgraded"))?;
     let (id, reserver) = (&*recognized.segment, body::Reserver::of(&exchange.request));
-    let accounts = Accounts::find(proxy, exchange, (route, models), &reserver, &body, true).await?;
+    let accounts = Accounts::find(proxy, exchange, route, models, &reserver, &body, true).await?;
     let references = accounts.as_ref().map(|accounts| &accounts.references);
     let at = match id {
         "" => references.and_then(|references| references.required()),
@@ -90,12 +75,12 @@ async fn forward(
         |target: &Target| target.api.protocol == Protocol::OpenAi && !target.is_vertex && !target.is_chat_only;
     let target = match at {
         Some(at) => target_at(route, models, at).ok_or_else(|| not_found(id))?,
-        None => new_home(exchange, (route, models), has_routes)?.ok_or_else(|| {
+        None => new_home(exchange, route, models, has_routes)?.ok_or_else(|| {
             let cause = "no model that you may use is at a provider with conversations; use `previous_response_id`";
             Rejection::new(Code::PromptInvalid, cause)
         })?,
     };
-    check_rules(call, exchange, (route, models), recognized, target)?;
+    check_rules(cx, exchange, target)?;
 
     let mut sealing = Sealing::new(owner.clone(), home(&target.config.name), true, references);
     // Items repeat what their caller has written, so only a creation may give out an ID that leads to a route.
@@ -125,17 +110,12 @@ async fn forward(
         request.headers.append(&header::CONTENT_TYPE, &HeaderValue::from_static("application/json"));
         request.body = Body::full(body);
     }
-    routes::send(call, proxy, exchange, (route, routes), &target.config, request, sealing).await
+    routes::send(cx, exchange, &target.config, request, sealing).await
 }
 
 /// Refuses items that policies wouldn't allow as the input of any model at the target's account.
-fn check_rules(
-    call: &Call,
-    exchange: &Exchange,
-    (route, models): (&Route, &Models),
-    recognized: &Recognized,
-    target: &Target,
-) -> Result<(), Rejection> {
+fn check_rules(cx: ModelContext<'_>, exchange: &Exchange, target: &Target) -> Result<(), Rejection> {
+    let ModelContext { route, call, models, recognized, .. } = cx;
     let Some(prompt) = call.prompt.get().filter(|prompt| prompt.items > 0) else { return Ok(()) };
     let (reads, session) = (crate::in_flight::reads(exchange.session(), route), exchange.session().map(AsRef::as_ref));
     let body = exchange.request.buffered.as_ref().filter(|_| reads.texts);
@@ -163,7 +143,7 @@ fn check_rules(
         let context = octelium_actors::context_of(route, session, Some(&request), Now::read().unix_nanos);
         access::could_allow_input(route, session, &context)
     };
-    let others = route.models().filter(|other| !std::ptr::eq::<Models>(&***other, models));
+    let others = route.models().filter(|other| !Arc::ptr_eq(other, models));
     let all = models.routes.iter().chain(others.flat_map(|other| &other.routes));
     match all.filter(|model| model.targets.iter().any(|own| own.account == target.account)).any(could_allow) {
         true => Ok(()),

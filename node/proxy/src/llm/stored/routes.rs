@@ -1,11 +1,11 @@
 //! Requests with an owned ID in their path. They name no model, and cost nothing.
 
-use std::{pin::pin, rc::Rc, sync::Arc};
+use std::{pin::pin, sync::Arc};
 
 use http::{HeaderValue, Method, StatusCode, header};
-use octelium_actors::router::{Choice, EffectiveConfig, Route, Routes, guards::Guard, models::Models};
+use octelium_actors::router::{Choice, EffectiveConfig, Route, guards::Guard, models::Models};
 use octelium_http::{Headers, Request, Response};
-use octelium_llm::{Recognized, upstream_path};
+use octelium_llm::upstream_path;
 use octelium_policy::Budget;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use url::form_urlencoded;
@@ -16,7 +16,7 @@ use crate::{
     exchange::{Exchange, Target},
     guard::{self, Guards},
     in_flight,
-    llm::{Call, conversations, failed::Failed, settlement},
+    llm::{ModelContext, conversations, failed::Failed, settlement},
     respond::{Code, Rejection},
 };
 
@@ -26,23 +26,18 @@ pub(in crate::llm) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').rem
 const PASSED_HEADERS: [&str; 4] = ["content-type", "retry-after", "retry-after-ms", "x-request-id"];
 
 /// Answers a request for a stored response.
-pub(in crate::llm) async fn respond(
-    call: &Rc<Call>,
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    (models, recognized): (&Models, &Recognized),
-) -> Result<Response, Rejection> {
+pub(in crate::llm) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<Response, Rejection> {
+    let ModelContext { route, models, recognized, .. } = cx;
     let mut guards = possible_guards(exchange, route, models);
     guards.retain(|guard| guard.on_response);
-    let guards = Guards::select(proxy, exchange, (route, routes), &guards)?;
+    let guards = Guards::select(cx.of_route(), exchange, &guards)?;
     let resumes = |query: &str| form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name == "starting_after");
     if guards.is_some() && asked(exchange).query().is_some_and(resumes) {
         let cause =
             "guards must read a stream from its beginning; leave `starting_after` out, and skip the earlier events";
         return Err(Rejection::new(Code::GuardDenied, cause));
     }
-    let mut response = fetch(call, proxy, exchange, (route, routes), (models, recognized)).await?;
+    let mut response = fetch(cx, exchange).await?;
     if let Some(guards) = guards {
         response =
             in_flight::or_revoked(exchange, pin!(Box::pin(guard::models::guarded(guards, recognized, response))))
@@ -73,16 +68,11 @@ pub(super) fn possible_guards(exchange: &Exchange, route: &Route, chosen: &Model
     all.flat_map(|models| &models.guards).cloned().collect()
 }
 
-async fn fetch(
-    call: &Rc<Call>,
-    proxy: &Rc<Proxy>,
-    exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
-    (models, recognized): (&Models, &Recognized),
-) -> Result<Response, Rejection> {
+async fn fetch(cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<Response, Rejection> {
+    let ModelContext { proxy, route, call, models, recognized, .. } = cx;
     let id = &*recognized.segment;
     if let Some(key) = conversations::routes::key_of(id) {
-        return Box::pin(conversations::routes::respond(proxy, exchange, route, key)).await;
+        return Box::pin(conversations::routes::respond(cx, exchange, key)).await;
     }
     let owner = Owner::of(proxy, exchange, route).await?.ok_or_else(|| not_found(id))?;
     // An inherited response would show what it builds on, and have that sealed for this caller.
@@ -104,19 +94,18 @@ async fn fetch(
     let mut request = Request::new(exchange.request.method.clone(), path);
     let sent = exchange.outcome.effects.edits.applied(&exchange.request.headers).into_owned();
     request.headers = super::headers(sent, &request.method, call, route, target);
-    send(call, proxy, exchange, (route, routes), &target.config, request, sealing).await
+    send(cx, exchange, &target.config, request, sealing).await
 }
 
 /// Returns the provider's response, sealed.
 pub(super) async fn send(
-    call: &Rc<Call>,
-    proxy: &Rc<Proxy>,
+    cx: ModelContext<'_>,
     exchange: &mut Exchange,
-    (route, routes): (&Arc<Route>, &Arc<Routes>),
     config: &Arc<EffectiveConfig>,
     request: Request,
     sealing: Sealing,
 ) -> Result<Response, Rejection> {
+    let ModelContext { proxy, route, routes, call, .. } = cx;
     let (guard, watched, _) = exchange.guarded();
     let cause = (watched.request, watched.caller);
     let sending = async {
