@@ -1,13 +1,11 @@
 //! Guards on what goes to models and MCP servers, and on what comes back (`docs/src/guards.md`).
 //!
-//! [`models`] and [`tools`] know where a request's texts are. A whole body passes all patterns and then all moderation
+//! Each protocol knows where a request's texts are. A whole body passes all patterns and then all moderation
 //! [services](service), which so see nothing that a pattern removes. A [`stream`] does the same event by event.
 
-pub(crate) mod models;
 mod service;
 pub(crate) mod shadow;
-mod stream;
-pub(crate) mod tools;
+pub(crate) mod stream;
 
 use std::{
     cell::{Cell, RefCell},
@@ -38,7 +36,7 @@ use crate::{
 };
 
 /// The largest response that is read.
-const WHOLE_BYTES_MAX: usize = 64 << 20;
+pub(crate) const WHOLE_BYTES_MAX: usize = 64 << 20;
 /// The longest text that an expression may make to replace a match.
 const REPLACEMENT_BYTES_MAX: usize = 256;
 
@@ -64,22 +62,22 @@ pub(crate) struct Record(pub RefCell<Vec<(Arc<str>, Leg, Outcome)>>);
 /// The guards whose conditions hold for a request.
 pub(crate) struct Guards {
     proxy: Rc<Proxy>,
-    route: Arc<Route>,
+    pub route: Arc<Route>,
     routes: Arc<Routes>,
-    protocol: Protocol,
-    owner: Owner,
+    pub protocol: Protocol,
+    pub owner: Owner,
     reserver: body::Reserver,
     /// A copy of the request, on whose behalf services are asked, if there are any.
     cause: Option<(exchange::Request, Option<Caller>)>,
-    all: Vec<Selected>,
+    pub all: Vec<Selected>,
     /// What a [`shadow`] has done, and why its stream has ended. Real guards tell their call.
     record: Record,
     failure: Cell<Option<Rejection>>,
 }
 
 #[derive(Clone)]
-struct Selected {
-    guard: Arc<Guard>,
+pub(crate) struct Selected {
+    pub guard: Arc<Guard>,
     replacements: Arc<[Arc<str>]>,
 }
 
@@ -126,7 +124,7 @@ impl Record {
 }
 
 impl Selected {
-    fn scanner(&self) -> Option<Scanner> {
+    pub fn scanner(&self) -> Option<Scanner> {
         Some(Scanner::new(self.guard.patterns.clone()?, self.replacements.clone()))
     }
 }
@@ -178,7 +176,7 @@ impl Guards {
         self.all.iter().map(|one| &*one.guard)
     }
 
-    fn note(&self, guard: &Guard, leg: Leg, outcome: Outcome) {
+    pub fn note(&self, guard: &Guard, leg: Leg, outcome: Outcome) {
         let record = match &self.protocol {
             Protocol::Llm(call) => &call.guards,
             Protocol::Mcp(call) => &call.guards,
@@ -222,7 +220,7 @@ impl Guards {
     }
 
     /// A body after all guards for which `shape` has one, but for the services that are asked in parallel.
-    async fn whole(
+    pub async fn whole(
         &self,
         leg: Leg,
         mut bytes: Bytes,
@@ -263,8 +261,26 @@ impl Guards {
         Ok((!new.is_empty()).then_some((question, new)))
     }
 
+    /// The verdict of a service that is asked while the model works.
+    pub fn in_parallel<'a>(
+        &'a self,
+        Selected { guard, .. }: &'a Selected,
+        body: Bytes,
+        shape: fn(&Guard) -> Option<Shape>,
+    ) -> Option<impl Future<Output = Result<(), Rejection>> + 'a> {
+        let shape = shape(guard).filter(|_| guard.external.as_ref().is_some_and(|external| external.is_parallel))?;
+        Some(async move {
+            match Box::pin(self.judge(guard, Leg::Request, &body, shape)).await? {
+                Some(_) => {
+                    Err(self.refuse(guard, Leg::Request, Outcome::Denied, "its moderation service would change it"))
+                }
+                None => Ok(()),
+            }
+        })
+    }
+
     /// Guards a response that is no stream.
-    async fn response(
+    pub async fn response(
         &self,
         mut response: Response,
         shape: impl Fn(&Guard) -> Option<Shape>,
@@ -325,7 +341,7 @@ fn selected(exchange: &Exchange, route: &Route, guards: &[Arc<Guard>]) -> Result
 }
 
 /// Whether a response's media type begins so.
-fn has_type(response: &Response, start: &str) -> bool {
+pub(crate) fn has_type(response: &Response, start: &str) -> bool {
     let own = response.headers.get(header::CONTENT_TYPE).and_then(|value| value.get(..start.len()));
     own.is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()))
 }

@@ -20,18 +20,16 @@ pub mod check;
 pub mod content;
 pub mod conversations;
 mod diagnosis;
-mod events;
 mod failed;
 mod files;
+mod guards;
 mod list;
 pub(crate) mod meter;
 mod outgoing;
 mod plan;
 mod queue;
-mod receive;
 pub(crate) mod record;
 pub(crate) mod refusal;
-mod relay;
 pub mod settlement;
 mod shadow;
 pub(crate) mod stored;
@@ -58,8 +56,12 @@ use octelium_translate::conversation::Key;
 use tokio::time::{Instant, timeout};
 
 use self::{
-    attempts::Attempts, background::Creation, conversations::recorder::Recorder, meter::Meter, plan::Plan,
-    relay::Relay, time_limit::TimeLimit,
+    attempts::{Attempts, relay::Relay},
+    background::Creation,
+    conversations::recorder::Recorder,
+    meter::Meter,
+    plan::Plan,
+    time_limit::TimeLimit,
 };
 use crate::{
     Proxy, RouteContext,
@@ -148,13 +150,13 @@ impl Call {
 
 /// A [`RouteContext`] with what is known of a call once its configuration is chosen.
 #[derive(Clone, Copy)]
-pub(crate) struct ModelContext<'a> {
+struct ModelContext<'a> {
     proxy: &'a Rc<Proxy>,
     route: &'a Arc<Route>,
     routes: &'a Arc<Routes>,
-    pub call: &'a Rc<Call>,
+    call: &'a Rc<Call>,
     models: &'a Arc<Models>,
-    pub recognized: &'a Recognized,
+    recognized: &'a Recognized,
 }
 
 impl<'a> ModelContext<'a> {
@@ -200,7 +202,7 @@ pub(crate) async fn send(
     content::begin(cx, exchange);
     let trials = guard::shadow::select(cx.of_route(), exchange, &models.shadow_guards);
     let answer = async |exchange: &mut Exchange, read: (Bytes, Rc<Prompt>)| {
-        guard::models::try_request(&trials, &read.0);
+        guards::try_request(&trials, &read.0);
         let read = match models.amendments.is_empty() {
             true => read,
             false => {
@@ -211,7 +213,7 @@ pub(crate) async fn send(
         answer(cx, exchange, read, reads).await
     };
     let mut response = match Guards::select(cx.of_route(), exchange, &models.guards)? {
-        Some(guards) => Box::pin(guard::models::around(cx, guards, exchange, read, answer)).await?,
+        Some(guards) => Box::pin(guards::around(cx, guards, exchange, read, answer)).await?,
         None => {
             if let Some(recording) = call.content.get() {
                 Box::pin(recording.request(&read.0)).await;
@@ -219,7 +221,7 @@ pub(crate) async fn send(
             answer(exchange, read).await?
         }
     };
-    guard::models::try_response(&trials, recognized, &mut response);
+    guards::try_response(&trials, recognized, &mut response);
     match recorder {
         Some(recorder) => Box::pin(recorder.watch(response)).await,
         None => Ok(response),

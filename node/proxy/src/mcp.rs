@@ -15,6 +15,7 @@ pub(crate) mod approval;
 mod changes;
 mod client;
 mod connect;
+mod guards;
 mod late;
 mod letters;
 mod link;
@@ -231,16 +232,16 @@ pub(crate) async fn send(
         call.arguments.take();
     }
     let message = admit::after_plugins(&call, exchange, route).await?;
-    let scopes = guard::tools::scopes(message.as_ref());
+    let scopes = guards::scopes(message.as_ref());
     let answer = async |exchange: &mut Exchange, message: Option<Message>| {
-        guard::tools::try_request(&trials, message.as_ref());
+        guards::try_request(&trials, message.as_ref());
         dispatch(cx, &call, exchange, config, servers, message).await
     };
     let mut response = match guards {
-        Some(guards) => Box::pin(guard::tools::around(guards, exchange, message, answer)).await?,
+        Some(guards) => Box::pin(guards::around(guards, exchange, message, answer)).await?,
         None => answer(exchange, message).await?,
     };
-    guard::tools::try_response(&trials, scopes, &mut response);
+    guards::try_response(&trials, scopes, &mut response);
     if let Some(search::Wrapped::Search(_)) = call.wrapped.get() {
         // Only now, so that guards have read the definitions as such.
         return Box::pin(search::as_result(&call, exchange, response)).await;

@@ -8,7 +8,7 @@ use octelium_guard::Shape;
 use octelium_http::{Body, Response};
 use octelium_plugins::buffer;
 
-use super::{Guards, Leg, Outcome, models, selected};
+use super::{Guards, Leg, Outcome, selected};
 use crate::{
     RouteContext, body,
     exchange::Exchange,
@@ -56,12 +56,12 @@ pub(crate) fn select(cx: RouteContext<'_>, exchange: &mut Exchange, guards: &[Ar
 }
 
 /// Starts those that read this request's body.
-pub(super) fn request(trials: &[Trial], body: &Bytes, shape: fn(&Guard) -> Option<Shape>) {
+pub(crate) fn request(trials: &[Trial], body: &Bytes, shape: fn(&Guard) -> Option<Shape>) {
     for trial in trials.iter().filter(|trial| trial.leg == Leg::Request && shape(&trial.guard).is_some()) {
         let (guards, body) = (trial.guards.clone(), buffer::counted(body.clone(), trial.guards.reserver.reserve()));
         trial.spawn(async move {
             let body = guards.whole(Leg::Request, body?, shape).await?;
-            for verdict in guards.all.iter().filter_map(|one| models::in_parallel(&guards, one, body.clone())) {
+            for verdict in guards.all.iter().filter_map(|one| guards.in_parallel(one, body.clone(), shape)) {
                 verdict.await?;
             }
             Ok(())
@@ -70,7 +70,7 @@ pub(super) fn request(trials: &[Trial], body: &Bytes, shape: fn(&Guard) -> Optio
 }
 
 /// Starts those that read responses. `guarded` is what the protocol does with real guards.
-pub(super) fn response<F: Future<Output = Result<Response, Rejection>> + 'static>(
+pub(crate) fn response<F: Future<Output = Result<Response, Rejection>> + 'static>(
     trials: &[Trial],
     response: &mut Response,
     guarded: impl Fn(Rc<Guards>, Response) -> F,

@@ -13,18 +13,25 @@ use futures_util::{StreamExt, stream::LocalBoxStream};
 use http::header;
 use octelium_actors::router::guards::Guard;
 use octelium_guard::{
-    Error,
+    Error, Shape,
     stream::{Batch, Event, Sieve, Splitter, Writer},
 };
 use octelium_http::{Body, BodyError, Response, Source};
 use octelium_llm::Framing;
 use octelium_plugins::{BufferError, Reservation};
 
-use super::{Guards, Leg, Outcome, tools};
+use super::{Guards, Leg, Outcome};
 use crate::{body, protocol::Protocol, respond::Rejection};
 
 /// So much is held without counting it against the node's memory for bodies.
 const UNCOUNTED_BYTES_MAX: usize = 32 << 10;
+
+/// The scopes that an MCP response may belong to.
+pub(crate) type Scopes = &'static [&'static str];
+
+pub(crate) fn response_shape(guard: &Guard, scopes: Scopes) -> Option<Shape> {
+    (guard.on_response && scopes.iter().any(|scope| guard.has_scope(scope))).then_some(Shape::McpServer)
+}
 
 /// Why a stream ends early.
 enum Stop {
@@ -42,7 +49,7 @@ struct Flow {
     /// The guard that answers for what none can read.
     first: Arc<Guard>,
     /// Set for MCP, where each event is a whole message.
-    scopes: Option<tools::Scopes>,
+    scopes: Option<Scopes>,
     sieves: Vec<(Arc<Guard>, Option<Sieve>)>,
     batches: Vec<(Arc<Guard>, Batch)>,
     writer: Writer,
@@ -64,14 +71,14 @@ impl From<Rejection> for Stop {
 }
 
 /// Waits for the first bytes that may go on, so that a stream which ends before them is refused with a status.
-pub(super) async fn guard(
+pub(crate) async fn guard(
     guards: Rc<Guards>,
     mut response: Response,
     (framing, event_bytes_max): (Framing, usize),
-    scopes: Option<tools::Scopes>,
+    scopes: Option<Scopes>,
 ) -> Result<Response, Rejection> {
     let all = guards.all.iter().filter(|one| match scopes {
-        Some(scopes) => tools::response_shape(&one.guard, scopes).is_some(),
+        Some(scopes) => response_shape(&one.guard, scopes).is_some(),
         None => one.guard.on_response,
     });
     let Some(first) = all.clone().next().map(|one| one.guard.clone()) else { return Ok(response) };
@@ -182,7 +189,7 @@ impl Flow {
         let (guards, is_end) = (&*self.guards, event.is_none());
         let mut events = Vec::from_iter(event);
         if let (Some(scopes), Some(event)) = (self.scopes, events.first_mut().filter(|event| !event.data.is_empty())) {
-            let shape = |guard: &Guard| tools::response_shape(guard, scopes);
+            let shape = |guard: &Guard| response_shape(guard, scopes);
             event.data = Box::pin(guards.whole(Leg::Response, event.data.clone(), shape)).await?;
         }
         for (guard, sieve) in &mut self.sieves {

@@ -3,6 +3,10 @@
 //! The attempts own a copy of the request, because they go on within the response's body if a stream is opened early to keep
 //! it alive. Whoever polls them watches for revocation.
 
+mod events;
+pub(super) mod receive;
+pub(super) mod relay;
+
 use std::{
     pin::{Pin, pin},
     rc::Rc,
@@ -26,18 +30,19 @@ use octelium_policy::Reads;
 use octelium_translate::{Back, Refused, Way, needs_translation, token_count};
 use tokio::time::{Instant, timeout_at};
 
+use self::{
+    events::Events,
+    receive::{Receiver, set_type},
+};
 use super::{
     Call,
     budgets::{self, Admission},
     diagnosis,
-    events::Events,
     failed::{Failed, Verdict},
     meter::{Account, Attempt, Ending, UPDATE_INTERVAL},
     outgoing::{Incoming, Outgoing, joined},
     plan::Plan,
-    queue,
-    receive::{Receiver, set_type},
-    shadow,
+    queue, shadow,
     stored::{self, Accounts, Owner, Sealing},
 };
 use crate::{

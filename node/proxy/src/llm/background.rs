@@ -12,11 +12,10 @@ use tokio::time::Instant;
 
 use super::{
     Call, ModelContext,
-    attempts::{Answer, Attempts},
+    attempts::{Answer, Attempts, relay},
     budgets,
     failed::Failed,
     plan::Plan,
-    relay,
     settlement::{self, CREATION_TIMEOUT, Estimate, Reservation},
     stored::Owner,
 };

@@ -20,7 +20,7 @@ use octelium_plugins::{
 use octelium_translate::Way;
 use serde_json::json;
 
-use super::{Call, ModelContext, admit, outgoing::OF_FORMAT, plan::Plan, receive::set_type, stored::Sealing};
+use super::{Call, ModelContext, admit, attempts::receive::set_type, outgoing::OF_FORMAT, plan::Plan, stored::Sealing};
 use crate::{body, exchange::Exchange, plugins};
 
 const X_CACHE: HeaderName = HeaderName::from_static("x-cache");

@@ -20,12 +20,11 @@ use tokio::time::timeout_at;
 use self::probe::{Probe, Problem};
 use super::{
     Call,
-    attempts::Attempts,
+    attempts::{Attempts, relay::Relay},
     failed::Failed,
     list,
     meter::State,
     plan::{Candidate, Plan},
-    relay::Relay,
     time_limit::TimeLimit,
 };
 use crate::{

@@ -24,7 +24,7 @@ use prost::Message;
 
 use self::store::{Key, Request};
 pub use self::{answer::Answer, request::read_request, store::Store};
-use super::{Call, ModelContext, receive::has_type};
+use super::{Call, ModelContext, attempts::receive::has_type};
 use crate::{
     body,
     exchange::Exchange,

@@ -12,10 +12,10 @@ use octelium_translate::Back;
 
 use super::{
     Call,
+    attempts::receive::set_type,
     diagnosis::RawError,
     meter::{Attempt, Ending, Meter},
     plan::Candidate,
-    receive::set_type,
 };
 use crate::{
     body::Reserver,

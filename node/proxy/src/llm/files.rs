@@ -29,7 +29,7 @@ use octelium_llm::{Endpoint, Protocol, Recognized};
 use octelium_policy::{Context, Value};
 
 use self::input::Input;
-use super::{Call, ModelContext, failed::Failed, receive::set_type, stored::Owner};
+use super::{Call, ModelContext, attempts::receive::set_type, failed::Failed, stored::Owner};
 use crate::{
     Now, Proxy, RouteContext, body,
     exchange::Exchange,
@@ -118,7 +118,8 @@ impl Files {
     }
 
     fn check_type(&self, media_type: &str) -> Result<(), Rejection> {
-        match super::receive::has_type(&self.headers, media_type.as_bytes()) && !provider::is_compressed(&self.headers)
+        match super::attempts::receive::has_type(&self.headers, media_type.as_bytes())
+            && !provider::is_compressed(&self.headers)
         {
             true => Ok(()),
             false => Err(invalid(format!("send the body as {media_type}, without a Content-Encoding"))),

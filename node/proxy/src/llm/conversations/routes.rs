@@ -11,7 +11,7 @@ use super::{Scope, unavailable, why_missing};
 use crate::{
     body,
     exchange::{Exchange, Request},
-    llm::{ModelContext, receive::set_type},
+    llm::{ModelContext, attempts::receive::set_type},
     respond::{Code, Rejection},
 };
 

@@ -25,9 +25,10 @@ use super::{
 use crate::{
     body,
     exchange::Exchange,
-    guard::{self, Guards},
+    guard::Guards,
     llm::{
         failed::Failed,
+        guards,
         stored::{self, Home},
     },
     respond::{Code, Rejection},
@@ -149,6 +150,6 @@ async fn guarded(guards: &Rc<Guards>, route: &Recognized, line: &[u8]) -> Result
         [body, message, failure, result, error].into_iter().find(|part| part.is_object()).map_or(line, Json::raw);
     let status = if status.count() == Some(200) || message.is_set() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     let response = Response { body: Body::full(part.to_vec()), ..Response::new(status) };
-    let response = guard::models::guarded(guards.clone(), route, response).await?;
+    let response = guards::guarded(guards.clone(), route, response).await?;
     Ok(batch::replaced(line, part, &response.body.as_whole().unwrap_or_default()))
 }

@@ -27,9 +27,9 @@ use crate::{
     Now, authorize, body, configure,
     context::RequestContext,
     exchange::{Exchange, Request},
-    guard::{self, Guards},
+    guard::Guards,
     in_flight,
-    llm::{Call, ModelContext, admit, amend, budgets, outgoing::Incoming, plan::Plan, stored},
+    llm::{Call, ModelContext, admit, amend, budgets, guards, outgoing::Incoming, plan::Plan, stored},
     plugins,
     protocol::{self, Protocol},
     respond::{Code, Rejection},
@@ -193,7 +193,7 @@ impl Checker<'_> {
             *read = guarded;
             Ok(Response::new(StatusCode::OK))
         };
-        let result = Box::pin(guard::models::around(cx, guards, exchange, before.clone(), keep)).await;
+        let result = Box::pin(guards::around(cx, guards, exchange, before.clone(), keep)).await;
         self.files.call.guards.extend(&call.guards);
         result?;
         if self.uploaded.is_some() && before.0 != read.0 { Err(outdated("what guards remove")) } else { Ok(labels) }

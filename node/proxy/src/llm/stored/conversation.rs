@@ -22,8 +22,8 @@ use crate::{
     Now, body,
     context::RequestContext,
     exchange::{self, Exchange},
-    guard::{self, Guards},
-    llm::{Call, ModelContext, admit},
+    guard::Guards,
+    llm::{Call, ModelContext, admit, guards},
     protocol,
     respond::{Code, Rejection},
 };
@@ -53,7 +53,7 @@ pub(in crate::llm) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchang
     let mut guards = routes::possible_guards(exchange, route, models);
     guards.retain(|guard| guard.on_response || exchange.request.method == Method::POST);
     let mut response = match Guards::select(cx.of_route(), exchange, &guards)? {
-        Some(guards) => Box::pin(guard::models::around(cx, guards, exchange, read, answer)).await?,
+        Some(guards) => Box::pin(guards::around(cx, guards, exchange, read, answer)).await?,
         None => answer(exchange, read).await?,
     };
     response.headers.insert(&header::CACHE_CONTROL, &HeaderValue::from_static("private, no-store"));

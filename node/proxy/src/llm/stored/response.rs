@@ -15,7 +15,7 @@ use octelium_tokens::owned::split;
 use super::{Home, Owner, References, conversation, leads_to_route, request::REPEATED_BYTES_MAX};
 use crate::{
     body,
-    llm::{failed::ERROR_BYTES_MAX, receive::has_type},
+    llm::{attempts::receive::has_type, failed::ERROR_BYTES_MAX},
     respond::{Code, Rejection},
 };
 

@@ -14,9 +14,9 @@ use super::{Owner, Sealing, is_owned, not_found, target_at};
 use crate::{
     Now, Proxy, body,
     exchange::{Exchange, Target},
-    guard::{self, Guards},
+    guard::Guards,
     in_flight,
-    llm::{ModelContext, conversations, failed::Failed, settlement},
+    llm::{ModelContext, conversations, failed::Failed, guards, settlement},
     respond::{Code, Rejection},
 };
 
@@ -40,8 +40,7 @@ pub(in crate::llm) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchang
     let mut response = fetch(cx, exchange).await?;
     if let Some(guards) = guards {
         response =
-            in_flight::or_revoked(exchange, pin!(Box::pin(guard::models::guarded(guards, recognized, response))))
-                .await??;
+            in_flight::or_revoked(exchange, pin!(Box::pin(guards::guarded(guards, recognized, response)))).await??;
     }
     // A cache plugin would give it to anybody who knows the path.
     response.headers.insert(&header::CACHE_CONTROL, &HeaderValue::from_static("private, no-store"));

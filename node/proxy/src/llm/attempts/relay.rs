@@ -13,21 +13,21 @@ use octelium_http::{Body, BodyError, Response, Source};
 use octelium_llm::{Endpoint, Framing, Protocol};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::{
-    Call,
-    attempts::Answer,
-    diagnosis,
-    events::Events,
-    failed::{Failed, code_of},
-    meter::{Ending, UPDATE_INTERVAL},
-    time_limit::TimeLimit,
+use super::{Answer, events::Events};
+use crate::{
+    llm::{
+        Call, diagnosis,
+        failed::{Failed, code_of},
+        meter::{Ending, UPDATE_INTERVAL},
+        time_limit::TimeLimit,
+    },
+    respond::{Code, Rejection},
 };
-use crate::respond::{Code, Rejection};
 
-pub(super) type Attempts = Pin<Box<dyn Future<Output = Result<Answer, Failed>>>>;
+pub(in crate::llm) type Attempts = Pin<Box<dyn Future<Output = Result<Answer, Failed>>>>;
 
 /// The body of a response whose head was sent before its end was known.
-pub(super) struct Relay {
+pub(in crate::llm) struct Relay {
     call: Rc<Call>,
     state: State,
     /// What is sent before anything else.

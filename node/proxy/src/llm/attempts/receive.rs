@@ -9,9 +9,10 @@ use octelium_llm::{Endpoint, Failure, Framing, Prompt, Protocol, Reading, Recogn
 use octelium_plugins::{BufferError, buffer};
 use octelium_translate::Back;
 
-use super::{Call, diagnosis::RawError, events::Events, failed::Failed, stream::Stream};
+use super::events::Events;
 use crate::{
     body,
+    llm::{Call, diagnosis::RawError, failed::Failed, stream::Stream},
     respond::{Code, Rejection},
     share::Owner,
 };
@@ -30,7 +31,7 @@ const BEDROCK_COUNTS: [&str; 4] = [
 ];
 
 /// What a response of status 2xx is read with.
-pub(super) struct Receiver<'a> {
+pub(in crate::llm) struct Receiver<'a> {
     pub call: &'a Call,
     /// The provider's.
     pub route: &'a Recognized,
@@ -95,12 +96,12 @@ fn no_room(error: BufferError) -> Rejection {
 }
 
 /// Describes a body that the gateway has written.
-pub(super) fn set_type(headers: &mut Headers, media_type: &'static str) {
+pub(in crate::llm) fn set_type(headers: &mut Headers, media_type: &'static str) {
     headers.remove(header::CONTENT_LENGTH);
     headers.insert(&header::CONTENT_TYPE, &HeaderValue::from_static(media_type));
 }
 
-pub(super) fn has_type(headers: &Headers, media_type: &[u8]) -> bool {
+pub(in crate::llm) fn has_type(headers: &Headers, media_type: &[u8]) -> bool {
     let start = headers.get(header::CONTENT_TYPE).and_then(|value| value.get(..media_type.len()));
     start.is_some_and(|start| start.eq_ignore_ascii_case(media_type))
 }

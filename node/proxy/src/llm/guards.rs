@@ -9,15 +9,15 @@ use octelium_guard::{Scopes, Shape, unreadable_option};
 use octelium_http::Response;
 use octelium_llm::{Endpoint, Framing, Prompt, Protocol, Recognized};
 
-use super::{
-    Guards, Leg, Outcome, Selected, has_type,
-    shadow::{self, Trial},
-    stream,
-};
 use crate::{
     access_log::capture,
     body,
     exchange::Exchange,
+    guard::{
+        Guards, Leg, Outcome, Selected, has_type,
+        shadow::{self, Trial},
+        stream,
+    },
     in_flight,
     llm::{Call, ModelContext},
     respond::{Code, Rejection},
@@ -35,7 +35,7 @@ fn request_shape(guard: &Guard) -> Option<Shape> {
 }
 
 /// Guards the request, and what `answer` responds to it.
-pub(crate) async fn around(
+pub(super) async fn around(
     cx: ModelContext<'_>,
     guards: Rc<Guards>,
     exchange: &mut Exchange,
@@ -54,7 +54,8 @@ pub(crate) async fn around(
         prompt = Rc::new(read.map_err(invalid)?);
     }
     drop(sent);
-    let mut parallel: Vec<_> = guards.all.iter().filter_map(|one| in_parallel(&guards, one, body.clone())).collect();
+    let mut parallel: Vec<_> =
+        guards.all.iter().filter_map(|one| guards.in_parallel(one, body.clone(), request_shape)).collect();
     if prompt.has_conversation || prompt.is_background {
         // The provider would keep a refused text for the next request, or go on working on it.
         in_flight::or_revoked(exchange, pin!(try_join_all(std::mem::take(&mut parallel)))).await??;
@@ -103,37 +104,19 @@ async fn check_readable(guards: &Guards, guard: &Guard, route: Recognized, body:
 }
 
 /// Shows shadows the request as the real guards have left it.
-pub(crate) fn try_request(trials: &[Trial], body: &Bytes) {
+pub(super) fn try_request(trials: &[Trial], body: &Bytes) {
     shadow::request(trials, body, request_shape);
 }
 
 /// The same for the response.
-pub(crate) fn try_response(trials: &[Trial], route: &Recognized, response: &mut Response) {
+pub(super) fn try_response(trials: &[Trial], route: &Recognized, response: &mut Response) {
     shadow::response(trials, response, |guards, copy| {
         let route = route.clone();
         async move { guarded(guards, &route, copy).await }
     });
 }
 
-/// The verdict of a service that is asked while the model works.
-pub(super) fn in_parallel<'a>(
-    guards: &'a Guards,
-    Selected { guard, .. }: &'a Selected,
-    body: Bytes,
-) -> Option<impl Future<Output = Result<(), Rejection>> + 'a> {
-    let shape =
-        request_shape(guard).filter(|_| guard.external.as_ref().is_some_and(|external| external.is_parallel))?;
-    Some(async move {
-        match Box::pin(guards.judge(guard, Leg::Request, &body, shape)).await? {
-            Some(_) => {
-                Err(guards.refuse(guard, Leg::Request, Outcome::Denied, "its moderation service would change it"))
-            }
-            None => Ok(()),
-        }
-    })
-}
-
-pub(crate) async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Response) -> Result<Response, Rejection> {
+pub(super) async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Response) -> Result<Response, Rejection> {
     let is_success = response.status.is_success();
     let is_media = ["audio/", "image/", "application/octet-stream"].iter().any(|start| has_type(&response, start));
     let has_no_text = matches!(route.endpoint, Endpoint::Embeddings | Endpoint::EmbedContent)
@@ -161,7 +144,7 @@ pub(crate) async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Re
 
 impl Guards {
     /// Applies the patterns to providers' error messages, which the gateway's own error and the record may repeat.
-    pub(super) fn hide_message(&self, call: &Call) {
+    pub(crate) fn hide_message(&self, call: &Call) {
         let meter = &mut *call.meter.borrow_mut();
         let recorded = meter.attempts.iter_mut().filter_map(|attempt| attempt.diagnosis.as_mut()?.message());
         for message in recorded.chain([&mut meter.message]) {

@@ -7,8 +7,10 @@ use octelium_actors::{loads::Load, slots::Slot};
 use octelium_http::{Body, BodyError, Code};
 use octelium_plugins::Reservation;
 
-use super::{Call, queue, stream::Stream};
-use crate::forward::endpoints::EndpointGuard;
+use crate::{
+    forward::endpoints::EndpointGuard,
+    llm::{Call, queue, stream::Stream},
+};
 
 /// So much of an unfinished event is held without counting it against the node's memory for bodies.
 const UNCOUNTED_BYTES_MAX: usize = 32 << 10;
@@ -20,7 +22,7 @@ const TAIL_BYTES: usize = 4096;
 const JOINED_MAX: usize = 128;
 const JOINED_BYTES_MAX: usize = 16 << 10;
 
-pub(super) struct Events {
+pub(in crate::llm) struct Events {
     pub body: Body,
     /// Larger events pass unread.
     pub event_bytes_max: usize,

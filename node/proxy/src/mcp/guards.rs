@@ -8,23 +8,20 @@ use octelium_http::Response;
 use octelium_llm::Framing;
 use octelium_mcp::{Message, Method};
 
-use super::{
-    Guards, Leg, WHOLE_BYTES_MAX, has_type,
-    shadow::{self, Trial},
-    stream,
-};
 use crate::{
     access_log::capture,
     exchange::Exchange,
+    guard::{
+        Guards, Leg, WHOLE_BYTES_MAX, has_type,
+        shadow::{self, Trial},
+        stream::{self, Scopes, response_shape},
+    },
     in_flight,
     mcp::admit,
     respond::{Code, Rejection},
 };
 
-/// The scopes that a response may belong to.
-pub(crate) type Scopes = &'static [&'static str];
-
-pub(crate) fn scopes(request: Option<&Message>) -> Scopes {
+pub(super) fn scopes(request: Option<&Message>) -> Scopes {
     match request.map(|request| request.method) {
         Some(Method::ListTools | Method::Discover | Method::Initialize) => &["TOOL_DEFINITIONS"],
         Some(Method::ReadResource | Method::ListResources | Method::ListTemplates) => &["RESOURCE_CONTENTS"],
@@ -39,12 +36,8 @@ fn request_shape(guard: &Guard) -> Option<Shape> {
     (guard.on_request && guard.has_scope("TOOL_ARGUMENTS")).then_some(Shape::McpClient)
 }
 
-pub(super) fn response_shape(guard: &Guard, scopes: Scopes) -> Option<Shape> {
-    (guard.on_response && scopes.iter().any(|scope| guard.has_scope(scope))).then_some(Shape::McpServer)
-}
-
 /// Guards the message, and what `answer` responds to it.
-pub(crate) async fn around(
+pub(super) async fn around(
     guards: Rc<Guards>,
     exchange: &mut Exchange,
     mut message: Option<Message>,
@@ -76,13 +69,13 @@ async fn guarded(guards: Rc<Guards>, response: Response, scopes: Scopes) -> Resu
 }
 
 /// Shows shadows the message as the real guards have left it.
-pub(crate) fn try_request(trials: &[Trial], message: Option<&Message>) {
+pub(super) fn try_request(trials: &[Trial], message: Option<&Message>) {
     if let Some(message) = message {
         shadow::request(trials, message.bytes(), request_shape);
     }
 }
 
 /// The same for the response.
-pub(crate) fn try_response(trials: &[Trial], scopes: Scopes, response: &mut Response) {
+pub(super) fn try_response(trials: &[Trial], scopes: Scopes, response: &mut Response) {
     shadow::response(trials, response, |guards, copy| guarded(guards, copy, scopes));
 }
