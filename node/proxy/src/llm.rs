@@ -30,6 +30,7 @@ mod plan;
 mod queue;
 pub(crate) mod record;
 pub(crate) mod refusal;
+mod report;
 pub mod settlement;
 mod shadow;
 pub(crate) mod stored;
@@ -56,11 +57,11 @@ use octelium_translate::conversation::Key;
 use tokio::time::{Instant, timeout};
 
 use self::{
-    attempts::{Attempts, relay::Relay},
+    attempts::{Attempts, MeterCell, relay::Relay},
     background::Creation,
     conversations::recorder::Recorder,
-    meter::Meter,
     plan::Plan,
+    report::Report,
     time_limit::TimeLimit,
 };
 use crate::{
@@ -108,7 +109,8 @@ pub struct Call {
     /// Names the request for which a batch is refused.
     place: OnceCell<Box<str>>,
     pub(crate) started: Instant,
-    pub(crate) meter: RefCell<Meter>,
+    pub(crate) meter: MeterCell,
+    pub(crate) report: RefCell<Report>,
     pub(crate) guards: guard::Record,
     /// Set if its prompt and its answer are kept.
     pub(crate) content: OnceCell<Rc<content::Recording>>,
@@ -132,6 +134,7 @@ impl Call {
             place: OnceCell::new(),
             started: Instant::now(),
             meter,
+            report: RefCell::default(),
             guards,
             content: OnceCell::new(),
         }
@@ -297,12 +300,13 @@ fn caller_key(request: &crate::exchange::Request) -> u64 {
 }
 
 /// Says who has answered, and to what.
-fn add_origin(meter: &Meter, headers: &mut Headers) {
+fn add_origin(call: &Call, headers: &mut Headers) {
+    let (meter, report) = (call.meter.borrow(), call.report.borrow());
     if let Some(last) = meter.attempts.last() {
         headers.append_with(&MODEL, |value| value.extend(last.candidate.label().bytes().filter(u8::is_ascii_graphic)));
     }
-    if !meter.dropped.is_empty() {
-        headers.try_append(&DROPPED, meter.dropped.join(", ").as_bytes());
+    if !report.dropped.is_empty() {
+        headers.try_append(&DROPPED, report.dropped.join(", ").as_bytes());
     }
 }
 
@@ -315,19 +319,20 @@ pub(crate) fn respond(
 ) -> Response {
     let (id, headers) = (guard.exchange().request.id, &mut response.headers);
     let is_stream = {
-        let meter = call.meter.borrow();
-        add_origin(&meter, headers);
+        let (meter, report) = (call.meter.borrow(), call.report.borrow());
+        add_origin(&call, headers);
         if !meter.attempts.is_empty() {
             headers.append(&ATTEMPTS, &HeaderValue::from(meter.attempts.len()));
         }
-        if let Some((plugin, outcome)) = &meter.cache {
+        if let Some((plugin, outcome)) = &report.cache {
             cache::add_header(plugin, *outcome, headers);
         }
-        if let Some(cost) = meter.cost.filter(|_| !meter.is_relayed) {
+        let cost = if matches!(report.cache, Some((_, cache::Outcome::Hit))) { Some(0) } else { meter.cost };
+        if let Some(cost) = cost.filter(|_| !report.is_relayed) {
             headers.try_append(&COST, price::dollars(cost).as_bytes());
         }
         meter.budgets.iter().for_each(|held| held.add_headers(headers));
-        meter.is_relayed && headers.is_live() && !headers.contains_key(header::CONTENT_ENCODING)
+        report.is_relayed && headers.is_live() && !headers.contains_key(header::CONTENT_ENCODING)
     };
     let mut response = response_guard::observe(guard, response, deadline);
     if is_stream {
@@ -343,9 +348,8 @@ pub(crate) fn finish(call: &Call, rejection: &mut Option<Rejection>) {
         recording.finish(call);
     }
     background::charge_if_ended(call);
-    let mut meter = call.meter.borrow_mut();
-    meter.close(meter::Ending::BrokenOff);
-    if let Some(failure) = &meter.failure {
+    attempts::break_off(call);
+    if let Some(failure) = &call.report.borrow().failure {
         *rejection = Some(failure.clone());
     }
 }

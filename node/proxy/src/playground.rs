@@ -116,7 +116,7 @@ impl Ending {
     /// Also knows of a failure within the response, once that has ended.
     fn failure(&self) -> Option<Rejection> {
         self.rejection.clone().or_else(|| match &self.protocol {
-            Protocol::Llm(call) => call.meter.borrow().failure.clone(),
+            Protocol::Llm(call) => call.report.borrow().failure.clone(),
             Protocol::Mcp(call) => call.report.borrow().failure.clone(),
             Protocol::Http | Protocol::Grpc(_) => None,
         })

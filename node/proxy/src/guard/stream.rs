@@ -133,7 +133,7 @@ impl Flow {
         match &self.guards.protocol {
             Protocol::Llm(call) => {
                 is_denied = call.guards.0.borrow().iter().any(|(.., outcome)| *outcome == Outcome::Denied);
-                call.meter.borrow_mut().failure = Some(rejection);
+                call.report.borrow_mut().failure = Some(rejection);
             }
             Protocol::Mcp(call) => call.report.borrow_mut().failure = Some(rejection),
             Protocol::Http | Protocol::Grpc(_) => self.guards.failure.set(Some(rejection)),

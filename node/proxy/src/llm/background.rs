@@ -40,7 +40,7 @@ impl Creation {
     ) -> Result<Box<Self>, Rejection> {
         let ModelContext { proxy, route, call, recognized, .. } = cx;
         let refusal = |why: &str| {
-            call.meter.borrow_mut().param = Some("background".to_owned());
+            call.report.borrow_mut().param = Some("background".to_owned());
             Rejection::new(Code::PromptInvalid, format!("`background` {why}; use `stream` instead"))
         };
         plan.candidates.retain(|candidate| candidate.way == Way::Same);

@@ -56,7 +56,7 @@ pub(super) fn add_header(cache: &Cache, outcome: Outcome, headers: &mut Headers)
 pub(super) async fn look_up(cx: ModelContext<'_>, exchange: &Exchange, plan: &Plan, body: &Bytes) -> Found {
     let ModelContext { call, recognized, .. } = cx;
     let Some((cache, _)) = &plan.cache else { return Found::Miss(None) };
-    let note = |outcome| call.meter.borrow_mut().cache = Some((cache.clone(), outcome));
+    let note = |outcome| call.report.borrow_mut().cache = Some((cache.clone(), outcome));
     let control = CacheControl::of(&exchange.request.headers);
     let Some(place) = place(cx, exchange, plan, body).await.filter(|_| !control.no_store) else {
         note(Outcome::Bypass);
@@ -69,8 +69,7 @@ pub(super) async fn look_up(cx: ModelContext<'_>, exchange: &Exchange, plan: &Pl
         place.count(true);
         note(Outcome::Hit);
         response.headers.append(&header::AGE, &age.as_secs().into());
-        let mut meter = call.meter.borrow_mut();
-        (meter.is_relayed, meter.cost) = (plan.prompt.is_stream, Some(0));
+        call.report.borrow_mut().is_relayed = plan.prompt.is_stream;
         return Found::Hit(response);
     }
     place.count(false);
@@ -210,7 +209,7 @@ impl Keeper {
     /// The meter is settled before the last piece goes on. SDKs close at the end mark, so the body's end may never be read.
     fn add(&mut self, piece: &[u8]) {
         self.filling.take_if(|filling| !filling.push(piece));
-        let mut meter = self.call.meter.borrow_mut();
+        let meter = self.call.meter.borrow();
         let Some(filling) = self.filling.take_if(|_| meter.is_complete) else { return };
         let (Some(last), Some(account)) = (meter.attempts.last(), &meter.account) else { return };
         let is_reusable = match meter.reading().finish_reason().map(|reason| reason.name()) {
@@ -223,13 +222,13 @@ impl Keeper {
             return;
         }
         let mut headers = std::mem::take(&mut self.headers);
-        super::add_origin(&meter, &mut headers);
+        super::add_origin(&self.call, &mut headers);
         headers.append(&SHAPE, &HeaderValue::from_static(self.shape));
         if let Some(usage) = meter.reading().usage.filter(|_| self.shape == "stream without usage") {
             headers.try_append(&USAGE, chat_usage(&usage).as_bytes());
         }
         filling.keep(headers, self.cache.ttl);
-        meter.cache = Some((self.cache.clone(), Outcome::Stored));
+        self.call.report.borrow_mut().cache = Some((self.cache.clone(), Outcome::Stored));
     }
 }
 

@@ -204,7 +204,7 @@ impl Checker<'_> {
         super::finish(&call, &mut broken);
         let meter = call.meter.borrow();
         check.micro_dollars = check.micro_dollars.into_iter().chain(meter.cost).reduce(u64::saturating_add);
-        let response = response.map_err(|failed| Problem::of(probe, &failed, &meter.message))?;
+        let response = response.map_err(|failed| Problem::of(probe, &failed, &call.report.borrow().message))?;
         if let Some(rejection) = broken {
             let message = meter.reading().failure.as_ref().map_or("", |failure| &failure.message);
             let cause = meter.reading().failure.as_ref().map_or(Cause::ServerError, |failure| failure.cause);

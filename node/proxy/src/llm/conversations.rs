@@ -137,7 +137,7 @@ pub(super) async fn expand(
         ExpandError::Compaction => ("input", Rejection::new(Code::NotFound, error.to_string())),
         ExpandError::TooLarge(_) => ("input", Rejection::new(Code::BodyTooLarge, error.to_string())),
     };
-    call.meter.borrow_mut().param = Some(param.to_owned());
+    call.report.borrow_mut().param = Some(param.to_owned());
     Err(rejection)
 }
 

@@ -12,12 +12,12 @@ use std::{sync::Arc, time::Duration};
 use http::HeaderValue;
 use octelium_actors::router::models::Target;
 use octelium_http::Headers;
-use octelium_llm::Cause;
+use octelium_llm::{Cause, Failure};
 use smallvec::SmallVec;
 
 pub(super) use self::error::RawError;
 use self::{edits::Edit, error::ProviderError, redact::Redactor};
-use super::{Call, failed::Failed, meter::Meter, outgoing::Incoming, plan::Plan};
+use super::{Call, failed::Failed, outgoing::Incoming, plan::Plan};
 use crate::{access_log::members::Members, body, exchange::Request};
 
 /// The headers in which providers name a request.
@@ -64,7 +64,7 @@ impl Evidence {
 
 /// Diagnoses the last attempt, which had no content.
 pub(super) async fn note(call: &Call, failed: &mut Failed, incoming: &Incoming, request: &Request, plan: &Plan) {
-    let prepared = failed.error.take().and_then(|error| prepare(&call.meter.borrow(), *error, failed.cause));
+    let prepared = failed.error.take().and_then(|error| prepare(call, *error, failed.cause));
     let mut diagnosis = Diagnosis::default();
     if let Some((error, redactor)) = prepared {
         let redact = move |body: &[u8]| error.redacted(&redactor, Some(body));
@@ -77,25 +77,22 @@ pub(super) async fn note(call: &Call, failed: &mut Failed, incoming: &Incoming, 
         let cause = &failed.rejection.cause;
         cause[..cause.floor_char_boundary(DETAIL_BYTES_MAX)].clone_into(&mut diagnosis.detail);
     }
-    if let Some(attempt) = call.meter.borrow_mut().attempts.last_mut() {
-        attempt.diagnosis = Some(Box::new(diagnosis));
-    }
+    call.report.borrow_mut().diagnoses.push(diagnosis);
 }
 
 /// Diagnoses an error within an answer. By then the prompt has been freed.
-pub(super) fn note_within_answer(meter: &mut Meter) {
-    let Some(failure) = &meter.reading().failure else { return };
-    let prepared = prepare(meter, RawError::of_failure(failure), failure.cause);
-    if let (Some((error, redactor)), Some(attempt)) = (prepared, meter.attempts.last_mut()) {
+pub(super) fn note_within_answer(call: &Call, failure: &Failure) {
+    if let Some((error, redactor)) = prepare(call, RawError::of_failure(failure), failure.cause) {
         let error = Some(error.redacted(&redactor, None));
-        attempt.diagnosis = Some(Box::new(Diagnosis { error, ..Diagnosis::default() }));
+        call.report.borrow_mut().diagnoses.push(Diagnosis { error, ..Diagnosis::default() });
     }
 }
 
 /// Completes the last attempt's error, and gathers what must and mustn't be removed from it.
-fn prepare(meter: &Meter, mut error: RawError, cause: Cause) -> Option<(RawError, Redactor)> {
+fn prepare(call: &Call, mut error: RawError, cause: Cause) -> Option<(RawError, Redactor)> {
+    let (meter, report) = (call.meter.borrow(), call.report.borrow());
     let (account, candidate) = (meter.account.as_ref()?, &meter.attempts.last()?.candidate);
-    error.set_request_id(&meter.evidence.request_id);
+    error.set_request_id(&report.evidence.request_id);
     // Such a message describes the account, which may only be lent to the team.
     if cause == Cause::Credential && account.route.team().is_some() {
         error.remove_message();
@@ -103,7 +100,7 @@ fn prepare(meter: &Meter, mut error: RawError, cause: Cause) -> Option<(RawError
     let rules = candidate.target.config.headers.iter().flat_map(|headers| headers.request.add.iter());
     let rules = rules.filter(|rule| ["auth", "key", "secret", "token"].iter().any(|word| rule.name().contains(word)));
     let added = rules.filter_map(|rule| Some(rule.line().split_once(':')?.1.as_bytes()));
-    let credentials = meter.evidence.credential.iter().map(HeaderValue::as_bytes).chain(added);
+    let credentials = report.evidence.credential.iter().map(HeaderValue::as_bytes).chain(added);
     let names = [&candidate.model, &account.prompt.model].into_iter().chain(&account.prompt.tools);
     Some((error, Redactor::new(credentials, names.cloned().collect())))
 }

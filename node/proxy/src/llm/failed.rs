@@ -14,7 +14,7 @@ use super::{
     Call,
     attempts::receive::set_type,
     diagnosis::RawError,
-    meter::{Attempt, Ending, Meter},
+    meter::{Attempt, Ending},
     plan::Candidate,
 };
 use crate::{
@@ -110,7 +110,7 @@ impl Failed {
             .filter(|_| !matches!(cause, Cause::Credential | Cause::Overloaded) && !response.status.is_redirection())
         {
             let [error, message] = Json::new(&body).pick(["error", "message"]);
-            call.meter.borrow_mut().message =
+            call.report.borrow_mut().message =
                 error.get("message").text().or_else(|| message.text()).unwrap_or_default().into_owned();
             let body = match back {
                 Some(back) => {
@@ -125,13 +125,14 @@ impl Failed {
         failed
     }
 
-    /// Judges the meter's last attempt, which failed like this.
-    pub fn judge(&self, model: &ModelRoute, meter: &Meter, is_translated: bool, caller: u64) -> Verdict {
+    /// Judges the call's last attempt, which failed like this.
+    pub fn judge(&self, model: &ModelRoute, call: &Call, caller: u64) -> Verdict {
+        let meter = call.meter.borrow();
         let Attempt { candidate, status, .. } = meter.attempts.last().expect("only an attempt can fail");
         // A prompt can make a model end with a broken call, which a translation reports as a failure.
-        let has_answered = is_translated && meter.reading().finish_reason().is_some();
+        let has_answered = meter.translated.is_some() && meter.reading().finish_reason().is_some();
         Verdict {
-            falls_back: self.falls_back(model, *status, &meter.message),
+            falls_back: self.falls_back(model, *status, &call.report.borrow().message),
             ending: if self.is_lost(*status) { Ending::BrokenOff } else { Ending::Failed },
             outage: self.outage(candidate, *status, caller).filter(|_| !has_answered),
         }
@@ -178,7 +179,7 @@ impl Failed {
         let Some(pause) = pause.filter(|_| is_busy) else { return };
         match &mut self.response {
             Some(response) => super::refusal::set_pause(&mut response.headers, pause),
-            None => call.meter.borrow_mut().pause = Some(pause),
+            None => call.report.borrow_mut().pause = Some(pause),
         }
     }
 }

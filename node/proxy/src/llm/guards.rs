@@ -9,6 +9,7 @@ use octelium_guard::{Scopes, Shape, unreadable_option};
 use octelium_http::Response;
 use octelium_llm::{Endpoint, Framing, Prompt, Protocol, Recognized};
 
+use super::diagnosis::Diagnosis;
 use crate::{
     access_log::capture,
     body,
@@ -137,7 +138,7 @@ pub(super) async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Re
     let response = stream::guard(guards.clone(), response, (framing, bytes_max), None).await?;
     // One from the cache can end with an error too.
     if let Some(call) = guards.protocol.llm() {
-        call.meter.borrow_mut().is_relayed = true;
+        call.report.borrow_mut().is_relayed = true;
     }
     Ok(response)
 }
@@ -145,9 +146,9 @@ pub(super) async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Re
 impl Guards {
     /// Applies the patterns to providers' error messages, which the gateway's own error and the record may repeat.
     pub(crate) fn hide_message(&self, call: &Call) {
-        let meter = &mut *call.meter.borrow_mut();
-        let recorded = meter.attempts.iter_mut().filter_map(|attempt| attempt.diagnosis.as_mut()?.message());
-        for message in recorded.chain([&mut meter.message]) {
+        let report = &mut *call.report.borrow_mut();
+        let recorded = report.diagnoses.iter_mut().filter_map(Diagnosis::message);
+        for message in recorded.chain([&mut report.message]) {
             for mut scanner in self.all.iter().filter(|one| one.guard.on_response).filter_map(Selected::scanner) {
                 if let Some(changed) = scanner.text(message).transpose() {
                     *message = changed.unwrap_or_default();

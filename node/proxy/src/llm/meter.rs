@@ -8,7 +8,7 @@ use octelium_actors::{
     budgets::Hold,
     router::{
         Route,
-        models::{Cache, CachedPrefix, ModelRoute, Prefixes},
+        models::{CachedPrefix, ModelRoute, Prefixes},
     },
     sessions::SessionEntry,
     usage::{self, Names, Sums},
@@ -19,14 +19,8 @@ use tokio::time::Instant;
 
 pub(super) use self::estimate::TOKENS_PER_SECOND;
 use self::estimate::{Charge, Estimator, Silence};
-use super::{
-    budgets::Held,
-    cache,
-    diagnosis::{Diagnosis, Evidence, Skipped},
-    plan::Candidate,
-    stream::Stream,
-};
-use crate::{Proxy, respond::Rejection};
+use super::{budgets::Held, plan::Candidate, stream::Stream};
+use crate::Proxy;
 
 /// How often a silent attempt is [updated](Meter::update).
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_secs(5);
@@ -65,7 +59,6 @@ pub(crate) struct Attempt {
     pub queued: Option<Duration>,
     /// False if it got none.
     pub is_sent: bool,
-    pub diagnosis: Option<Box<Diagnosis>>,
 }
 
 /// Whom a request is accounted to.
@@ -92,13 +85,11 @@ pub(super) struct Running {
     updated: (u64, bool),
 }
 
-/// What became of a request.
+/// What a request has reserved and used.
 #[derive(Default)]
 pub(crate) struct Meter {
     pub account: Option<Account>,
     pub attempts: Vec<Attempt>,
-    pub skipped: Vec<Skipped>,
-    pub evidence: Evidence,
     /// Whether the last attempt is under way.
     is_open: bool,
     running: Option<Running>,
@@ -108,12 +99,8 @@ pub(crate) struct Meter {
     pub whole: Reading,
     /// Whether it has come to its end.
     pub is_complete: bool,
-    /// The provider's route, if that attempt was translated, and what was left out.
+    /// The provider's route, if that attempt was translated.
     pub translated: Option<Endpoint>,
-    pub dropped: Vec<String>,
-    /// The parameter that no target could carry.
-    pub param: Option<String>,
-    pub cache: Option<(Arc<Cache>, cache::Outcome)>,
     pub budgets: Vec<Held>,
     /// The sum over the attempts.
     pub usage: Usage,
@@ -123,14 +110,6 @@ pub(crate) struct Meter {
     pub cost: Option<u64>,
     /// Whether usage has counted it as a request.
     is_counted: bool,
-    /// Whether the response's head was sent before its end was known.
-    pub is_relayed: bool,
-    /// Why such a response ended early.
-    pub failure: Option<Rejection>,
-    /// The provider's own words for a failure. They are for the caller alone, as they may repeat the prompt.
-    pub message: String,
-    /// The pause that providers ask for, where the caller doesn't get their response.
-    pub pause: Option<Duration>,
 }
 
 impl Meter {
@@ -162,27 +141,13 @@ impl Meter {
         Some(Running { call, prefixes, cached, silence, updated: (0, false) })
     }
 
-    pub(super) fn open(
-        &mut self,
-        attempt: Attempt,
-        running: Option<Running>,
-        translated: Option<Endpoint>,
-        dropped: Vec<String>,
-    ) {
+    pub(super) fn open(&mut self, attempt: Attempt, running: Option<Running>, translated: Option<Endpoint>) {
         if attempt.is_sent {
             attempt.candidate.target.health.attempted(&attempt.candidate.model);
         }
         (self.is_open, self.stream, self.whole) = (true, None, Reading::default());
-        (self.running, self.translated, self.dropped) = (running, translated, dropped);
-        self.message.clear();
-        self.evidence = Evidence::default();
+        (self.running, self.translated) = (running, translated);
         self.attempts.push(attempt);
-    }
-
-    /// Notes a target that isn't tried in its turn, and the parameter that it can't carry if that is why.
-    pub(super) fn skip(&mut self, Candidate { target, model, .. }: &Candidate, param: Option<String>) {
-        self.skipped.retain(|other| !Arc::ptr_eq(&other.target, target));
-        self.skipped.push(Skipped { target: target.clone(), model: model.clone(), after: self.attempts.len(), param });
     }
 
     /// The last attempt has content, and no other follows.

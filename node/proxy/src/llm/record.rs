@@ -25,7 +25,7 @@ const TOOLS_MAX: usize = 64;
 const START_MIN: Duration = Duration::from_millis(10);
 
 pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
-    let meter = call.meter.borrow();
+    let (meter, report) = (call.meter.borrow(), call.report.borrow());
     out.plain("type", record.stage().as_bytes());
     out.plain("protocol", call.protocol.name().as_bytes());
     if let Some((route, operation)) = call.route.as_ref().map(|route| route.endpoint.names()) {
@@ -35,9 +35,9 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     let is_invoked = meter.attempts.iter().any(|attempt| attempt.is_sent);
     out.plain(
         "source",
-        if is_invoked && (meter.is_relayed || record.exchange.outcome.rejection.is_none()) {
+        if is_invoked && (report.is_relayed || record.exchange.outcome.rejection.is_none()) {
             b"UPSTREAM"
-        } else if matches!(meter.cache, Some((_, Outcome::Hit))) && record.exchange.outcome.rejection.is_none() {
+        } else if matches!(report.cache, Some((_, Outcome::Hit))) && record.exchange.outcome.rejection.is_none() {
             b"SEMANTIC_CACHE"
         } else {
             b"OCTELIUM"
@@ -52,8 +52,8 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     if !meter.attempts.is_empty() {
         response(out, call, &meter);
     }
-    skipped(out, &meter);
-    if let Some((cache, outcome)) = &meter.cache {
+    skipped(out, &meter, &report.skipped);
+    if let Some((cache, outcome)) = &report.cache {
         out.object("semanticCache", |out| {
             let result = match outcome {
                 Outcome::Hit => "EXACT_HIT",
@@ -92,9 +92,9 @@ fn budget(out: &mut impl Members, held: &Held) {
 }
 
 /// A target that is cooling down may have been tried in the end.
-fn skipped(out: &mut impl Members, meter: &Meter) {
+fn skipped(out: &mut impl Members, meter: &Meter, skipped: &[Skipped]) {
     let is_untried = |one: &&Skipped| !meter.attempts.iter().any(|it| Arc::ptr_eq(&it.candidate.target, &one.target));
-    let all: Vec<_> = meter.skipped.iter().filter(is_untried).collect();
+    let all: Vec<_> = skipped.iter().filter(is_untried).collect();
     if !all.is_empty() {
         out.objects("skipped", &all, |out, Skipped { target, model, after, param }| {
             out.text("config", &target.config.name);
@@ -211,8 +211,9 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
             out.plain("upstreamRoute", endpoint.names().0.as_bytes());
         });
     }
-    if !meter.dropped.is_empty() {
-        out.json("dropped", &meter.dropped.as_slice().into());
+    let report = call.report.borrow();
+    if !report.dropped.is_empty() {
+        out.json("dropped", &report.dropped.as_slice().into());
     }
     let has_output = call.route.as_ref().is_some_and(|route| route.endpoint.has_output());
     let asked = call.prompt.get().and_then(|prompt| prompt.output_max).unwrap_or(u64::MAX);
@@ -231,7 +232,7 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
         if let Some(max) = attempt.candidate.output_max.filter(|max| has_output && *max < asked) {
             out.size("maxOutputTokens", max);
         }
-        if let Some(diagnosis) = &attempt.diagnosis {
+        if let Some((_, diagnosis)) = meter.attempts.iter().zip(&report.diagnoses).find(|(one, _)| is_at(Some(one))) {
             diagnosis.write(out, is_at(meter.attempts.last()) && call.guards.has_objected_to(Leg::Response));
         }
     });

@@ -59,7 +59,7 @@ fn describe(code: Code) -> (&'static str, bool) {
 fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, write: impl FnOnce(Refusal<'_>) -> T) -> T {
     let (code, id) = (rejection.code, id.to_string());
     let (name, is_public) = describe(code);
-    let meter = call.meter.borrow();
+    let report = call.report.borrow();
     let is_of_provider = matches!(
         code,
         Code::UpstreamRefused | Code::UpstreamRateLimited | Code::UpstreamOverloaded | Code::UpstreamFailed
@@ -68,10 +68,10 @@ fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, writ
     let message = match () {
         () if is_public => rejection.cause.clone(),
         () if let Some(told) = crate::respond::told(rejection) => told,
-        () if code == Code::UpstreamClosed && meter.is_relayed => {
+        () if code == Code::UpstreamClosed && report.is_relayed => {
             format!("The provider broke off its answer. The decision ID is {id}.")
         }
-        () if is_of_provider && !meter.message.is_empty() => meter.message.clone(),
+        () if is_of_provider && !report.message.is_empty() => report.message.clone(),
         () if code == Code::Denied && !place.is_empty() => format!("{}. The decision ID is {id}.", rejection.cause),
         () => format!("{place}{} An administrator sees the reason with `octeliumctl why {id}`.", code.sentence()),
     };
@@ -89,7 +89,7 @@ pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut
         if call.protocol == Protocol::Bedrock {
             response.headers.append("x-amzn-errortype", &HeaderValue::from_static(refusal.kind()));
         }
-        response.body = Body::full(match &call.meter.borrow().param {
+        response.body = Body::full(match &call.report.borrow().param {
             Some(param) => refusal.body_with("param", param),
             // After any other 429, Codex waits silently for as long as `Retry-After` says.
             None if rejection.code == Code::BudgetExceeded && is_responses => {
@@ -110,7 +110,7 @@ pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut
             | Code::ConfigInvalid
             | Code::HeaderInvalid
     );
-    match rejection.response.as_ref().and_then(|configured| configured.retry_after).or(call.meter.borrow().pause) {
+    match rejection.response.as_ref().and_then(|configured| configured.retry_after).or(call.report.borrow().pause) {
         Some(pause) => set_pause(&mut response.headers, pause),
         None if is_lasting || response.status.is_client_error() && response.status != StatusCode::TOO_MANY_REQUESTS => {
             response.headers.append(&SHOULD_RETRY, &HeaderValue::from_static("false"));
@@ -149,8 +149,8 @@ impl Transform for InBand {
             return Err(error);
         };
         let (framing, events) = stream.map_or((Framing::Sse, 0), |stream| (stream.framing(), stream.events()));
-        let rejection =
-            meter.failure.clone().unwrap_or_else(|| Rejection::new(error.code_in_response(), error.to_string()));
+        let failure = self.call.report.borrow().failure.clone();
+        let rejection = failure.unwrap_or_else(|| Rejection::new(error.code_in_response(), error.to_string()));
         let status = match rejection.code.status().as_u16() {
             // An event has no status. opencode retries after `overloaded_error`, but not after `api_error`.
             503 if self.call.protocol == Protocol::Anthropic => 529,

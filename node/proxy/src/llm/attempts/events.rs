@@ -70,7 +70,7 @@ impl Events {
     pub fn poll(&mut self, call: &Call, cx: &mut Context<'_>) -> Poll<Result<(Bytes, bool), BodyError>> {
         self.check_slot(cx)?;
         let piece = ready!(self.body.poll_next(cx)).transpose()?;
-        let mut meter = call.meter.borrow_mut();
+        let mut meter = call.meter.0.borrow_mut();
         Poll::Ready(Ok(match (piece, &mut meter.stream) {
             (Some(piece), Some(stream)) => {
                 // Until there is content, each event may decide about a fallback.

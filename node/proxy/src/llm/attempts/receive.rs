@@ -54,7 +54,7 @@ impl Receiver<'_> {
             return Err(Rejection::new(Code::UpstreamMalformed, cause).into());
         }
         if let Some(framing) = framing(route, &response.headers) {
-            call.meter.borrow_mut().stream = Some(match back {
+            call.meter.0.borrow_mut().stream = Some(match back {
                 Some(back) => {
                     let stream = back.stream(framing);
                     let is_sse = stream.framing() == Framing::Sse;
@@ -116,7 +116,7 @@ fn framing(route: &Recognized, headers: &Headers) -> Option<Framing> {
 
 fn within_success(call: &Call, failure: Failure) -> Failed {
     let error = Some(Box::new(RawError::of_failure(&failure)));
-    call.meter.borrow_mut().message = failure.message;
+    call.report.borrow_mut().message = failure.message;
     Failed { error, ..Failed::of_cause(failure.cause, "an error within status 200") }
 }
 
@@ -152,7 +152,7 @@ fn read_whole(call: &Call, endpoint: Endpoint, headers: &Headers, body: &[u8]) -
         reading.set_counts(BEDROCK_COUNTS.map(|name| Json::new(headers.get(name).unwrap_or_default())));
     }
     let failure = reading.failure.clone();
-    call.meter.borrow_mut().whole = reading;
+    call.meter.0.borrow_mut().whole = reading;
     if endpoint != Endpoint::InvokeModel && !endpoint.is_passed() && !Json::new(body).is_object() {
         let cause = "the response is no JSON object; check the provider's URL";
         return Err(Rejection::new(Code::UpstreamMalformed, cause).into());

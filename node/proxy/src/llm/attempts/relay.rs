@@ -45,7 +45,7 @@ enum State {
     /// No target has content yet.
     Waiting(Attempts),
     Passing(Events),
-    /// The meter has the reason.
+    /// The report has the reason.
     Failed,
     Ended,
 }
@@ -70,7 +70,7 @@ impl Relay {
     }
 
     fn new(call: Rc<Call>, state: State, first: Bytes, limit: TimeLimit, keep_alive: Option<Duration>) -> Self {
-        call.meter.borrow_mut().is_relayed = true;
+        call.report.borrow_mut().is_relayed = true;
         let now = Instant::now();
         Self { call, state, first, limit, keep_alive, last_sent: now, last_metered: now, timer: None }
     }
@@ -86,16 +86,17 @@ impl Relay {
 
     /// Settles as soon as the events so far allow it, so that the caller's next request finds what this one gives back.
     fn look(&mut self, has_ended: bool) {
-        let mut meter = self.call.meter.borrow_mut();
+        let meter = self.call.meter.borrow();
         let reading = meter.reading();
         if let Some(failure) = &reading.failure {
             // The caller has the provider's own event.
-            meter.failure = Some(Rejection::new(
+            self.call.report.borrow_mut().failure = Some(Rejection::new(
                 code_of(failure.cause),
                 format!("{}: an error within the answer", failure.cause.name()),
             ));
-            diagnosis::note_within_answer(&mut meter);
-            meter.close(Ending::BrokenOff);
+            diagnosis::note_within_answer(&self.call, failure);
+            drop(meter);
+            self.call.meter.0.borrow_mut().close(Ending::BrokenOff);
             self.state = State::Ended;
         } else if has_ended {
             // These have their end mark in an event that may be too large to read.
@@ -111,19 +112,20 @@ impl Relay {
             if !is_complete {
                 return self.fail(Rejection::new(Code::UpstreamClosed, "the stream ended without its end mark"));
             }
-            self.call.meter.borrow_mut().close(Ending::Complete);
+            self.call.meter.0.borrow_mut().close(Ending::Complete);
             self.state = State::Ended;
         } else if reading.is_over {
-            meter.close(Ending::Complete);
+            drop(meter);
+            self.call.meter.0.borrow_mut().close(Ending::Complete);
         }
     }
 
     fn fail(&mut self, rejection: Rejection) {
-        let mut meter = self.call.meter.borrow_mut();
+        let mut meter = self.call.meter.0.borrow_mut();
         meter.close(Ending::BrokenOff);
         let is_whole = meter.stream.is_some() && meter.reading().is_over;
         self.state = if is_whole { State::Ended } else { State::Failed };
-        meter.failure = (!is_whole).then_some(rejection);
+        self.call.report.borrow_mut().failure = (!is_whole).then_some(rejection);
     }
 
     fn time_out(&mut self) {
@@ -142,7 +144,7 @@ impl Relay {
             }
             Err(failed) => {
                 // The caller has got nothing of the last attempt's stream.
-                self.call.meter.borrow_mut().stream = None;
+                self.call.meter.0.borrow_mut().stream = None;
                 self.fail(failed.rejection);
             }
         }
@@ -163,7 +165,7 @@ impl Relay {
 
     fn update_meter(&mut self, now: Instant) {
         self.last_metered = now;
-        self.call.meter.borrow_mut().update(now);
+        self.call.meter.0.borrow_mut().update(now);
     }
 
     /// Ready when the deadline has passed or a comment is due, with the latter.

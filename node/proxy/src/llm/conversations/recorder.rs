@@ -154,7 +154,7 @@ impl Recorder {
         match body::offload(self.sharer, &self.request, put).await? {
             Ok((whole, added)) => self.conversations.copy(scope.owner, whole, added).await,
             // The response is paid for, so the caller gets it anyway.
-            Err(_) => self.call.meter.borrow_mut().dropped.push("store".to_owned()),
+            Err(_) => self.call.report.borrow_mut().dropped.push("store".to_owned()),
         }
         Ok(())
     }
@@ -204,7 +204,7 @@ impl Recorded {
         let recorder = self.recorder.take()?;
         self.ending = Some(Box::pin(async move {
             recorder.finish_stream(key, &piece, start).await.map_err(|rejection| {
-                recorder.call.meter.borrow_mut().failure = Some(rejection);
+                recorder.call.report.borrow_mut().failure = Some(rejection);
                 BodyError::Closed
             })
         }));

@@ -97,7 +97,7 @@ impl Download {
             Ok((lines.len() > 1).then(|| (Bytes::from(lines.join(&b'\n')), (this, reader, input))))
         });
         body_of(groups.map_err(move |rejection: Rejection| {
-            BodyError::Interrupted(call.meter.borrow_mut().failure.insert(rejection).code)
+            BodyError::Interrupted(call.report.borrow_mut().failure.insert(rejection).code)
         }))
     }
 

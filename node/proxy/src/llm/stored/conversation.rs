@@ -100,7 +100,7 @@ async fn forward(cx: ModelContext<'_>, exchange: &mut Exchange, mut body: Bytes)
     }
     if let Some(accounts) = &accounts {
         let (opened, dropped) = accounts.opened_at(&body, target, false, &reserver).await?;
-        (body, call.meter.borrow_mut().dropped) = (opened, dropped);
+        (body, call.report.borrow_mut().dropped) = (opened, dropped);
     }
     let mut request = Request::new(exchange.request.method.clone(), path);
     let sent = exchange.outcome.effects.edits.applied(&exchange.request.headers).into_owned();

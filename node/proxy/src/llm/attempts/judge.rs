@@ -1,0 +1,66 @@
+//! Settles an attempt that had no content, and decides whether another follows.
+
+use std::time::Duration;
+
+use octelium_actors::router::Route;
+use octelium_llm::{Cause, Recognized};
+use tokio::time::Instant;
+
+use super::{Attempts, OpenAttempt};
+use crate::llm::{
+    caller_key, diagnosis,
+    failed::{Failed, Verdict},
+};
+
+impl Attempts {
+    /// Returns the failure if it is the last.
+    pub(super) async fn judge(
+        &mut self,
+        attempt: OpenAttempt,
+        mut failed: Failed,
+        recognized: &Recognized,
+        deadline: Instant,
+    ) -> Result<(), Failed> {
+        let OpenAttempt { target, began, slot, .. } = attempt;
+        // Others needn't wait while the next request is made.
+        drop(slot);
+        let caller = caller_key(&self.exchange.request);
+        let Verdict { falls_back, ending, outage } = failed.judge(&self.plan.model, &self.call, caller);
+        // If no other target can carry the request, this failure says more than their refusals.
+        if falls_back && self.left > 0 && Instant::now() < deadline {
+            self.ready = self.next(recognized).await.ok().and_then(Result::ok).map(Box::new);
+        }
+        let is_last = self.ready.is_none();
+        self.call.meter.0.borrow_mut().fail(failed.cause, ending, is_last);
+        match (outage, std::mem::take(&mut self.exchange.outcome.has_spare_endpoint)) {
+            // The endpoint is ejected, and the target stays.
+            (Some(_), true) => target.health.count_failure(failed.cause),
+            (Some(outage), false) => target.health.failed(failed.cause, began.elapsed(), outage),
+            (None, _) => {}
+        }
+        if failed.cause == Cause::Credential {
+            warn(&self.route, &target.config.name, &failed.rejection.cause);
+        }
+        Box::pin(diagnosis::note(&self.call, &mut failed, &self.incoming, &self.exchange.request, &self.plan)).await;
+        self.shortest_pause = self.shortest_pause.into_iter().chain(failed.asked).min();
+        if is_last {
+            failed.set_pause(self.shortest_pause, &self.call);
+            return Err(failed);
+        }
+        Ok(())
+    }
+}
+
+/// Tells the operator, who alone can help, but not with every request.
+fn warn(route: &Route, config: &str, cause: &str) {
+    thread_local!(static WARNED: std::cell::Cell<Option<Instant>> = const { std::cell::Cell::new(None) });
+    if WARNED.get().is_none_or(|warned| warned.elapsed() >= Duration::from_secs(10)) {
+        WARNED.set(Some(Instant::now()));
+        tracing::warn!(
+            service = route.reference.name,
+            config,
+            cause,
+            "a provider can't be used with the gateway's credential or account"
+        );
+    }
+}

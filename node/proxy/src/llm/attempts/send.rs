@@ -1,0 +1,135 @@
+//! Sends an open attempt, and waits for its content within its time and for as long as it has its slot.
+
+use std::pin::{Pin, pin};
+
+use octelium_llm::{Cause, Recognized};
+use octelium_translate::Back;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Answer, Attempts, OpenAttempt, events::Events, receive::Receiver, remove};
+use crate::{
+    RouteContext, header_rules,
+    llm::{Call, conversations, failed::Failed, meter::UPDATE_INTERVAL, queue, stored::Sealing},
+    respond::{Code, Rejection},
+    telemetry::timeline,
+};
+
+/// The beginnings of the provider's headers that tell of its account, and so of everybody's use.
+const REMOVED_FROM_RESPONSE: [&str; 6] = [
+    "x-ratelimit-",
+    "anthropic-ratelimit-",
+    "anthropic-organization",
+    "openai-organization",
+    "openai-project",
+    "set-cookie",
+];
+
+impl Attempts {
+    pub(super) async fn send(
+        &mut self,
+        attempt: &mut OpenAttempt,
+        recognized: &Recognized,
+        deadline: Instant,
+    ) -> Result<Answer, Failed> {
+        let OpenAttempt { began, slot, refusal, translated, back, sealing, .. } = attempt;
+        if let Some(refusal) = refusal.take() {
+            return Err(*refusal);
+        }
+        // Without a stream, the first token comes with the last.
+        let first_token_timeout = self.plan.model.first_token_timeout.filter(|_| self.plan.prompt.is_stream);
+        let limit = first_token_timeout.map_or(deadline, |timeout| deadline.min(*began + timeout));
+        let outcome = {
+            let call = self.call.clone();
+            let fetching = pin!(self.fetch(translated.as_ref().unwrap_or(recognized), back.take(), sealing.take()));
+            metered(&call, pin!(queue::while_held(slot, fetching)), *began, limit).await
+        };
+        let failed = match outcome {
+            Some(Ok(answer)) => return Ok(answer),
+            Some(Err(failed)) if failed.cause == Cause::QueueFull => {
+                self.exchange.request.timeline.end(timeline::Ending::Failed(failed.rejection.code));
+                failed
+            }
+            Some(Err(mut failed)) => {
+                let is_connect_timeout = std::mem::take(&mut self.exchange.outcome.is_connect_timeout);
+                if failed.rejection.code == Code::UpstreamTimeout && !is_connect_timeout {
+                    failed.cause = Cause::Timeout;
+                }
+                failed
+            }
+            None => {
+                self.exchange.request.timeline.end(timeline::Ending::Failed(Code::UpstreamTimeout));
+                let setting = if limit == deadline { "timeout" } else { "firstTokenTimeout" };
+                Failed::new(
+                    Cause::Timeout,
+                    Rejection::new(Code::UpstreamTimeout, format!("no content within the model's `{setting}`")),
+                )
+            }
+        };
+        Err(failed)
+    }
+
+    /// `recognized` is the provider's route.
+    async fn fetch(
+        &mut self,
+        recognized: &Recognized,
+        back: Option<Back>,
+        sealing: Option<Sealing>,
+    ) -> Result<Answer, Failed> {
+        let Self { call, proxy, route, routes, exchange, .. } = self;
+        let config = exchange.outcome.config.clone().expect("the request was made for one");
+        // A check is no caller's request.
+        if self.models.is_some() {
+            crate::mirrors::start(RouteContext { proxy, route, routes }, exchange, &config);
+        }
+        let prepared =
+            proxy.forwarder.prepare(exchange, route, &config, routes, self.left > 0 || self.reads.headers).await?;
+        call.report.borrow_mut().evidence.credential = prepared.credential().cloned();
+        let mut response = proxy.forwarder.deliver(exchange, route, routes, prepared).await?;
+        call.report.borrow_mut().evidence.note_response(&response.headers);
+        if let Some(attempt) = call.meter.0.borrow_mut().attempts.last_mut() {
+            attempt.status = Some(response.status.as_u16());
+        }
+        remove(&mut response.headers, &REMOVED_FROM_RESPONSE);
+        header_rules::response(exchange, &mut response.headers);
+        if let Some(sealing) = sealing {
+            sealing.apply(&mut response, &self.incoming.reserver);
+        }
+        if !response.status.is_success() {
+            return Err(Box::pin(Failed::of_response(response, call, back, Some(&self.incoming.reserver))).await);
+        }
+        let reserver = &self.incoming.reserver;
+        let events = Events {
+            body: std::mem::take(&mut response.body),
+            event_bytes_max: route.llm.as_ref().map_or(0, |service| service.limits.max_stream_event_bytes as usize),
+            reservation: reserver.reserve(),
+            tail: Vec::new(),
+            _endpoint: exchange.outcome.endpoint.take(),
+            _load: exchange.outcome.load.take(),
+            slot: None,
+        };
+        let (prompt, owner) = (&*self.plan.prompt, exchange.request.owner());
+        let back = back.map(|back| back.with_key(conversations::key(call)));
+        let receiver = Receiver { call, route: recognized, prompt, back, reserver, owner };
+        let rest = receiver.read(&mut response, events).await?;
+        Ok(Answer { response, rest, upstream_session: exchange.request.upstream_session.take() })
+    }
+}
+
+/// Awaits an attempt until `limit`. The same timer updates the meter meanwhile.
+async fn metered<T>(
+    call: &Call,
+    mut attempt: Pin<&mut impl Future<Output = T>>,
+    mut now: Instant,
+    limit: Instant,
+) -> Option<T> {
+    loop {
+        if let Ok(outcome) = timeout_at(limit.min(now + UPDATE_INTERVAL), attempt.as_mut()).await {
+            return Some(outcome);
+        }
+        now = Instant::now();
+        if now >= limit {
+            return None;
+        }
+        call.meter.0.borrow_mut().update(now);
+    }
+}

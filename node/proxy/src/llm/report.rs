@@ -1,0 +1,32 @@
+//! What is only told of a call, in its response and its record. Nothing here changes what the [meter](super::meter) charges.
+
+use std::{sync::Arc, time::Duration};
+
+use octelium_actors::router::models::Cache;
+
+use super::{
+    cache,
+    diagnosis::{Diagnosis, Evidence, Skipped},
+};
+use crate::respond::Rejection;
+
+#[derive(Default)]
+pub(crate) struct Report {
+    pub skipped: Vec<Skipped>,
+    pub evidence: Evidence,
+    /// In the order of the attempts. Only the last attempt can lack one.
+    pub diagnoses: Vec<Diagnosis>,
+    /// The parameters that the last attempt left out.
+    pub dropped: Vec<String>,
+    /// The parameter that no target could carry.
+    pub param: Option<String>,
+    pub cache: Option<(Arc<Cache>, cache::Outcome)>,
+    /// Whether the response's head was sent before its end was known.
+    pub is_relayed: bool,
+    /// Why such a response ended early.
+    pub failure: Option<Rejection>,
+    /// The provider's own words for a failure. They are for the caller alone, as they may repeat the prompt.
+    pub message: String,
+    /// The pause that providers ask for, where the caller doesn't get their response.
+    pub pause: Option<Duration>,
+}
