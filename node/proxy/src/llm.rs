@@ -1,14 +1,13 @@
 //! Requests to language models (`docs/src/models.md`). They pass the same pipeline as any request; these are the steps that
 //! [`protocol`](crate::protocol) adds to it.
 //!
-//! [`admit`] recognizes the route and reads the body, and [`view`] shows it to rules. After the guards, [`amend`] makes the operator's
-//! changes. Then [`plan`] orders the targets,
-//! [`cache`] may answer, and [`budgets`] reserves. [`attempts`] tries one target after the other: [`outgoing`] makes its request,
-//! translated if need be, [`queue`] waits for a slot, and [`receive`] waits for content. [`relay`] passes a stream on, and [`meter`] settles.
+//! [`admit`] recognizes the route and reads the body, and [`view`] shows it to rules. Every prompt passes the [`stages`], among
+//! them [`guards`] and [`amend`]. Then [`plan`] orders the targets, and [`cache`] may answer. [`attempts`] tries one target after
+//! the other: [`budgets`] reserves, [`outgoing`] makes the request, [`queue`] waits for a slot, and [`meter`] settles.
 //! [`stored`] binds what providers store to its User and account, and [`conversations`] stores for translated models.
 //! [`files`] serves files and batches, and [`background`] starts responses that are charged like batches. [`content`] records prompts and
 //! answers.
-//! [`diagnosis`] prepares a failed attempt for the [`record`].
+//! [`diagnosis`] prepares a failed attempt for the [`report`] and the [`record`].
 
 pub(crate) mod admit;
 pub(crate) mod amend;
@@ -33,6 +32,7 @@ pub(crate) mod refusal;
 mod report;
 pub mod settlement;
 mod shadow;
+mod stages;
 pub(crate) mod stored;
 mod stream;
 pub(crate) mod telemetry;
@@ -47,7 +47,6 @@ use std::{
     sync::Arc,
 };
 
-use bytes::Bytes;
 use http::{HeaderName, HeaderValue, header};
 use octelium_actors::router::{EffectiveConfig, Route, Routes, models::Models};
 use octelium_http::{Headers, Response};
@@ -59,16 +58,15 @@ use tokio::time::{Instant, timeout};
 use self::{
     attempts::{Attempts, MeterCell, relay::Relay},
     background::Creation,
-    conversations::recorder::Recorder,
     plan::Plan,
     report::Report,
+    stages::{Admitted, Origin},
     time_limit::TimeLimit,
 };
 use crate::{
     Proxy, RouteContext,
     exchange::Exchange,
-    guard::{self, Guards},
-    in_flight,
+    guard, in_flight,
     respond::{Code, Rejection},
     response_guard::{self, ResponseGuard},
 };
@@ -187,7 +185,7 @@ pub(crate) async fn send(
     let Some(cx) = ModelContext::new(cx, &call, config).filter(|_| !exchange.outcome.is_background) else {
         return Err(Rejection::new(Code::UpstreamMissing, format!("config `{}` has no models", config.name)));
     };
-    let ModelContext { route, models, recognized, .. } = cx;
+    let recognized = cx.recognized;
     if recognized.endpoint.is_file_or_batch() {
         return Box::pin(files::respond(cx, exchange)).await;
     }
@@ -200,46 +198,21 @@ pub(crate) async fn send(
     if recognized.endpoint == octelium_llm::Endpoint::Conversation {
         return Box::pin(stored::conversation::respond(cx, exchange)).await;
     }
-    let read = admit::after_plugins(cx, exchange).await?;
-    let recorder = Recorder::new(cx, exchange, &read.0).await?;
-    content::begin(cx, exchange);
-    let trials = guard::shadow::select(cx.of_route(), exchange, &models.shadow_guards);
-    let answer = async |exchange: &mut Exchange, read: (Bytes, Rc<Prompt>)| {
-        guards::try_request(&trials, &read.0);
-        let read = match models.amendments.is_empty() {
-            true => read,
-            false => {
-                let selected = amend::Selected::new(exchange, route, &models.amendments)?;
-                Box::pin(selected.apply(cx, &exchange.request, read)).await?
-            }
-        };
-        answer(cx, exchange, read, reads).await
-    };
-    let mut response = match Guards::select(cx.of_route(), exchange, &models.guards)? {
-        Some(guards) => Box::pin(guards::around(cx, guards, exchange, read, answer)).await?,
-        None => {
-            if let Some(recording) = call.content.get() {
-                Box::pin(recording.request(&read.0)).await;
-            }
-            answer(exchange, read).await?
-        }
-    };
-    guards::try_response(&trials, recognized, &mut response);
-    match recorder {
-        Some(recorder) => Box::pin(recorder.watch(response)).await,
-        None => Ok(response),
-    }
+    let answer =
+        async |cx: ModelContext<'_>, exchange: &mut Exchange, admitted| answer(cx, exchange, admitted, reads).await;
+    stages::run(Origin::Call, cx.of_route(), &call, exchange, answer).await
 }
 
 /// The response in the caller's format: from the cache, or from a target.
 async fn answer(
     cx: ModelContext<'_>,
     exchange: &mut Exchange,
-    (body, prompt): (Bytes, Rc<Prompt>),
+    admitted: Admitted,
     reads: Reads,
 ) -> Result<Response, Rejection> {
     let ModelContext { call, models, recognized, .. } = cx;
-    let mut plan = Plan::new(cx, exchange, prompt)?;
+    let mut plan = Plan::new(cx, exchange, &admitted)?;
+    let body = admitted.body;
     stored::follow(cx, exchange, &mut plan, &body).await?;
     let creation = match plan.prompt.is_background {
         true => Some(Box::pin(Creation::reserve(cx, exchange, &mut plan)).await?),

@@ -9,7 +9,7 @@ use std::{
 
 use http::{HeaderValue, header};
 use octelium_actors::{
-    access,
+    access::{self, AccessDecision},
     router::{Access, EffectiveConfig, Route, Routes, direct::Direct},
 };
 use octelium_api::user::Approval;
@@ -59,18 +59,7 @@ impl Handler for Connection {
             Err(rejection) => refuse(&self.proxy, pending.exchange(), &routes, rejection),
         };
         let exchange = pending.exchange();
-        let (deadline, time_limit) = deadline.get();
-        exchange.outcome.time_limit = time_limit;
-        // Drops the rest of the request's body, so that the engine knows that nobody reads it.
-        exchange.request.body = Body::empty();
-        protocol::adapt(exchange, &mut response);
-        plugins::on_response(&self.proxy, exchange, &mut response, deadline).await;
-        if self.proxy.access_log.is_on() {
-            capture::response(exchange, &mut response);
-        }
-        if let Some(recording) = protocol::recording(exchange, &mut response) {
-            recording.await;
-        }
+        let deadline = complete(&self.proxy, exchange, &mut response, &deadline).await;
         // After the plugins, which read and store plain bodies.
         compress::response(exchange, &mut response);
         // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
@@ -125,12 +114,7 @@ pub(crate) async fn of_tool(
     let result = deadline.watch(pin!(run(proxy, exchange, routes, None, Now::read(), &deadline))).await;
     let refusal = result.as_ref().err().cloned();
     let mut response = result.unwrap_or_else(|rejection| respond::refuse(exchange, rejection));
-    let (deadline, time_limit) = deadline.get();
-    exchange.outcome.time_limit = time_limit;
-    plugins::on_response(proxy, exchange, &mut response, deadline).await;
-    if proxy.access_log.is_on() {
-        capture::response(exchange, &mut response);
-    }
+    let deadline = complete(proxy, exchange, &mut response, &deadline).await;
     let approval = exchange.outcome.approval.clone();
     if refusal.is_some() {
         response.body = Body::empty();
@@ -149,16 +133,7 @@ pub(crate) async fn of_portal(
     let (deadline, exchange) = (Deadline::new(proxy.request_timeout, None), pending.exchange());
     let result = deadline.watch(pin!(run(proxy, exchange, routes, None, Now::read(), &deadline))).await;
     let mut response = result.unwrap_or_else(|rejection| refuse(proxy, exchange, routes, rejection));
-    let (deadline, time_limit) = deadline.get();
-    exchange.outcome.time_limit = time_limit;
-    protocol::adapt(exchange, &mut response);
-    plugins::on_response(proxy, exchange, &mut response, deadline).await;
-    if proxy.access_log.is_on() {
-        capture::response(exchange, &mut response);
-    }
-    if let Some(recording) = protocol::recording(exchange, &mut response) {
-        recording.await;
-    }
+    let deadline = complete(proxy, exchange, &mut response, &deadline).await;
     let ending = playground::Ending {
         id: exchange.request.id,
         protocol: exchange.request.protocol.clone(),
@@ -166,6 +141,29 @@ pub(crate) async fn of_portal(
         rejection: exchange.outcome.rejection.clone(),
     };
     (protocol::respond(pending, response, deadline), ending)
+}
+
+/// What every response and refusal passes, whatever its entrance. Returns the deadline of its body.
+#[inline]
+async fn complete(
+    proxy: &Proxy,
+    exchange: &mut Exchange,
+    response: &mut Response,
+    deadline: &Deadline,
+) -> Option<Instant> {
+    let (deadline, time_limit) = deadline.get();
+    exchange.outcome.time_limit = time_limit;
+    // Drops the rest of the request's body, so that the engine knows that nobody reads it.
+    exchange.request.body = Body::empty();
+    protocol::adapt(exchange, response);
+    plugins::on_response(proxy, exchange, response, deadline).await;
+    if proxy.access_log.is_on() {
+        capture::response(exchange, response);
+    }
+    if let Some(recording) = protocol::recording(exchange, response) {
+        recording.await;
+    }
+    deadline
 }
 
 fn refuse(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, mut rejection: Rejection) -> Response {
@@ -209,7 +207,7 @@ async fn run(
     protocol::read(cx, exchange, reads).await?;
     // The body may have taken a while.
     let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
-    let selected = decide(proxy, exchange, route, reads, now)?;
+    let selected = enforce(cx, exchange, reads, now)?;
     let Some(config) = exchange.outcome.config.clone() else {
         return Err(Rejection::new(Code::UpstreamMissing, "no configuration applies"));
     };
@@ -310,32 +308,43 @@ async fn admit<'r>(
     Ok(Continue(route))
 }
 
-/// Gates, then policies, then which configuration: all on the same request. Returns the plugins that it passes.
-fn decide(
-    proxy: &Proxy,
-    exchange: &mut Exchange,
-    route: &Arc<Route>,
-    reads: Reads,
-    now: Now,
-) -> Result<Vec<Selected>, Rejection> {
-    let (decision, config, headers, selected) = if let Some(config) = settled(&exchange.request, route) {
-        (access::ANONYMOUS, Ok(Some(config.clone())), Ok(EvaluatedHeaders::default()), Ok(Vec::new()))
-    } else {
-        let context = RequestContext::new(&exchange.request, None);
-        let session = exchange.session().map(AsRef::as_ref);
-        let seen = octelium_actors::context_of(route, session, Some(&context), now.unix_nanos);
-        let decision = authorize::decide(route, exchange.session(), &seen);
-        let choose = || configure::choose(route, &seen, &proxy.generated_configs);
-        let goes_on = decision.is_allowed || approval::can_ask(exchange, &decision);
-        let config = if goes_on { protocol::chosen(&exchange.request).unwrap_or_else(choose) } else { Ok(None) };
-        let (headers, selected) = match &config {
-            Ok(Some(config)) => {
-                (header_rules::evaluate(config, &seen), plugins::select(&config.plugins, route, session, &seen))
-            }
-            _ => (Ok(EvaluatedHeaders::default()), Ok(Vec::new())),
-        };
-        (decision, config, headers, selected)
+/// What rules and expressions say of a request. One that can't go on has no configuration.
+pub(crate) struct Decided {
+    pub decision: AccessDecision,
+    pub config: Result<Option<Arc<EffectiveConfig>>, Rejection>,
+    headers: Result<EvaluatedHeaders, Rejection>,
+    /// The plugins that it passes.
+    pub selected: Result<Vec<Selected>, Rejection>,
+}
+
+/// Gates, then policies, then which configuration: all on the same request.
+#[inline(always)]
+pub(crate) fn decide(cx: RouteContext<'_>, exchange: &Exchange, now: Now) -> Decided {
+    let RouteContext { proxy, route, .. } = cx;
+    if let Some(config) = settled(&exchange.request, route) {
+        let (config, headers) = (Ok(Some(config.clone())), Ok(EvaluatedHeaders::default()));
+        return Decided { decision: access::ANONYMOUS, config, headers, selected: Ok(Vec::new()) };
+    }
+    let context = RequestContext::new(&exchange.request, None);
+    let session = exchange.session().map(AsRef::as_ref);
+    let seen = octelium_actors::context_of(route, session, Some(&context), now.unix_nanos);
+    let decision = authorize::decide(route, exchange.session(), &seen);
+    let choose = || configure::choose(route, &seen, &proxy.generated_configs);
+    let goes_on = decision.is_allowed || approval::can_ask(exchange, &decision);
+    let config = if goes_on { protocol::chosen(&exchange.request).unwrap_or_else(choose) } else { Ok(None) };
+    let (headers, selected) = match &config {
+        Ok(Some(config)) => {
+            (header_rules::evaluate(config, &seen), plugins::select(&config.plugins, route, session, &seen))
+        }
+        _ => (Ok(EvaluatedHeaders::default()), Ok(Vec::new())),
     };
+    Decided { decision, config, headers, selected }
+}
+
+/// Decides, and refuses the request or notes what the later stages need. Returns the plugins that it passes.
+fn enforce(cx: RouteContext<'_>, exchange: &mut Exchange, reads: Reads, now: Now) -> Result<Vec<Selected>, Rejection> {
+    let RouteContext { proxy, route, .. } = cx;
+    let Decided { decision, config, headers, selected } = decide(cx, exchange, now);
     if reads.shadows {
         shadow::rules::compare(proxy, exchange, route, &decision, now);
     }

@@ -11,7 +11,7 @@ mod input;
 mod line;
 mod lines;
 mod list;
-mod notes;
+pub(super) mod notes;
 mod object;
 mod provider;
 mod upload;
@@ -154,7 +154,7 @@ impl Files {
     }
 }
 
-fn invalid(cause: impl ToString) -> Rejection {
+pub(super) fn invalid(cause: impl ToString) -> Rejection {
     Rejection::new(Code::PromptInvalid, cause.to_string())
 }
 

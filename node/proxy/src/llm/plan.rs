@@ -16,7 +16,7 @@ use octelium_plugins::RequestView;
 use octelium_policy::{Budget, Expression, Value};
 use octelium_translate::{Provider, Refused, Way, way};
 
-use super::{ModelContext, queue::Place, stored::Accounts};
+use super::{ModelContext, queue::Place, stages::Admitted, stored::Accounts};
 use crate::{
     Now, body,
     context::RequestContext,
@@ -123,8 +123,9 @@ impl Candidate {
 }
 
 impl Plan {
-    pub fn new(cx: ModelContext<'_>, exchange: &Exchange, prompt: Rc<Prompt>) -> Result<Self, Rejection> {
+    pub fn new(cx: ModelContext<'_>, exchange: &Exchange, admitted: &Admitted) -> Result<Self, Rejection> {
         let ModelContext { proxy, route, routes, call, models, recognized } = cx;
+        let prompt = admitted.prompt.clone();
         let chosen = super::amend::model(&exchange.request);
         let name = chosen.unwrap_or(&prompt.model);
         let model = models.find(name).ok_or_else(|| super::unknown_model(name))?;

@@ -4,35 +4,34 @@ use std::{rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
-use octelium_actors::router::{
-    EffectiveConfig,
-    models::{Models, Target},
-};
+use octelium_actors::router::models::{Models, Target};
 use octelium_http::{Body, Response};
 use octelium_llm::{
-    Prompt, Recognized,
+    Recognized,
     batch::Line,
     edit::Change,
     json::{self, Json},
     references,
 };
-use octelium_plugins::Selected;
 use octelium_translate::Way;
 
 use super::{
     Files, invalid,
-    notes::{Notes, label},
+    notes::{Notes, outdated},
 };
 use crate::{
-    Now, authorize, body, configure,
-    context::RequestContext,
+    body,
     exchange::{Exchange, Request},
-    guard::Guards,
     in_flight,
-    llm::{Call, ModelContext, admit, amend, budgets, guards, outgoing::Incoming, plan::Plan, stored},
-    plugins,
+    llm::{
+        Call, ModelContext, budgets,
+        outgoing::Incoming,
+        plan::Plan,
+        stages::{self, Admitted, Origin},
+        stored,
+    },
     protocol::{self, Protocol},
-    respond::{Code, Rejection},
+    respond::Rejection,
 };
 
 /// A request that has passed.
@@ -60,10 +59,6 @@ pub(super) struct Checker<'a> {
     pub uploaded: Option<&'a Notes>,
 }
 
-fn outdated(what: &str) -> Rejection {
-    invalid(format!("{what} has changed since the upload; upload the file again"))
-}
-
 impl Checker<'_> {
     pub async fn check(self, line: Bytes) -> Result<Checked, Rejection> {
         let Files { proxy, route, routes, .. } = self.files;
@@ -76,39 +71,17 @@ impl Checker<'_> {
         let mut exchange = self.exchange(&call, path, &sent);
         let reads = in_flight::reads(exchange.session(), route);
         protocol::read_body(Some(proxy), &mut exchange, route, reads).await?;
-        let (config, selected) = self.decide(&mut exchange)?;
-        let models = config.models.clone().filter(|_| config.direct.is_none());
-        let models = models.ok_or_else(|| invalid("the Service sends this request to no model"))?;
-        if !selected.is_empty() {
-            let running = plugins::on_request(self.files.of_route(), &mut exchange, (&config.plugins, &[]), selected);
-            if let Some(response) = Box::pin(running).await? {
-                return Err(invalid(format!("a plugin answers this request itself, with status {}", response.status)));
-            }
-        }
+        let (models, admitted) = self.admit(&call, &mut exchange).await?;
         let cx = ModelContext { proxy, route, routes, call: &call, models: &models, recognized: &recognized };
-        let mut read = admit::after_plugins(cx, &mut exchange).await?;
-        let guards = self.guard(cx, &mut exchange, &mut read).await?;
-        if !models.amendments.is_empty() {
-            let selected = amend::Selected::new(&exchange, route, &models.amendments)?;
-            let is_written = route.configs().any(|own| Arc::ptr_eq(own, &config));
-            match self.uploaded {
-                None => read = Box::pin(selected.apply(cx, &exchange.request, read)).await?,
-                // The provider's copy was amended at the upload, and the caller's own lines are gone.
-                Some(notes) if selected.changes_body() && (notes.revision != route.revision || !is_written) => {
-                    return Err(outdated("the Service, whose plugins change requests,"));
-                }
-                Some(_) => selected.only_note(&call),
-            }
-        }
-        let plan = self.plan(cx, &exchange, &read).await?;
+        let plan = self.plan(cx, &exchange, &admitted).await?;
         let body = match self.uploaded {
             Some(_) => sent.clone(),
-            None => rewritten(&exchange.request, &recognized, &plan, read.0).await?,
+            None => rewritten(&exchange.request, &recognized, &plan, admitted.body).await?,
         };
         let start = sent.as_ptr().addr() - line.as_ptr().addr();
         let pieces = [line.slice(..start), body, line.slice(start + sent.len()..)];
         let custom_id = Json::new(&line).get("custom_id").text().unwrap_or_default().into_owned();
-        Ok(Checked { pieces, custom_id, exchange, call, recognized, models, plan, guards })
+        Ok(Checked { pieces, custom_id, exchange, call, recognized, models, plan, guards: admitted.guards })
     }
 
     fn recognize(self, path: &str) -> Result<Recognized, Rejection> {
@@ -141,71 +114,24 @@ impl Checker<'_> {
         Exchange::child(request, self.files.exchange.caller.clone())
     }
 
-    /// Its configuration, and the plugins that it passes.
-    fn decide(self, exchange: &mut Exchange) -> Result<(Arc<EffectiveConfig>, Vec<Selected>), Rejection> {
-        let Files { proxy, route, denial, .. } = self.files;
-        let (config, mut selected) = {
-            let (request, session) = (RequestContext::new(&exchange.request, None), exchange.session());
-            let entry = session.map(AsRef::as_ref);
-            let context = octelium_actors::context_of(route, entry, Some(&request), Now::read().unix_nanos);
-            let decision = authorize::decide(route, session, &context);
-            if !decision.is_allowed {
-                denial.set(denial.take().or(Some(decision)));
-                let prompt = exchange.request.protocol.llm().and_then(|call| call.prompt.get());
-                let model = prompt.map_or("", |prompt| &prompt.model);
-                return Err(Rejection::new(Code::Denied, format!("policies don't allow this request to `{model}`")));
-            }
-            let config = configure::choose(route, &context, &proxy.generated_configs)?;
-            let config = config.ok_or_else(|| Rejection::new(Code::UpstreamMissing, "no configuration applies"))?;
-            // A script that has edited a line would edit it again.
-            let all: &[_] = if self.uploaded.is_some() { &[] } else { &config.plugins };
-            let selected = plugins::select(all, route, entry, &context)?;
-            (config, selected)
-        };
-        selected.retain(|one| one.inspects(&config.plugins));
-        exchange.outcome.config = Some(config.clone());
-        Ok((config, selected))
-    }
-
-    /// Returns the labels of the guards that apply.
-    async fn guard(
-        self,
-        cx: ModelContext<'_>,
-        exchange: &mut Exchange,
-        read: &mut (Bytes, Rc<Prompt>),
-    ) -> Result<Vec<String>, Rejection> {
-        let ModelContext { route, call, models, .. } = cx;
-        let Some(guards) = Guards::select(cx.of_route(), exchange, &models.guards)? else {
-            return Ok(Vec::new());
-        };
-        let config = route.configs().find(|config| config.models.as_ref().is_some_and(|own| Arc::ptr_eq(own, models)));
-        if config.is_none() && guards.iter().any(|guard| guard.on_response) {
-            return Err(invalid("results can't pass the guards of a generated configuration; tell the administrator"));
-        }
-        let labels: Vec<_> =
-            guards.iter().map(|guard| label(config.map_or("?", |config| &config.name), &guard.name)).collect();
-        let passed = self.uploaded.filter(|notes| notes.revision == route.revision && config.is_some());
-        if passed.is_some_and(|notes| labels.iter().all(|label| notes.passed_guards.contains(label))) {
-            return Ok(labels);
-        }
-        let before = read.clone();
-        let keep = async |_: &mut Exchange, guarded| {
-            *read = guarded;
+    /// Runs the stages. The batch's record gets the first denial, and what guards have done.
+    async fn admit(self, call: &Rc<Call>, exchange: &mut Exchange) -> Result<(Arc<Models>, Admitted), Rejection> {
+        let mut passed = None;
+        let keep = async |cx: ModelContext<'_>, _: &mut Exchange, admitted| {
+            passed = Some((cx.models.clone(), admitted));
             Ok(Response::new(StatusCode::OK))
         };
-        let result = Box::pin(guards::around(cx, guards, exchange, before.clone(), keep)).await;
+        let origin = self.uploaded.map_or(Origin::BatchLine, Origin::Recheck);
+        let result = Box::pin(stages::run(origin, self.files.of_route(), call, exchange, keep)).await;
+        let denial = exchange.outcome.decision.take_if(|decision| !decision.is_allowed);
+        self.files.denial.set(self.files.denial.take().or(denial));
         self.files.call.guards.extend(&call.guards);
-        result?;
-        if self.uploaded.is_some() && before.0 != read.0 { Err(outdated("what guards remove")) } else { Ok(labels) }
+        result.map(|_| passed.expect("only `keep` makes a response"))
     }
 
-    async fn plan(
-        self,
-        cx: ModelContext<'_>,
-        exchange: &Exchange,
-        (body, prompt): &(Bytes, Rc<Prompt>),
-    ) -> Result<Plan, Rejection> {
+    async fn plan(self, cx: ModelContext<'_>, exchange: &Exchange, admitted: &Admitted) -> Result<Plan, Rejection> {
         let ModelContext { route, recognized, .. } = cx;
+        let Admitted { body, prompt, .. } = admitted;
         let model = &prompt.model;
         if prompt.is_background {
             return Err(invalid("a batch has no background responses; leave `background` out"));
@@ -213,7 +139,7 @@ impl Checker<'_> {
         if prompt.is_stream {
             return Err(invalid("a batch has no streams; leave `stream` out"));
         }
-        let mut plan = Plan::new(cx, exchange, prompt.clone())?;
+        let mut plan = Plan::new(cx, exchange, admitted)?;
         plan.candidates.retain(|candidate| candidate.way == Way::Same && self.files.has_routes(&candidate.target));
         if plan.candidates.is_empty() {
             return Err(invalid(format!("no provider of `{model}` has this API, and batches aren't translated")));

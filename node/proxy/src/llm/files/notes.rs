@@ -1,16 +1,19 @@
 //! What a record keeps of the requests in a file or batch. These are stored forms: never change or reuse a tag.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use octelium_actors::stored::Record;
+use octelium_actors::{router::EffectiveConfig, stored::Record};
 use octelium_llm::{
     edit::{self, Change},
     json::{self, Json},
 };
 use prost::Message;
 
+use super::invalid;
+use crate::{guard::Guards, llm::ModelContext, respond::Rejection};
+
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Notes {
+pub(in crate::llm) struct Notes {
     /// The standard path of their route.
     #[prost(string, tag = "1")]
     pub path: String,
@@ -44,7 +47,32 @@ pub(super) fn label(config: &str, guard: &str) -> String {
     [config, "/", guard].concat()
 }
 
+/// The configuration that has the call's models, unless that is generated.
+fn written(cx: ModelContext<'_>) -> Option<&Arc<EffectiveConfig>> {
+    cx.route.configs().find(|config| config.models.as_ref().is_some_and(|own| Arc::ptr_eq(own, cx.models)))
+}
+
+/// Those by which a line's guards are found again for its result.
+pub(in crate::llm) fn labels(cx: ModelContext<'_>, guards: &Guards) -> Result<Vec<String>, Rejection> {
+    let config = written(cx);
+    if config.is_none() && guards.iter().any(|guard| guard.on_response) {
+        return Err(invalid("results can't pass the guards of a generated configuration; tell the administrator"));
+    }
+    Ok(guards.iter().map(|guard| label(config.map_or("?", |config| &config.name), &guard.name)).collect())
+}
+
+pub(in crate::llm) fn outdated(what: &str) -> Rejection {
+    invalid(format!("{what} has changed since the upload; upload the file again"))
+}
+
 impl Notes {
+    /// Whether every line has passed these guards, as they are now.
+    pub fn has_passed(&self, cx: ModelContext<'_>, labels: &[String]) -> bool {
+        self.revision == cx.route.revision
+            && written(cx).is_some()
+            && labels.iter().all(|label| self.passed_guards.contains(label))
+    }
+
     /// `None` for a file that has neither requests nor results.
     pub fn of(record: &Record) -> Option<Self> {
         Self::decode(&*record.notes).ok().filter(|notes| !notes.path.is_empty())

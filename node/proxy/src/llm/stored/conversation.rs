@@ -6,7 +6,10 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, header};
 use octelium_actors::{
     access,
-    router::models::{ModelRoute, Target},
+    router::{
+        Route,
+        models::{ModelRoute, Target},
+    },
 };
 use octelium_http::{Body, Request, Response};
 use octelium_llm::{Endpoint, Prompt, Protocol, Recognized, upstream_path};
@@ -22,8 +25,10 @@ use crate::{
     Now, body,
     context::RequestContext,
     exchange::{self, Exchange},
-    guard::Guards,
-    llm::{Call, ModelContext, admit, guards},
+    llm::{
+        Call, ModelContext,
+        stages::{self, Admitted, Origin},
+    },
     protocol,
     respond::{Code, Rejection},
 };
@@ -43,32 +48,29 @@ pub(super) fn not_created() -> Rejection {
 
 /// Answers an allowed request.
 pub(in crate::llm) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<Response, Rejection> {
-    let ModelContext { route, models, .. } = cx;
-    let read = match exchange.request.method {
-        Method::POST => admit::after_plugins(cx, exchange).await?,
-        _ => (Bytes::from_static(b"{}"), Rc::default()),
+    let owner = Owner::of(cx.proxy, exchange, cx.route).await?;
+    let owner = owner.ok_or_else(|| Rejection::new(Code::ControlUnavailable, "not all nodes are upgraded"))?;
+    let target = target(cx, exchange, &owner).await?;
+    let answer = async |cx: ModelContext<'_>, exchange: &mut Exchange, admitted: Admitted| {
+        Box::pin(forward(cx, exchange, &owner, target, admitted.body)).await
     };
-    let answer =
-        async |exchange: &mut Exchange, (body, _): (Bytes, Rc<Prompt>)| Box::pin(forward(cx, exchange, body)).await;
-    let mut guards = routes::possible_guards(exchange, route, models);
-    guards.retain(|guard| guard.on_response || exchange.request.method == Method::POST);
-    let mut response = match Guards::select(cx.of_route(), exchange, &guards)? {
-        Some(guards) => Box::pin(guards::around(cx, guards, exchange, read, answer)).await?,
-        None => answer(exchange, read).await?,
-    };
+    let mut response = stages::run(Origin::Items(target), cx.of_route(), cx.call, exchange, answer).await?;
     response.headers.insert(&header::CACHE_CONTROL, &HeaderValue::from_static("private, no-store"));
     Ok(response)
 }
 
-async fn forward(cx: ModelContext<'_>, exchange: &mut Exchange, mut body: Bytes) -> Result<Response, Rejection> {
-    let ModelContext { proxy, route, call, models, recognized, .. } = cx;
-    let owner = Owner::of(proxy, exchange, route).await?;
-    let owner = owner.ok_or_else(|| Rejection::new(Code::ControlUnavailable, "not all nodes are upgraded"))?;
-    let (id, reserver) = (&*recognized.segment, body::Reserver::of(&exchange.request));
-    let accounts = Accounts::find(proxy, exchange, route, models, &reserver, &body, true).await?;
-    let references = accounts.as_ref().map(|accounts| &accounts.references);
+/// Where the conversation is, or will be.
+async fn target<'a>(cx: ModelContext<'a>, exchange: &mut Exchange, owner: &Owner) -> Result<&'a Target, Rejection> {
+    let ModelContext { proxy, route, models, recognized, .. } = cx;
+    let id = &*recognized.segment;
     let at = match id {
-        "" => references.and_then(|references| references.required()),
+        // A new one goes where its items' files are.
+        "" => {
+            let bytes_max = route.llm.as_ref().map_or(0, |service| service.limits.max_request_bytes as usize);
+            let (body, reserver) = (body::decoded(exchange, bytes_max).await?, body::Reserver::of(&exchange.request));
+            let accounts = Accounts::find(proxy, exchange, route, models, &reserver, &body, true).await?;
+            accounts.and_then(|accounts| accounts.references.required())
+        }
         _ => Some(owner.open(id).filter(is_created).ok_or_else(|| not_found(id))?.home),
     };
     let has_routes =
@@ -80,8 +82,20 @@ async fn forward(cx: ModelContext<'_>, exchange: &mut Exchange, mut body: Bytes)
             Rejection::new(Code::PromptInvalid, cause)
         })?,
     };
-    check_rules(cx, exchange, target)?;
+    Ok(target)
+}
 
+async fn forward(
+    cx: ModelContext<'_>,
+    exchange: &mut Exchange,
+    owner: &Owner,
+    target: &Target,
+    mut body: Bytes,
+) -> Result<Response, Rejection> {
+    let ModelContext { proxy, route, call, models, recognized, .. } = cx;
+    let (id, reserver) = (&*recognized.segment, body::Reserver::of(&exchange.request));
+    let accounts = Accounts::find(proxy, exchange, route, models, &reserver, &body, true).await?;
+    let references = accounts.as_ref().map(|accounts| &accounts.references);
     let mut sealing = Sealing::new(owner.clone(), home(&target.config.name), true, references);
     // Items repeat what their caller has written, so only a creation may give out an ID that leads to a route.
     sealing.is_inherited = !id.is_empty();
@@ -96,7 +110,7 @@ async fn forward(cx: ModelContext<'_>, exchange: &mut Exchange, mut body: Bytes)
     let mut path = upstream_path(recognized, &path, &target.api.base, "").ok_or_else(|| not_found(id))?;
     // A creation's only parameter, `model`, is the gateway's own.
     if let Some(query) = asked.query().filter(|_| !id.is_empty()) {
-        path = format!("{path}?{}", routes::opened_query(query, &owner, &mut sealing)?);
+        path = format!("{path}?{}", routes::opened_query(query, owner, &mut sealing)?);
     }
     if let Some(accounts) = &accounts {
         let (opened, dropped) = accounts.opened_at(&body, target, false, &reserver).await?;
@@ -114,9 +128,16 @@ async fn forward(cx: ModelContext<'_>, exchange: &mut Exchange, mut body: Bytes)
 }
 
 /// Refuses items that policies wouldn't allow as the input of any model at the target's account.
-fn check_rules(cx: ModelContext<'_>, exchange: &Exchange, target: &Target) -> Result<(), Rejection> {
-    let ModelContext { route, call, models, recognized, .. } = cx;
-    let Some(prompt) = call.prompt.get().filter(|prompt| prompt.items > 0) else { return Ok(()) };
+pub(in crate::llm) fn check_rules(
+    route: &Route,
+    call: &Call,
+    exchange: &Exchange,
+    target: &Target,
+) -> Result<(), Rejection> {
+    let Some((recognized, prompt)) = call.route.as_ref().zip(call.prompt.get().filter(|prompt| prompt.items > 0))
+    else {
+        return Ok(());
+    };
     let (reads, session) = (crate::in_flight::reads(exchange.session(), route), exchange.session().map(AsRef::as_ref));
     let body = exchange.request.buffered.as_ref().filter(|_| reads.texts);
     let texts = body.map(|body| Value::List(Prompt::texts(recognized, body).iter().map(Value::string).collect()));
@@ -143,8 +164,9 @@ fn check_rules(cx: ModelContext<'_>, exchange: &Exchange, target: &Target) -> Re
         let context = octelium_actors::context_of(route, session, Some(&request), Now::read().unix_nanos);
         access::could_allow_input(route, session, &context)
     };
-    let others = route.models().filter(|other| !Arc::ptr_eq(other, models));
-    let all = models.routes.iter().chain(others.flat_map(|other| &other.routes));
+    let chosen = exchange.outcome.config.as_ref().and_then(|config| config.models.as_ref());
+    let others = route.models().filter(|other| chosen.is_none_or(|chosen| !Arc::ptr_eq(other, chosen)));
+    let all = chosen.into_iter().chain(others).flat_map(|models| &models.routes);
     match all.filter(|model| model.targets.iter().any(|own| own.account == target.account)).any(could_allow) {
         true => Ok(()),
         false => Err(Rejection::new(Code::Denied, "policies don't allow these items as a model's input")),

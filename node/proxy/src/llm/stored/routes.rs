@@ -48,7 +48,7 @@ pub(in crate::llm) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchang
 }
 
 /// What is stored belongs to no one request, so it passes the guards of each configuration that the caller could get.
-pub(super) fn possible_guards(exchange: &Exchange, route: &Route, chosen: &Models) -> Vec<Arc<Guard>> {
+pub(in crate::llm) fn possible_guards(exchange: &Exchange, route: &Route, chosen: &Models) -> Vec<Arc<Guard>> {
     let session = exchange.session().map(AsRef::as_ref);
     let context = octelium_actors::context_of(route, session, None, Now::at(exchange.request.started).unix_nanos);
     let (mut configs, mut default, mut budget) = (Vec::new(), route.config.as_ref(), Budget::default());

@@ -1,0 +1,248 @@
+//! What every prompt passes before a provider gets it, in one order.
+//!
+//! Each stage is a method of [`Origin`] and names every origin, so a new one of either doesn't compile until each pair is
+//! decided. `node/tests/it/llm/entrances.txt` tests the pairs.
+
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
+use std::{rc::Rc, sync::Arc};
+
+use bytes::Bytes;
+use http::Method;
+use octelium_actors::router::{EffectiveConfig, models::Target};
+use octelium_http::Response;
+use octelium_llm::Prompt;
+use octelium_plugins::Selected;
+
+use super::{
+    Call, ModelContext, admit, amend, content,
+    conversations::recorder::Recorder,
+    files::{
+        invalid,
+        notes::{self, Notes, outdated},
+    },
+    guards,
+    stored::{conversation, routes::possible_guards},
+};
+use crate::{
+    Now, RouteContext, authorize,
+    exchange::Exchange,
+    guard::{self, Guards, shadow::Trial},
+    pipeline::{self, Decided},
+    plugins,
+    respond::{Code, Rejection},
+};
+
+/// Where a prompt comes from.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    /// A request of its own, which the pipeline has brought.
+    Call,
+    /// A request within a batch, on its way to the provider.
+    BatchLine,
+    /// The provider's copy of such a line, when a batch is made of its file. It can't be changed.
+    Recheck(&'a Notes),
+    /// What a request adds to a conversation at this target. A later call gives it to a model.
+    Items(&'a Target),
+}
+
+/// A prompt that has passed. Only [`run`] makes one, and a call's plan needs one.
+pub(super) struct Admitted {
+    pub body: Bytes,
+    pub prompt: Rc<Prompt>,
+    /// For a batch: the labels of the guards that apply.
+    pub guards: Vec<String>,
+    _private: (),
+}
+
+/// Takes the prompt that [`admit::read`] has read through all stages, and guards what `answer` responds to it.
+pub(super) async fn run(
+    origin: Origin<'_>,
+    cx: RouteContext<'_>,
+    call: &Rc<Call>,
+    exchange: &mut Exchange,
+    answer: impl AsyncFnOnce(ModelContext<'_>, &mut Exchange, Admitted) -> Result<Response, Rejection>,
+) -> Result<Response, Rejection> {
+    let selected = origin.policies(cx, call, exchange)?;
+    let Some(config) = exchange.outcome.config.clone() else {
+        return Err(Rejection::new(Code::UpstreamMissing, "no configuration applies"));
+    };
+    let cx = ModelContext::new(cx, call, &config).filter(|_| config.direct.is_none());
+    let cx = cx.ok_or_else(|| invalid("the Service sends this request to no model"))?;
+    origin.plugins(cx, exchange, &config, selected).await?;
+    let read = origin.body(cx, exchange).await?;
+    let recorder = origin.recording(cx, exchange, &read.0).await?;
+    let trials = origin.shadow_guards(cx, exchange);
+    let Guarding { guards, labels, fixed } = origin.guards(cx, exchange, &read.0)?;
+    let rest = async |exchange: &mut Exchange, mut read: (Bytes, Rc<Prompt>)| {
+        if fixed.is_some_and(|fixed| fixed != read.0) {
+            return Err(outdated("what guards remove"));
+        }
+        guards::try_request(&trials, &read.0);
+        // After the guards, which are for what callers write.
+        if !cx.models.amendments.is_empty() {
+            read = Box::pin(origin.edits(cx, exchange, &config, read)).await?;
+        }
+        let (body, prompt) = read;
+        answer(cx, exchange, Admitted { body, prompt, guards: labels, _private: () }).await
+    };
+    let mut response = match guards {
+        Some(guards) => Box::pin(guards::around(cx, guards, exchange, read, rest)).await?,
+        None => {
+            if let Some(recording) = call.content.get() {
+                Box::pin(recording.request(&read.0)).await;
+            }
+            rest(exchange, read).await?
+        }
+    };
+    guards::try_response(&trials, cx.recognized, &mut response);
+    match recorder {
+        Some(recorder) => Box::pin(recorder.watch(response)).await,
+        None => Ok(response),
+    }
+}
+
+/// How a prompt is guarded.
+#[derive(Default)]
+struct Guarding {
+    /// Those that it has yet to pass.
+    guards: Option<Rc<Guards>>,
+    labels: Vec<String>,
+    /// The body, if they must not change it.
+    fixed: Option<Bytes>,
+}
+
+impl Origin<'_> {
+    /// Leaves the decision and the configuration in the outcome. Returns the plugins that are selected and haven't run.
+    fn policies(self, cx: RouteContext<'_>, call: &Call, exchange: &mut Exchange) -> Result<Vec<Selected>, Rejection> {
+        match self {
+            // The pipeline has decided.
+            Self::Call => Ok(Vec::new()),
+            // It has allowed the request, but not as a model's input.
+            Self::Items(target) => conversation::check_rules(cx.route, call, exchange, target).map(|()| Vec::new()),
+            Self::BatchLine | Self::Recheck(_) => {
+                let Decided { decision, config, selected, .. } = pipeline::decide(cx, exchange, Now::read());
+                // Nobody could review a batch, so a line that needs approval is denied.
+                authorize::enforce(exchange, decision).map_err(|_| {
+                    let model = call.prompt.get().map_or("", |prompt| &prompt.model);
+                    Rejection::new(Code::Denied, format!("policies don't allow this request to `{model}`"))
+                })?;
+                exchange.outcome.config = config?;
+                // A condition that fails mustn't stop a line that passes no plugins.
+                if matches!(self, Self::Recheck(_)) { Ok(Vec::new()) } else { selected }
+            }
+        }
+    }
+
+    async fn plugins(
+        self,
+        cx: ModelContext<'_>,
+        exchange: &mut Exchange,
+        config: &EffectiveConfig,
+        mut selected: Vec<Selected>,
+    ) -> Result<(), Rejection> {
+        match self {
+            // The pipeline has run them.
+            Self::Call | Self::Items(_) => return Ok(()),
+            // A script that has edited a line would edit it again.
+            Self::Recheck(_) => return Ok(()),
+            // The others are about the request that carries the batch.
+            Self::BatchLine => selected.retain(|one| one.inspects(&config.plugins)),
+        }
+        if selected.is_empty() {
+            return Ok(());
+        }
+        match Box::pin(plugins::on_request(cx.of_route(), exchange, (&config.plugins, &[]), selected)).await? {
+            Some(response) => {
+                Err(invalid(format!("a plugin answers this request itself, with status {}", response.status)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The body as plugins have left it.
+    async fn body(self, cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<(Bytes, Rc<Prompt>), Rejection> {
+        match self {
+            Self::Items(_) if exchange.request.method != Method::POST => Ok((Bytes::from_static(b"{}"), Rc::default())),
+            Self::Call | Self::BatchLine | Self::Recheck(_) | Self::Items(_) => {
+                admit::after_plugins(cx, exchange).await
+            }
+        }
+    }
+
+    /// Begins the recording of content, and returns what stores a translated response.
+    async fn recording(
+        self,
+        cx: ModelContext<'_>,
+        exchange: &Exchange,
+        body: &Bytes,
+    ) -> Result<Option<Recorder>, Rejection> {
+        match self {
+            Self::Call => {
+                let recorder = Recorder::new(cx, exchange, body).await?;
+                content::begin(cx, exchange);
+                Ok(recorder)
+            }
+            // No model answers these now.
+            Self::BatchLine | Self::Recheck(_) | Self::Items(_) => Ok(None),
+        }
+    }
+
+    fn shadow_guards(self, cx: ModelContext<'_>, exchange: &mut Exchange) -> Vec<Trial> {
+        match self {
+            Self::Call => guard::shadow::select(cx.of_route(), exchange, &cx.models.shadow_guards),
+            // Their verdicts belong to the record of a call.
+            Self::BatchLine | Self::Recheck(_) | Self::Items(_) => Vec::new(),
+        }
+    }
+
+    fn guards(self, cx: ModelContext<'_>, exchange: &mut Exchange, body: &Bytes) -> Result<Guarding, Rejection> {
+        let guards = match self {
+            Self::Call | Self::BatchLine | Self::Recheck(_) => {
+                Guards::select(cx.of_route(), exchange, &cx.models.guards)?
+            }
+            // The later call may get another configuration.
+            Self::Items(_) => {
+                let mut all = possible_guards(exchange, cx.route, cx.models);
+                all.retain(|guard| guard.on_response || exchange.request.method == Method::POST);
+                Guards::select(cx.of_route(), exchange, &all)?
+            }
+        };
+        let Some(guards) = guards else { return Ok(Guarding::default()) };
+        Ok(match self {
+            Self::Call | Self::Items(_) => Guarding { guards: Some(guards), ..Guarding::default() },
+            Self::BatchLine => Guarding { labels: notes::labels(cx, &guards)?, guards: Some(guards), fixed: None },
+            Self::Recheck(uploaded) => {
+                let labels = notes::labels(cx, &guards)?;
+                let guards = (!uploaded.has_passed(cx, &labels)).then_some(guards);
+                Guarding { guards, labels, fixed: Some(body.clone()) }
+            }
+        })
+    }
+
+    /// The operator's changes.
+    async fn edits(
+        self,
+        cx: ModelContext<'_>,
+        exchange: &Exchange,
+        config: &Arc<EffectiveConfig>,
+        read: (Bytes, Rc<Prompt>),
+    ) -> Result<(Bytes, Rc<Prompt>), Rejection> {
+        let select = || amend::Selected::new(exchange, cx.route, &cx.models.amendments);
+        match self {
+            Self::Call | Self::BatchLine => select()?.apply(cx, &exchange.request, read).await,
+            // The provider's copy was amended at the upload, and the caller's own lines are gone.
+            Self::Recheck(uploaded) => {
+                let selected = select()?;
+                let is_written = cx.route.configs().any(|own| Arc::ptr_eq(own, config));
+                if selected.changes_body() && (uploaded.revision != cx.route.revision || !is_written) {
+                    return Err(outdated("the Service, whose plugins change requests,"));
+                }
+                selected.only_note(cx.call);
+                Ok(read)
+            }
+            // They apply to the later call.
+            Self::Items(_) => Ok(read),
+        }
+    }
+}
