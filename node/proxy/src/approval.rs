@@ -23,11 +23,9 @@ use octelium_policy::{OpenApiField, RuleId, Value};
 
 use crate::{
     Proxy, body,
+    caller_headers::IMPERSONAL,
     exchange::{Exchange, Request},
-    in_flight,
-    mcp::{self, IMPERSONAL},
-    openapi,
-    protocol::Protocol,
+    in_flight, openapi,
     respond::{Code, Rejection},
 };
 
@@ -63,18 +61,22 @@ const UNBOUND: &[&str] = &[
 /// Parts of the names of headers whose values the approver doesn't see.
 const SECRET: [&str; 7] = ["authorization", "cookie", "api-key", "apikey", "token", "secret", "password"];
 
-/// Whether the request may go on to ask for the approval that this decision demands. A stream of gRPC messages or a batch has
-/// no content that a person could read.
+/// What a person approves.
+pub(crate) enum Subject {
+    /// The request, with its body.
+    Request,
+    /// A message of its protocol. Its client waits for the approval for `patience`.
+    Message { content: Bytes, patience: Duration },
+    /// The request that it becomes at another Service.
+    LaterRequest,
+}
+
+/// Whether the request may go on to ask for the approval that this decision demands.
 #[inline]
 pub(crate) fn can_ask(exchange: &Exchange, decision: &AccessDecision) -> bool {
     matches!(decision.reason, Reason::Approval { .. })
         && exchange.caller.is_some()
-        && match &exchange.request.protocol {
-            Protocol::Http => true,
-            Protocol::Mcp(call) => call.message.get().is_some(),
-            Protocol::Llm(call) => call.route.as_ref().is_none_or(|route| !route.endpoint.is_file_or_batch()),
-            Protocol::Grpc(_) => false,
-        }
+        && exchange.request.protocol.is_reviewable()
 }
 
 /// Notes that decision, and that the request needs the approval of its rules too.
@@ -104,14 +106,10 @@ pub(crate) async fn obtain(proxy: &Proxy, exchange: &mut Exchange, route: &Route
         return Ok(());
     };
     let mut call = Call { service: route.reference.name.clone(), ..Call::default() };
-    let mut patience = Duration::ZERO;
-    let content = match exchange.request.protocol.clone() {
-        Protocol::Mcp(of_mcp) => {
-            let Some(content) = mcp::approval::describe(&of_mcp, &mut call)? else { return Ok(()) };
-            (call.mcp_service, patience) = (call.service.clone(), mcp::approval::patience(&of_mcp));
-            content
-        }
-        _ => describe_http(exchange, &mut call).await?,
+    let (content, mut patience) = match exchange.request.protocol.describe(&mut call)? {
+        Subject::Request => (describe_http(exchange, &mut call).await?, Duration::ZERO),
+        Subject::Message { content, patience } => (content, patience),
+        Subject::LaterRequest => return Ok(()),
     };
     if let Some(tool) = &tool {
         (call.mcp_service, call.mcp_name, patience) = (tool.service.clone(), tool.name.clone(), tool.patience);
@@ -141,7 +139,7 @@ async fn describe_http(exchange: &mut Exchange, call: &mut Call) -> Result<Bytes
         let summary = &operation.summary[..operation.summary.floor_char_boundary(256)];
         (call.operation, call.summary) = (operation.id.to_string(), summary.to_owned());
     }
-    if let Some(prompt) = request.buffered.clone().filter(|_| request.protocol.llm().is_some()) {
+    if let Some(prompt) = request.buffered.clone().filter(|_| request.protocol.is_llm()) {
         return Ok(prompt);
     }
     let body = body::decoded(exchange, SHOWN_BYTES_MAX).await;
@@ -196,7 +194,7 @@ fn bind(exchange: &Exchange, route: &Route, call: &mut Call, content: &[u8]) -> 
     let media_type = request.headers.get_one("content-type").and_then(|value| value.split(|byte| *byte == b';').next());
     let is_json = media_type.is_some_and(|name| name.trim_ascii().to_ascii_lowercase().ends_with(b"json"));
     let canonical = is_json.then(|| canonical::compact(content)).flatten();
-    let server = request.protocol.mcp().and_then(|call| mcp::approval::server(call)).unwrap_or_default();
+    let server = request.protocol.server().unwrap_or_default();
     let Call { mcp_service, mcp_method, mcp_name, .. } = &*call;
     let texts =
         [&*route.uid, mcp_service, &server, mcp_method, mcp_name, request.method.as_str(), request.target.as_str()];

@@ -253,7 +253,7 @@ pub(crate) fn keeps_map(request: &exchange::Request) -> bool {
 }
 
 fn is_form(request: &exchange::Request, bytes: &[u8]) -> bool {
-    request.protocol.llm().is_some() && form::is_form(bytes)
+    request.protocol.is_llm() && form::is_form(bytes)
 }
 
 fn parse(bytes: &[u8], is_form: bool) -> Result<Value, String> {
@@ -325,7 +325,7 @@ pub fn drop_map(exchange: &mut Exchange) {
 /// A sentence, if no rule wanted it when it was read, and it is a large prompt or no JSON object.
 pub fn reparse_map(request: &exchange::Request) -> Result<Option<Value>, String> {
     match request.buffered.as_ref().filter(|bytes| !bytes.is_empty() && request.body_map.is_none()) {
-        Some(_) if is_large(request) && request.protocol.llm().is_some() => Err("it is too large".to_owned()),
+        Some(_) if is_large(request) && request.protocol.is_llm() => Err("it is too large".to_owned()),
         Some(bytes) => parse(bytes, is_form(request, bytes)).map(Some),
         None => Ok(request.body_map.clone()),
     }
@@ -333,7 +333,7 @@ pub fn reparse_map(request: &exchange::Request) -> Result<Option<Value>, String>
 
 /// All bytes of the request's body, which stays there to be sent.
 pub(crate) async fn whole(exchange: &mut Exchange, limit: usize) -> Result<Bytes, Rejection> {
-    let reservation = if exchange.request.protocol.llm().is_some() && exchange.request.body.as_whole().is_none() {
+    let reservation = if exchange.request.protocol.is_llm() && exchange.request.body.as_whole().is_none() {
         let (guard, watched, _) = exchange.guarded();
         let waiting = pin!(wait::for_prompt(watched.request, watched.caller.is_some(), limit));
         in_flight::until_revoked(guard, watched, waiting).await??

@@ -10,6 +10,33 @@ use octelium_http::Headers;
 
 use crate::forwarded::is_forwarded;
 
+/// The beginnings of those by which no server tells callers apart. Load balancers and tracers change most for each request.
+pub(crate) const IMPERSONAL: &[&str] = &[
+    "user-agent",
+    "connection",
+    "keep-alive",
+    "transfer-encoding",
+    "cache-control",
+    "pragma",
+    "sec-fetch-",
+    "idempotency-key",
+    "x-stainless-",
+    "traceparent",
+    "tracestate",
+    "baggage",
+    "x-request-id",
+    "x-correlation-id",
+    "x-amzn-trace-id",
+    "x-amz-cf-id",
+    "x-azure-ref",
+    "x-cloud-trace-context",
+    "cf-ray",
+    "x-envoy-",
+    "x-b3-",
+    "x-datadog-",
+    "sentry-trace",
+];
+
 /// Those that the protocols of models define.
 const OF_MODELS: [&str; 10] = [
     "content-*",

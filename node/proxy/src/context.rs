@@ -12,7 +12,7 @@ use octelium_policy::{EvalError, Grpc, LlmField, Map, McpField, OpenApiField, Re
 
 use super::{
     exchange::{self, Target},
-    grpc, header_rules, llm, mcp, openapi,
+    grpc, header_rules, openapi,
     readings::{self, Reading},
     scrub,
     trace::REQUEST_ID,
@@ -272,11 +272,11 @@ impl Request for RequestContext<'_> {
     }
 
     fn llm(&self, field: LlmField) -> Result<Value, EvalError> {
-        llm::view::member(self.request.protocol.llm().ok_or(EvalError::Missing)?, self.request, field)
+        self.request.protocol.llm_member(self.request, field)
     }
 
     fn mcp(&self, field: McpField) -> Result<Value, EvalError> {
-        mcp::view::member(self.request.protocol.mcp().ok_or(EvalError::Missing)?, self.request, field)
+        self.request.protocol.mcp_member(self.request, field)
     }
 
     fn openapi(&self, field: OpenApiField) -> Result<Value, EvalError> {

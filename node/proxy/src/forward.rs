@@ -170,7 +170,7 @@ impl Forwarder {
                 let cause = "the proxy answered 407: put a valid user and password into forwardProxy";
                 return Err(Rejection::new(Code::UpstreamUnreachable, cause));
             }
-            exchange.outcome.asks_for_caller = exchange.request.protocol.mcp().is_some()
+            exchange.outcome.asks_for_caller = exchange.request.protocol.is_mcp()
                 && response.headers.get(octelium_mcp::headers::CALLER) == Some(b"required");
             scrub::upstream_response(&mut response);
             cors::remove_upstream_headers(route, &mut response.headers);

@@ -26,7 +26,7 @@ use octelium_policy::{Budget, Value};
 
 use crate::{
     Now, Proxy, RouteContext,
-    access_log::capture,
+    access_log::{capture, members::Members},
     body,
     context::RequestContext,
     exchange::{self, Caller, Exchange},
@@ -112,6 +112,22 @@ impl Record {
         other.0.borrow().iter().for_each(|(guard, leg, outcome)| self.note(guard, *leg, *outcome));
     }
 
+    /// Adds it to an access record.
+    pub fn write(&self, out: &mut impl Members) {
+        let entries = self.0.borrow();
+        if !entries.is_empty() {
+            out.objects("guardrails", &entries, |out, (plugin, leg, outcome)| {
+                out.plain("result", outcome.name().as_bytes());
+                out.plain("leg", leg.name().as_bytes());
+                out.text("plugin", plugin);
+            });
+        }
+    }
+
+    fn has_denied(&self) -> bool {
+        self.0.borrow().iter().any(|(.., outcome)| *outcome == Outcome::Denied)
+    }
+
     /// Whether the request as it was sent may hold something that records must not.
     pub fn has_objected(&self) -> bool {
         self.has_objected_to(Leg::Request)
@@ -177,12 +193,7 @@ impl Guards {
     }
 
     pub fn note(&self, guard: &Guard, leg: Leg, outcome: Outcome) {
-        let record = match &self.protocol {
-            Protocol::Llm(call) => &call.guards,
-            Protocol::Mcp(call) => &call.guards,
-            Protocol::Http | Protocol::Grpc(_) => &self.record,
-        };
-        record.note(&guard.name, leg, outcome);
+        self.protocol.guard_record().unwrap_or(&self.record).note(&guard.name, leg, outcome);
     }
 
     fn note_change(&self, guard: &Guard, leg: Leg, has_changed: bool) {
@@ -315,7 +326,7 @@ fn selected(exchange: &Exchange, route: &Route, guards: &[Arc<Guard>]) -> Result
     let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
     let context = octelium_actors::context_of(route, session, Some(&context), Now::at(request.started).unix_nanos);
     // The request that a stored response has answered is no longer known.
-    let endpoint = request.protocol.llm().and_then(|call| call.route.as_ref()).map(|route| route.endpoint);
+    let endpoint = request.protocol.recognized().map(|route| route.endpoint);
     let known = context.request.filter(|_| endpoint.is_none_or(octelium_llm::Endpoint::names_model));
     let for_conditions = octelium_policy::Context { request: known, ..context };
     let (mut all, mut budget) = (Vec::new(), Budget::default());

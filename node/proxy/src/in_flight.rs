@@ -173,7 +173,7 @@ impl InFlight {
             session: None,
             route: None,
             share: None,
-            model_call: exchange.request.protocol.llm().filter(|_| !is_late).map(|_| ModelCall::new(&self.shutdown)),
+            model_call: (exchange.request.protocol.is_llm() && !is_late).then(|| ModelCall::new(&self.shutdown)),
         }
     }
 

@@ -21,7 +21,7 @@ pub mod conversations;
 mod diagnosis;
 mod failed;
 mod files;
-mod guards;
+pub(crate) mod guards;
 mod list;
 pub(crate) mod meter;
 mod outgoing;

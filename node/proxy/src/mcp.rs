@@ -63,7 +63,6 @@ use octelium_mcp::{Fault, Kind, Listing, Message, Method, Session, Version};
 use octelium_policy::Value;
 use tokio::time::Instant;
 
-pub(crate) use self::client::IMPERSONAL;
 use self::{client::Client, target::Target};
 pub use self::{memory::Memory, preview::preview};
 use crate::{

@@ -127,11 +127,11 @@ impl Duplicate {
         let (edits, request) = (&original.outcome.effects.edits, &mut self.exchange.request);
         let headers = &mut request.headers;
         // For a model, the edits are those of the translation. The plugins' were applied before.
-        let of_plugins = match original.request.protocol.llm() {
-            Some(call) => {
+        let of_plugins = match original.request.protocol.plugin_headers() {
+            Some(names) => {
                 caller_headers::for_provider(headers, primary, &[]);
                 caller_headers::for_provider(headers, &self.config, &[]);
-                call.plugin_headers.borrow().clone()
+                names.clone()
             }
             None => edits.added_names(),
         };

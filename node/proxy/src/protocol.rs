@@ -1,25 +1,31 @@
 //! What a Service's protocol adds to the pipeline. Each function is one step, and has an arm for each protocol.
+//!
+//! The code that all protocols share reaches `llm` and `mcp` only through this module: [`rules`] has what decisions ask,
+//! [`guards`] what guards ask, and [`observe`] what records, spans and metrics do.
 
-use std::{rc::Rc, sync::Arc};
+mod guards;
+pub(crate) mod observe;
+mod rules;
+
+use std::{cell::Ref, rc::Rc, sync::Arc};
 
 use futures_util::future::LocalBoxFuture;
+use http::HeaderName;
 use octelium_actors::router::{EffectiveConfig, Route, Routes};
 use octelium_api::core::service::spec::Mode;
 use octelium_http::Response;
+use octelium_llm::Recognized;
 use octelium_policy::Reads;
-use octelium_telemetry::Recorder;
 use tokio::time::Instant;
 
 use crate::{
     Proxy, RouteContext,
-    access_log::{members::Members, record::Record},
     authenticate::TokenVerifier,
     body,
     exchange::{Exchange, Request},
     grpc, llm, mcp, openapi,
     respond::Rejection,
     response_guard::{self, ResponseGuard, ResponseSummary},
-    telemetry::Finished,
 };
 
 /// The protocol that a request speaks, with what is known of it.
@@ -50,6 +56,35 @@ impl Protocol {
     /// The MCP request, if it is one.
     pub fn mcp(&self) -> Option<&Rc<mcp::Call>> {
         if let Self::Mcp(call) = self { Some(call) } else { None }
+    }
+
+    pub(crate) fn is_llm(&self) -> bool {
+        matches!(self, Self::Llm(_))
+    }
+
+    pub(crate) fn is_mcp(&self) -> bool {
+        matches!(self, Self::Mcp(_))
+    }
+
+    /// The route of a request to a model.
+    pub(crate) fn recognized(&self) -> Option<&Recognized> {
+        self.llm()?.route.as_ref()
+    }
+
+    /// For a request to a model: the headers that plugins have set, which every provider gets.
+    #[inline]
+    pub(crate) fn plugin_headers(&self) -> Option<Ref<'_, Vec<HeaderName>>> {
+        Some(self.llm()?.plugin_headers.borrow())
+    }
+
+    /// Writes a refusal as the protocol's SDKs read it. Returns whether it has such a form.
+    pub(crate) fn explain(&self, exchange: &Exchange, rejection: &Rejection, response: &mut Response) -> bool {
+        match self {
+            Self::Llm(call) => llm::refusal::explain(call, rejection, exchange.request.id, response),
+            Self::Mcp(call) => mcp::refusal::explain(call, exchange, rejection, response),
+            Self::Http | Self::Grpc(_) => return false,
+        }
+        true
     }
 
     /// Whether its own code limits the wait for the upstream, in place of the node's timeouts.
@@ -223,33 +258,5 @@ pub(crate) fn finish(exchange: &mut Exchange) {
         Protocol::Llm(call) => llm::finish(call, &mut exchange.outcome.rejection),
         Protocol::Mcp(call) => mcp::finish(call, &mut exchange.outcome),
         Protocol::Http | Protocol::Grpc(_) => {}
-    }
-}
-
-/// Writes `entry.info` of a record.
-#[inline]
-pub(crate) fn record(out: &mut impl Members, record: &Record<'_>) {
-    match &record.exchange.request.protocol {
-        Protocol::Http => record.http(out),
-        Protocol::Grpc(_) => out.object("grpc", |out| record.call(out)),
-        Protocol::Llm(call) => out.object("llm", |out| {
-            record.http(out);
-            llm::record::write(out, record, call);
-        }),
-        Protocol::Mcp(call) => out.object("mcp", |out| {
-            record.http(out);
-            mcp::record::write(out, record, call);
-        }),
-    }
-}
-
-/// Records the protocol's own metrics.
-#[inline]
-pub(crate) fn measure(recorder: &Recorder, finished: &Finished<'_>) {
-    if let Some(call) = finished.exchange.request.protocol.llm() {
-        llm::telemetry::measure(recorder, finished, call);
-    }
-    if let Some(operation) = mcp::telemetry::Operation::of(finished) {
-        operation.measure(recorder, finished);
     }
 }

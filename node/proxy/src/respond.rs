@@ -9,7 +9,7 @@ use super::{
     approval, authenticate, browser,
     exchange::{Exchange, Request},
     grpc::connect,
-    hex, llm, mcp, plugins,
+    hex, plugins,
     protocol::Protocol,
     user_token,
 };
@@ -172,12 +172,11 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
         Some(Detail::Field { .. }) | None => {}
     }
     let is_told = rejection.response.as_ref().is_some_and(|configured| plugins::refusal(configured, &mut response));
-    if is_told {
+    if is_told || exchange.request.protocol.explain(exchange, rejection, &mut response) {
         return response;
     }
     match &exchange.request.protocol {
-        Protocol::Llm(call) => llm::refusal::explain(call, rejection, exchange.request.id, &mut response),
-        Protocol::Mcp(call) => mcp::refusal::explain(call, exchange, rejection, &mut response),
+        Protocol::Llm(_) | Protocol::Mcp(_) => {}
         Protocol::Http
             if let Some(link) = link.filter(|_| !matches!(exchange.request.error_format, ErrorFormat::Connect(_))) =>
         {

@@ -132,8 +132,8 @@ impl Drop for ModelCall {
 
 /// Why a request ends that the node waits for no longer.
 pub(crate) fn rejection(request: &Request) -> Rejection {
-    match request.protocol.llm() {
-        Some(_) => Rejection::new(Code::NodeStopping, "the node stopped before the model had finished"),
-        None => Rejection::new(Code::RequestTimeout, "the node stopped after drainTimeout"),
+    match request.protocol.is_llm() {
+        true => Rejection::new(Code::NodeStopping, "the node stopped before the model had finished"),
+        false => Rejection::new(Code::RequestTimeout, "the node stopped after drainTimeout"),
     }
 }

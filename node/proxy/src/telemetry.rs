@@ -46,7 +46,7 @@ pub(crate) fn finish(recorder: &Recorder, exchange: &Exchange, response: &Respon
     let options = recorder.options();
     if options.metrics {
         metrics::record(recorder, &finished, options.by_user);
-        protocol::measure(recorder, &finished);
+        protocol::observe::measure(recorder, &finished);
     }
     if times.is_traced && spans::are_wanted(&finished, options.slow) {
         spans::record(recorder, &finished, is_excess);

@@ -1,6 +1,6 @@
 //! What a record is written through, so that one function yields both its JSON line and its OTLP map.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use octelium_api::Reference;
 use octelium_telemetry::{otlp::Attributes, truncate};
@@ -88,5 +88,12 @@ impl Members for Attributes<'_> {
 
     fn objects<T>(&mut self, key: &'static str, items: &[T], members: impl Fn(&mut Self, &T)) {
         self.maps(key, items, members);
+    }
+}
+
+/// Writes it in milliseconds, rounded up.
+pub(crate) fn duration(out: &mut impl Members, key: &'static str, duration: Option<Duration>) {
+    if let Some(duration) = duration {
+        out.object(key, |out| out.size("milliseconds", duration.as_micros().div_ceil(1000) as u64));
     }
 }

@@ -47,7 +47,7 @@ impl Record<'_> {
         });
         out.object("entry", |out| {
             out.object("common", |out| self.common(out));
-            out.object("info", |out| protocol::record(out, self));
+            out.object("info", |out| protocol::observe::record(out, self));
         });
         if let Some(rejection) = &outcome.rejection {
             error(out, rejection.code, &rejection.cause);

@@ -43,7 +43,7 @@ impl Forwarder {
             ..exchange.request
         };
         // A second file or batch would have no owner, and nobody would be charged for it.
-        let recognized = cause.protocol.llm().and_then(|call| call.route.as_ref());
+        let recognized = cause.protocol.recognized();
         exchange.outcome.is_at_most_once = !exchange.request.method.is_idempotent()
             && recognized.is_some_and(|route| route.endpoint.is_file_or_batch() && route.segment.is_empty());
         let prepared = self.prepare(&mut exchange, route, config, routes, true).await?;

@@ -90,8 +90,8 @@ impl Forwarder {
         if let Some(call) = exchange.request.protocol.grpc() {
             call.set_upstream_headers(&mut headers);
         }
-        if let Some(call) = exchange.request.protocol.llm() {
-            caller_headers::for_provider(&mut headers, config, &call.plugin_headers.borrow());
+        if let Some(of_plugins) = exchange.request.protocol.plugin_headers() {
+            caller_headers::for_provider(&mut headers, config, &of_plugins);
         }
         exchange.outcome.effects.edits.apply(&mut headers);
         scrub::request(&mut headers, header_rules::kept_headers(rules, route.access));

@@ -12,8 +12,7 @@ use tokio::time::timeout;
 
 use super::{Guards, Leg, Outcome, WHOLE_BYTES_MAX};
 use crate::{
-    body, mcp,
-    protocol::Protocol,
+    body,
     respond::{Code, Rejection},
 };
 
@@ -48,11 +47,7 @@ impl Guards {
     fn members(&self, leg: Leg) -> Vec<(&'static str, String)> {
         let mut members = vec![("leg", leg.name().to_owned())];
         let Some((request, caller)) = &self.cause else { return members };
-        match &request.protocol {
-            Protocol::Llm(call) => members.extend(call.prompt.get().map(|prompt| ("model", prompt.model.to_string()))),
-            Protocol::Mcp(call) => members.push(("name", mcp::view::name(call).into())),
-            Protocol::Http | Protocol::Grpc(_) => {}
-        }
+        members.extend(request.protocol.called());
         members.extend(caller.as_ref().map(|caller| ("user", caller.session.user.reference.name.to_string())));
         members.push(("decision", request.id.to_string()));
         members

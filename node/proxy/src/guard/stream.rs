@@ -20,8 +20,8 @@ use octelium_http::{Body, BodyError, Response, Source};
 use octelium_llm::Framing;
 use octelium_plugins::{BufferError, Reservation};
 
-use super::{Guards, Leg, Outcome};
-use crate::{body, protocol::Protocol, respond::Rejection};
+use super::{Guards, Leg, Record};
+use crate::{body, respond::Rejection};
 
 /// So much is held without counting it against the node's memory for bodies.
 const UNCOUNTED_BYTES_MAX: usize = 32 << 10;
@@ -129,15 +129,10 @@ impl Flow {
             Stop::Upstream(error) => return Some(Err(error)),
             Stop::Guard(rejection) => rejection,
         };
-        let mut is_denied = false;
-        match &self.guards.protocol {
-            Protocol::Llm(call) => {
-                is_denied = call.guards.0.borrow().iter().any(|(.., outcome)| *outcome == Outcome::Denied);
-                call.report.borrow_mut().failure = Some(rejection);
-            }
-            Protocol::Mcp(call) => call.report.borrow_mut().failure = Some(rejection),
-            Protocol::Http | Protocol::Grpc(_) => self.guards.failure.set(Some(rejection)),
-        }
+        let protocol = &self.guards.protocol;
+        let is_denied = protocol.is_llm() && protocol.guard_record().is_some_and(Record::has_denied);
+        protocol.note_failure(&rejection);
+        self.guards.failure.set(Some(rejection));
         // An error becomes the protocol's error event.
         let is_ended = is_denied && self.writer.cut_off(&mut self.out);
         Some(if is_ended { Ok(std::mem::take(&mut self.out).into()) } else { Err(BodyError::Closed) })
@@ -149,7 +144,7 @@ impl Flow {
             if let Some(end) = self.read().await.map(|has_ended| has_ended.then_some(())).transpose() {
                 // The provider stops working, and charging, now.
                 self.body.take();
-                self.guards.protocol.llm().into_iter().for_each(|call| self.guards.hide_message(call));
+                self.guards.protocol.hide_messages(&self.guards);
                 self.end = Some(end);
             }
             // A provider that never pauses must not keep the worker.

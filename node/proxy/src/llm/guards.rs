@@ -83,7 +83,7 @@ pub(super) async fn around(
     };
     // The first refusal drops the other, and with it the request to the provider.
     let answered = try_join(judged, Box::pin(answer(exchange, (body, prompt)))).await;
-    guards.hide_message(call);
+    hide_messages(&guards, call);
     // The provider has failed while a large request was being read.
     if let Some((recording, body)) = to_record.filter(|_| is_allowed) {
         Box::pin(recording.request(&body)).await;
@@ -143,16 +143,14 @@ pub(super) async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Re
     Ok(response)
 }
 
-impl Guards {
-    /// Applies the patterns to providers' error messages, which the gateway's own error and the record may repeat.
-    pub(crate) fn hide_message(&self, call: &Call) {
-        let report = &mut *call.report.borrow_mut();
-        let recorded = report.diagnoses.iter_mut().filter_map(Diagnosis::message);
-        for message in recorded.chain([&mut report.message]) {
-            for mut scanner in self.all.iter().filter(|one| one.guard.on_response).filter_map(Selected::scanner) {
-                if let Some(changed) = scanner.text(message).transpose() {
-                    *message = changed.unwrap_or_default();
-                }
+/// Applies the patterns to providers' error messages, which the gateway's own error and the record may repeat.
+pub(crate) fn hide_messages(guards: &Guards, call: &Call) {
+    let report = &mut *call.report.borrow_mut();
+    let recorded = report.diagnoses.iter_mut().filter_map(Diagnosis::message);
+    for message in recorded.chain([&mut report.message]) {
+        for mut scanner in guards.all.iter().filter(|one| one.guard.on_response).filter_map(Selected::scanner) {
+            if let Some(changed) = scanner.text(message).transpose() {
+                *message = changed.unwrap_or_default();
             }
         }
     }

@@ -15,7 +15,10 @@ use super::{
     view,
 };
 use crate::{
-    access_log::{members::Members, record::Record},
+    access_log::{
+        members::{Members, duration},
+        record::Record,
+    },
     guard::Leg,
 };
 
@@ -48,7 +51,7 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     let amended = call.amended.get().map(|amended| &**amended);
     request(out, prompt, amended, &meter, call.guards.has_objected());
     reasoning(out, amended.and_then(|amended| amended.reasoning.as_ref()), call, &meter);
-    guards(out, &call.guards);
+    call.guards.write(out);
     if !meter.attempts.is_empty() {
         response(out, call, &meter);
     }
@@ -236,21 +239,4 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
             diagnosis.write(out, is_at(meter.attempts.last()) && call.guards.has_objected_to(Leg::Response));
         }
     });
-}
-
-pub(crate) fn guards(out: &mut impl Members, record: &crate::guard::Record) {
-    let entries = record.0.borrow();
-    if !entries.is_empty() {
-        out.objects("guardrails", &entries, |out, (plugin, leg, outcome)| {
-            out.plain("result", outcome.name().as_bytes());
-            out.plain("leg", leg.name().as_bytes());
-            out.text("plugin", plugin);
-        });
-    }
-}
-
-pub(crate) fn duration(out: &mut impl Members, key: &'static str, duration: Option<Duration>) {
-    if let Some(duration) = duration {
-        out.object(key, |out| out.size("milliseconds", duration.as_micros().div_ceil(1000) as u64));
-    }
 }

@@ -26,7 +26,9 @@ use octelium_policy::{Context, Prospect, Value};
 
 use super::{Call, patience, redirect, reply::Reply, seal::Seal};
 use crate::{
-    Now, Proxy, RouteContext, bearer, caller_headers, configure,
+    Now, Proxy, RouteContext, bearer,
+    caller_headers::{self, IMPERSONAL},
+    configure,
     context::RequestContext,
     exchange::{self, Caller, Exchange, Outcome},
     header_rules, in_flight,
@@ -36,32 +38,6 @@ use crate::{
 
 /// The beginnings of the caller's headers that servers don't get: the gateway writes its own, or has checked them.
 const REPLACED: [&str; 6] = ["mcp-", "accept", "content-", "last-event-id", "origin", "expect"];
-/// The beginnings of those by which no server tells callers apart. Load balancers and tracers change most for each request.
-pub(crate) const IMPERSONAL: &[&str] = &[
-    "user-agent",
-    "connection",
-    "keep-alive",
-    "transfer-encoding",
-    "cache-control",
-    "pragma",
-    "sec-fetch-",
-    "idempotency-key",
-    "x-stainless-",
-    "traceparent",
-    "tracestate",
-    "baggage",
-    "x-request-id",
-    "x-correlation-id",
-    "x-amzn-trace-id",
-    "x-amz-cf-id",
-    "x-azure-ref",
-    "x-cloud-trace-context",
-    "cf-ray",
-    "x-envoy-",
-    "x-b3-",
-    "x-datadog-",
-    "sentry-trace",
-];
 
 /// With more servers, a client gets its session at each only when it uses that one.
 const EAGER_SERVERS_MAX: usize = 8;

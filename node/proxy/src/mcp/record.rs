@@ -4,8 +4,10 @@ use octelium_mcp::{Kind, Method};
 
 use super::{Call, view};
 use crate::{
-    access_log::{members::Members, record::Record},
-    llm::record::{duration, guards},
+    access_log::{
+        members::{Members, duration},
+        record::Record,
+    },
     sigv4,
 };
 
@@ -44,7 +46,7 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
             out.plain("argumentsHash", sigv4::sha256(message.arguments().raw()).as_bytes());
         }
     }
-    guards(out, &call.guards);
+    call.guards.write(out);
     let report = call.report.borrow();
     if !report.result_type.is_empty() {
         out.text("resultType", &report.result_type);

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use octelium_actors::traffic::Ending;
 use octelium_mcp::{Kind, Method};
 use octelium_telemetry::{
     Recorder,
@@ -13,7 +14,7 @@ use octelium_telemetry::{
 use opentelemetry_semantic_conventions::attribute::{ERROR_TYPE, RPC_RESPONSE_STATUS_CODE};
 
 use super::{Call, view};
-use crate::telemetry::{Finished, OTHER};
+use crate::telemetry::{Finished, OTHER, traffic::CalledTool};
 
 const METHOD: &str = "mcp.method.name";
 const SERVER: &str = "octelium.mcp.server";
@@ -138,4 +139,19 @@ pub(crate) fn attributes(out: &mut Attributes<'_>, call: &Call) {
         }
         _ => {}
     }
+}
+
+/// What the traffic figures count of a tool's call. `ending` is that of its HTTP request.
+pub(crate) fn called_tool(call: &Call, ending: Ending, is_complete: bool) -> Option<CalledTool> {
+    let message = call.message.get().filter(|message| message.method == Method::CallTool)?;
+    let report = call.report.borrow();
+    let ending = match ending {
+        Ending::Served if report.is_tool_error || report.error_code.is_some() => Ending::Error,
+        ending => ending,
+    };
+    let is_listed = call.target.borrow().as_ref().is_some_and(|target| target.is_listed());
+    // If the caller has left or a plugin has answered, no server has confirmed the name.
+    let is_unconfirmed = ending == Ending::Served && !is_listed && !(is_complete && report.sent.is_some());
+    let name = if is_unconfirmed { Box::default() } else { truncate(&message.name()).into() };
+    Some(CalledTool { name, is_listed, ending })
 }

@@ -11,7 +11,7 @@ use octelium_actors::{
 use octelium_policy::{Context, Effect, EvalError, Reads};
 
 use super::{Kind, Shadows, Verdict, sight::Sight};
-use crate::{Now, Proxy, context::RequestContext, exchange::Exchange, in_flight, mcp};
+use crate::{Now, Proxy, context::RequestContext, exchange::Exchange, in_flight};
 
 /// The shadow rules that could change a decision.
 pub(crate) struct Rules {
@@ -33,11 +33,7 @@ pub(crate) fn compare(proxy: &Proxy, exchange: &mut Exchange, route: &Arc<Route>
         let verdict = {
             let request = RequestContext::new(&exchange.request, None);
             let context = octelium_actors::context_of(route, session.as_deref(), Some(&request), now.unix_nanos);
-            let verdict = || rules.verdict(route, session.as_deref(), &context);
-            match exchange.request.protocol.mcp() {
-                Some(call) => mcp::target::with_kept_tool(call, verdict),
-                None => verdict(),
-            }
+            exchange.request.protocol.with_kept_tool(|| rules.verdict(route, session.as_deref(), &context))
         };
         return rules.note(proxy, exchange, route, verdict);
     }

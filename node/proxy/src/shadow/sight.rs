@@ -47,11 +47,13 @@ impl Sight {
         (edits, body): (&RequestEdits, &mut Body),
     ) -> Self {
         let reserver = Reserver::spare(shadows.owner());
-        let body = (reads.body || reads.body_map).then(|| match request.protocol.llm().and(request.buffered.clone()) {
-            // Real expressions share the texts that are made of it, so it stays as it came.
-            Some(prompt) => (Body::full(prompt), Ok(None)),
-            None if body.is_end() => (Body::empty(), Ok(None)),
-            None => (mirror(body, reserver.reserve()), Coding::of_body(&edits.applied(&request.headers))),
+        let body = (reads.body || reads.body_map).then(|| {
+            match request.buffered.clone().filter(|_| request.protocol.is_llm()) {
+                // Real expressions share the texts that are made of it, so it stays as it came.
+                Some(prompt) => (Body::full(prompt), Ok(None)),
+                None if body.is_end() => (Body::empty(), Ok(None)),
+                None => (mirror(body, reserver.reserve()), Coding::of_body(&edits.applied(&request.headers))),
+            }
         });
         let (route, session, owner) = (shadows.route.clone(), session.cloned(), shadows.owner());
         Self { request: request.copy(), route, session, reads, owner, reserver, body }
@@ -76,8 +78,8 @@ impl Sight {
             look(&octelium_actors::context_of(&self.route, self.session.as_deref(), Some(&request), now))
         };
         (self.request.buffered, self.request.body_map, self.request.reservation) = (None, None, None);
-        if let Some(call) = self.request.protocol.llm().filter(|_| self.reads.texts) {
-            call.drop_texts();
+        if self.reads.texts {
+            self.request.protocol.drop_texts();
         }
         Ok(seen)
     }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs};
 
 use super::metrics;
-use crate::{llm::telemetry as gen_ai, mcp::telemetry as mcp};
+use crate::protocol::observe;
 
 /// Those of release 0.4.0, a line for each label. `UPDATE=1` writes it: only for a release, and never to make a change pass.
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/telemetry/promises.txt");
@@ -11,13 +11,7 @@ const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/telemetry/promi
 #[test]
 fn the_metrics_of_a_release_are_there() {
     let mut found = BTreeSet::new();
-    for instrument in [
-        &gen_ai::ATTEMPTS,
-        &gen_ai::FIRST_CHUNKS,
-        &gen_ai::TOKENS,
-        &gen_ai::COSTS,
-        &mcp::RECEIVED,
-        &mcp::SENT,
+    let shared = [
         &metrics::REQUESTS,
         &metrics::OPERATIONS,
         &metrics::ERRORS,
@@ -28,7 +22,8 @@ fn the_metrics_of_a_release_are_there() {
         &metrics::PLUGINS,
         &metrics::SHADOWS,
         &metrics::MIRRORS,
-    ] {
+    ];
+    for instrument in shared.into_iter().chain(observe::INSTRUMENTS) {
         for (output, metric) in instrument.outputs {
             let line = |label| format!("{} [{}] {output:?} {{{label}}}\n", metric.name, metric.unit);
             found.extend(instrument.labels.iter().map(line));

@@ -22,7 +22,7 @@ use super::{
     timeline::{Ending, Operation},
     unix_nanos,
 };
-use crate::{forward, grpc, llm::telemetry as gen_ai, mcp::telemetry as mcp};
+use crate::{forward, grpc, protocol::observe};
 
 /// Whether the exchange is sampled, or was denied, failed or slow.
 pub(super) fn are_wanted(finished: &Finished<'_>, slow: Duration) -> bool {
@@ -39,18 +39,16 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, is_excess: bo
     let request = &finished.exchange.request;
     let (trace, started) = (&request.trace, unix_nanos(request.started));
     let at = |offset: Duration| started + offset.as_nanos() as u64;
-    let operation = mcp::Operation::of(finished);
+    let of_protocol = observe::Spans::of(finished);
     let server = Span {
         context: trace.context(),
         parent_id: trace.parent_id,
         state: whole_members(trace.state()),
-        name: &operation.as_ref().map_or_else(|| name(finished, &request.method), mcp::Operation::span_name),
+        name: &of_protocol.name().unwrap_or_else(|| name(finished, &request.method)),
         kind: SpanKind::Server,
         start: started,
         end: at(finished.total),
-        error: finished
-            .server_error()
-            .or(operation.as_ref().and_then(|operation| operation.error).filter(|_| finished.code().is_none())),
+        error: finished.server_error().or(of_protocol.error().filter(|_| finished.code().is_none())),
         value_chars_max: recorder.options().value_limits.spans,
     };
     recorder.span(is_excess, |buffer| server.write(buffer, |out| server_attributes(out, finished)));
@@ -73,31 +71,18 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, is_excess: bo
                     Ending::Answered(status) => Some(status),
                     Ending::Done | Ending::Failed(_) => None,
                 });
-                if let Some(call) = request.protocol.llm() {
-                    return gen_ai::write_span(
-                        buffer,
-                        Span { kind: SpanKind::Client, ..child },
-                        server.end,
-                        finished,
-                        call,
-                        index,
-                        |out| {
-                            address(out, upstream);
-                            status_attributes(out, status, None);
-                        },
-                    );
-                }
-                if let (Some(call), Some(operation)) = (request.protocol.mcp(), &operation) {
-                    // The last attempt goes on after the head, until its response.
-                    let is_last = finished.steps[index + 1..]
-                        .iter()
-                        .all(|later| !matches!(later.operation, Operation::Attempt(_)));
-                    let (end, error) = if is_last { (server.end, operation.error) } else { (child.end, child.error) };
-                    return Span { kind: SpanKind::Client, end, error, ..child }.write(buffer, |out| {
-                        address(out, upstream);
-                        status_attributes(out, status, None);
-                        mcp::attributes(out, call);
-                    });
+                let transport = |out: &mut Attributes<'_>| {
+                    address(out, upstream);
+                    status_attributes(out, status, None);
+                };
+                if of_protocol.write_attempt(
+                    buffer,
+                    Span { kind: SpanKind::Client, ..child },
+                    server.end,
+                    index,
+                    transport,
+                ) {
+                    return;
                 }
                 let name = name(finished, finished.upstream_method());
                 let mut span = Span { name: &name, kind: SpanKind::Client, ..child };
@@ -177,9 +162,7 @@ fn server_attributes(out: &mut Attributes<'_>, finished: &Finished<'_>) {
     }
     status_attributes(out, finished.response.status, finished.grpc_status());
     identity(out, exchange);
-    if let Some(call) = request.protocol.mcp() {
-        mcp::attributes(out, call);
-    }
+    observe::attributes(out, &request.protocol);
     if let Some((api, operation)) = request.operation() {
         out.text(semconv::HTTP_ROUTE, &[&*api.base_path, &operation.path].concat());
         out.text("octelium.operation", &operation.id);

@@ -9,11 +9,16 @@ use octelium_actors::{
 };
 use octelium_api::name::API_SERVICE;
 use octelium_http1::clock;
-use octelium_mcp::Method;
-use octelium_telemetry::truncate;
 use tokio::time::Instant;
 
-use crate::{Now, exchange::Exchange, grpc, mcp, respond::Code, response_guard::ResponseSummary};
+use crate::{
+    Now,
+    exchange::Exchange,
+    grpc,
+    protocol::{Protocol, observe},
+    respond::Code,
+    response_guard::ResponseSummary,
+};
 
 /// A full buffer is handed over before its time.
 const SAMPLES_MAX: usize = 1024;
@@ -132,11 +137,16 @@ impl Sample {
     }
 }
 
+/// A tool, and how its call has ended.
+pub(crate) struct CalledTool {
+    pub name: Box<str>,
+    pub is_listed: bool,
+    pub ending: Ending,
+}
+
 struct ToolCall {
     route: Arc<Route>,
-    name: Box<str>,
-    is_listed: bool,
-    ending: Ending,
+    tool: CalledTool,
     latency: Latency,
 }
 
@@ -157,10 +167,12 @@ impl Counter {
     #[inline]
     pub fn ended(&self, exchange: &mut Exchange, response: &ResponseSummary, stopwatch: &Stopwatch) {
         let (verdict, route) = (Verdict::of(exchange, response), exchange.request.route.take());
-        match (&route, exchange.request.protocol.mcp()) {
+        match (&route, exchange.request.protocol.is_mcp()) {
             // The gateway's own pages.
             (None, _) if exchange.outcome.rejection.is_none() => return,
-            (Some(route), Some(call)) => self.called(route, call, (verdict.ending(), response.is_complete), stopwatch),
+            (Some(route), true) => {
+                self.called(route, &exchange.request.protocol, (verdict.ending(), response.is_complete), stopwatch)
+            }
             _ => {}
         }
         let is_error = verdict.ending() == Ending::Error;
@@ -178,23 +190,14 @@ impl Counter {
     fn called(
         &self,
         route: &Arc<Route>,
-        call: &mcp::Call,
+        protocol: &Protocol,
         (ending, is_complete): (Ending, bool),
         stopwatch: &Stopwatch,
     ) {
-        let Some(message) = call.message.get().filter(|message| message.method == Method::CallTool) else { return };
-        let report = call.report.borrow();
-        let ending = match ending {
-            Ending::Served if report.is_tool_error || report.error_code.is_some() => Ending::Error,
-            ending => ending,
-        };
-        let is_listed = call.target.borrow().as_ref().is_some_and(|target| target.is_listed());
-        // If the caller has left or a plugin has answered, no server has confirmed the name.
-        let is_unconfirmed = ending == Ending::Served && !is_listed && !(is_complete && report.sent.is_some());
-        let name = if is_unconfirmed { Box::default() } else { truncate(&message.name()).into() };
+        let Some(tool) = observe::called_tool(protocol, ending, is_complete) else { return };
         // A tool's result may come long after the head.
         let latency = stopwatch.elapsed();
-        self.calls.borrow_mut().push(ToolCall { route: route.clone(), name, is_listed, ending, latency });
+        self.calls.borrow_mut().push(ToolCall { route: route.clone(), tool, latency });
     }
 
     #[inline]
@@ -245,11 +248,12 @@ fn add(table: &mut Table, alike: &[Sample]) {
 }
 
 fn add_call(table: &mut Table, call: &ToolCall) {
-    let Some(row) = table.tool(&call.route.reference.name, &call.name, call.is_listed, call.ending) else {
+    let Some(row) = table.tool(&call.route.reference.name, &call.tool.name, call.tool.is_listed, call.tool.ending)
+    else {
         return;
     };
-    row.tally.count(call.ending, 1);
-    if call.ending != Ending::Refused {
+    row.tally.count(call.tool.ending, 1);
+    if call.tool.ending != Ending::Refused {
         row.tally.time(call.latency);
     }
 }
