@@ -29,7 +29,8 @@ use anyhow::{Context, Result, anyhow, bail};
 use octelium_api::text;
 use octelium_http1::{Limits, PoolLimits};
 use octelium_proxy::{
-    admission::AdmissionLimits, client_address::Networks, forward::egress::Egress, upstream_tokens::Workload,
+    inbound::{admission::AdmissionLimits, client_address::Networks},
+    upstream::{forward::egress::Egress, tokens::Workload},
 };
 
 use self::values::{is_domain, parse_networks, set_duration, set_number};

@@ -8,7 +8,7 @@ use std::{
 
 use octelium_http::client::{Fetch, FetchError, Fetched, HttpClient, Limits};
 use octelium_http1::{Pool, PoolLimits};
-use octelium_proxy::{
+use octelium_proxy::upstream::{
     forward::{connect::Dialer, egress::Egress},
     outbound::Outbound,
 };

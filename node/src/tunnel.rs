@@ -23,7 +23,7 @@ use octelium_control::{
     Control,
     connect::{self, TunnelTable, Udp},
 };
-use octelium_proxy::{shutdown::Shutdown, view_age::ViewAge};
+use octelium_proxy::{identity::view_age::ViewAge, shutdown::Shutdown};
 use octelium_tunnel::{Budget, Endpoint, PrivateKey};
 use tokio::sync::{mpsc, watch};
 

@@ -17,11 +17,11 @@ use libfuzzer_sys::fuzz_target;
 use octelium_http::{Headers, Request, Response};
 use octelium_http1::{Handler, Limits, MalformedRequest};
 use octelium_proxy::{
-    client_address::{self, Networks},
     exchange::Id,
+    inbound::client_address::{self, Networks},
+    observe::trace::Trace,
     random::Random,
-    scrub::{self, KeptHeaders},
-    trace::Trace,
+    upstream::scrub::{self, KeptHeaders},
 };
 
 #[path = "shared/connection.rs"]

@@ -7,9 +7,10 @@ use octelium_api::name::API_NAMESPACE;
 use octelium_policy::Grpc;
 
 use super::{
-    Now, Proxy, authenticate, authorize,
-    context::RequestContext,
+    Now, Proxy,
+    decision::{authorize, context::RequestContext},
     exchange::{Caller, Exchange, Request},
+    identity::authenticate,
     respond::{Code, Rejection},
 };
 

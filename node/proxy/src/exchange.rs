@@ -18,23 +18,21 @@ use octelium_plugins::{
 use octelium_policy::{RuleId, Value};
 
 use super::{
-    access_log::capture::Capture,
-    admission::RequestPermit,
-    body::{self, MapReservation},
-    browser::LoginStep,
-    canonicalize,
-    cors::CorsRequest,
-    header_rules::EvaluatedHeaders,
+    decision::{in_flight::RevocationGuard, openapi::Tool, shadow::Shadows},
     hex,
-    in_flight::RevocationGuard,
-    openapi::Tool,
+    identity::browser::LoginStep,
+    inbound::{
+        admission::RequestPermit,
+        body::{self, MapReservation},
+        canonicalize,
+        cors::CorsRequest,
+        routed::Routed,
+    },
+    observe::{access_log::capture::Capture, telemetry::timeline::Timeline, trace::Trace},
     protocol::Protocol,
     respond::{Code, ErrorFormat, Rejection},
-    routed::Routed,
-    shadow::Shadows,
     share::{self, Owner},
-    telemetry::timeline::Timeline,
-    trace::Trace,
+    upstream::header_rules::EvaluatedHeaders,
 };
 
 /// The connection that a request came over.
@@ -49,7 +47,7 @@ pub struct Peer {
     /// others.
     pub tls_name: OnceCell<Box<str>>,
     /// Set if the handshake has asked for a certificate. Not for a trusted proxy, whose own isn't its callers'.
-    pub certificate: OnceCell<Box<super::certificate::Presented>>,
+    pub certificate: OnceCell<Box<super::identity::certificate::Presented>>,
     /// Set if the connection came through a tunnel.
     pub tunnel: Option<Box<TunnelPeer>>,
     /// Set if the listener serves only one Service: a host of that Service.
@@ -92,7 +90,7 @@ pub struct Exchange {
     pub caller: Option<Caller>,
     /// What was decided and done, for the answer and its record.
     pub outcome: Outcome,
-    /// The worker's [epoch](super::in_flight::InFlight::epoch) when it began.
+    /// The worker's [epoch](super::decision::in_flight::InFlight::epoch) when it began.
     pub epoch: u64,
     /// Ends the exchange when its caller loses access.
     pub guard: Option<RevocationGuard>,
@@ -119,7 +117,7 @@ pub struct Request {
     pub decoded_path: Option<String>,
     /// Escaped path and query as they go to the upstream (before rewriting).
     pub target: Target,
-    /// Whether some upstreams may read path or query in another way, see [`super::readings`].
+    /// Whether some upstreams may read path or query in another way, see [`super::inbound::readings`].
     pub has_readings: bool,
     /// The version of HTTP that the caller speaks.
     pub version: Version,
@@ -212,7 +210,7 @@ pub struct Outcome {
     /// Whether an MCP server wants to be told who calls.
     pub asks_for_caller: bool,
     /// The chosen endpoint, if there are several upstreams.
-    pub endpoint: Option<super::forward::endpoints::EndpointGuard>,
+    pub endpoint: Option<super::upstream::forward::endpoints::EndpointGuard>,
     /// Whether the last attempt's endpoint is to blame for its failure, and another one is well.
     pub has_spare_endpoint: bool,
     /// For a call to a model: the hash of its conversation's start, which chooses among endpoints.

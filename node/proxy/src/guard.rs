@@ -26,10 +26,10 @@ use octelium_policy::{Budget, Value};
 
 use crate::{
     Now, Proxy, RouteContext,
-    access_log::{capture, members::Members},
-    body,
-    context::RequestContext,
+    decision::context::RequestContext,
     exchange::{self, Caller, Exchange},
+    inbound::body,
+    observe::access_log::{capture, members::Members},
     protocol::Protocol,
     respond::{Code, Rejection},
     share::Owner,

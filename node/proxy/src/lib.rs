@@ -2,72 +2,31 @@
 
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
-pub mod access_log;
-pub mod admission;
-mod approval;
-pub mod authenticate;
-pub mod authorize;
-mod bearer;
-pub mod body;
-pub mod browser;
 pub mod built_in;
-mod caller_headers;
-pub mod canonicalize;
-pub mod certificate;
-pub mod client_address;
-mod compress;
-pub mod configure;
-mod connection;
 pub mod console_call;
-pub mod context;
-mod cors;
-pub mod counts;
-mod deadline;
-pub mod downstream;
+pub mod decision;
 pub mod exchange;
-mod external_authorization;
-mod form_body;
-pub mod forward;
-mod forwarded;
 pub mod grpc;
 mod guard;
-mod header_rules;
 mod hex;
-pub mod identity_token;
-pub mod in_flight;
-mod json_body;
+pub mod identity;
+pub mod inbound;
 pub mod llm;
 pub mod mcp;
-mod mirrors;
-pub mod oauth;
-mod openapi;
-pub mod outbound;
+pub mod observe;
 mod pipeline;
 pub mod playground;
 mod plugins;
 pub mod protocol;
 pub mod random;
-mod readings;
-mod redirect;
 pub mod rehearsal;
 pub mod respond;
 pub mod response_guard;
 mod route_context;
-pub mod routed;
-pub mod scrub;
-pub mod secrets;
-mod shadow;
 pub mod share;
 pub mod shutdown;
-mod sigv4;
-pub mod strip_credentials;
 mod tap;
-pub mod telemetry;
-pub mod trace;
-mod upstream_addresses;
-pub mod upstream_tokens;
-pub mod user_token;
-pub mod view_age;
+pub mod upstream;
 
 use std::{
     cell::Cell,
@@ -78,11 +37,16 @@ use std::{
 
 use octelium_actors::{Views, rate_limiter::local::LocalLimits, router::Routes, stored::Records};
 
-pub use self::connection::{Connection, TrustedProxy};
+pub use self::inbound::connection::{Connection, TrustedProxy};
 use self::{
-    access_log::AccessLog, authenticate::TokenVerifier, built_in::BuiltInEndpoints, configure::GeneratedConfigs,
-    exchange::Id, forward::Forwarder, in_flight::InFlight, random::Random, route_context::RouteContext,
-    view_age::ViewAge,
+    built_in::BuiltInEndpoints,
+    decision::{configure::GeneratedConfigs, in_flight::InFlight},
+    exchange::Id,
+    identity::{authenticate::TokenVerifier, view_age::ViewAge},
+    observe::access_log::AccessLog,
+    random::Random,
+    route_context::RouteContext,
+    upstream::forward::Forwarder,
 };
 
 /// How long a caller may take to send what a built-in endpoint reads, and to receive a response of the gateway itself.

@@ -65,8 +65,9 @@ use self::{
 };
 use crate::{
     Proxy, RouteContext,
+    decision::in_flight,
     exchange::Exchange,
-    guard, in_flight,
+    guard,
     respond::{Code, Rejection},
     response_guard::{self, ResponseGuard},
 };

@@ -66,10 +66,11 @@ use tokio::time::Instant;
 use self::{client::Client, target::Target};
 pub use self::{memory::Memory, preview::preview};
 use crate::{
-    RouteContext, body,
+    RouteContext,
+    decision::in_flight,
     exchange::{Exchange, Outcome, RefusedRequest},
     guard::{self, Guards},
-    in_flight,
+    inbound::body,
     respond::{Code, Rejection},
     response_guard::{self, ResponseGuard},
 };

@@ -21,18 +21,18 @@ use tokio::time::Instant;
 
 use super::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy, RouteContext,
-    access_log::capture,
-    approval, authorize, body, browser, compress, configure,
-    context::RequestContext,
-    cors,
-    deadline::Deadline,
+    decision::{approval, authorize, configure, context::RequestContext, in_flight, openapi, shadow},
     exchange::Exchange,
-    forward,
-    header_rules::{self, EvaluatedHeaders},
-    in_flight, oauth, openapi, playground, plugins, protocol,
+    identity::{browser, oauth, strip_credentials},
+    inbound::{body, compress, cors, deadline::Deadline, routed},
+    observe::access_log::capture,
+    playground, plugins, protocol,
     respond::{self, Code, Rejection},
     response_guard::{self, ResponseGuard},
-    routed, shadow, strip_credentials,
+    upstream::{
+        forward,
+        header_rules::{self, EvaluatedHeaders},
+    },
 };
 
 impl Handler for Connection {
@@ -257,7 +257,7 @@ async fn admit<'r>(
     }
     // Before anything asks for a credential.
     if route.redirects_to_https
-        && let Some(answer) = crate::redirect::to_https(proxy, exchange)
+        && let Some(answer) = crate::inbound::redirect::to_https(proxy, exchange)
     {
         return answer.map(Break);
     }
@@ -280,7 +280,7 @@ async fn admit<'r>(
     protocol::check(&proxy.token_verifier, &mut exchange.request, route, routes)?;
     // Before all plugins, so that it holds whichever of them run.
     if let Some(subrequests) = &route.subrequests {
-        crate::external_authorization::remove_forged(exchange, subrequests)?;
+        plugins::external_authorization::remove_forged(exchange, subrequests)?;
     }
     // Plugins that need no caller run before the token is verified, which costs more.
     if !(route.pre_auth.is_empty() && route.pre_auth_shadows.is_empty())
@@ -381,7 +381,7 @@ pub(crate) async fn serve(
     }
     match config.direct.as_deref() {
         Some(Direct::Fixed(fixed)) => return Ok(fixed.response()),
-        Some(Direct::Redirect(block)) => return crate::redirect::respond(exchange, block),
+        Some(Direct::Redirect(block)) => return crate::inbound::redirect::respond(exchange, block),
         None => {}
     }
     let reads = in_flight::reads(exchange.session(), route);

@@ -22,15 +22,17 @@ use serde_json::Value;
 
 pub use self::{chat::Chat, report::Problem};
 use crate::{
-    Now, Proxy, authenticate, authorize, body,
+    Now, Proxy,
+    decision::authorize,
     exchange::{Caller, Exchange, Id, Peer, Request},
+    identity::authenticate,
+    inbound::body,
+    observe::{telemetry::timeline::Timeline, trace::Trace},
     pipeline,
     protocol::Protocol,
     respond::{Code, Rejection},
     share,
-    telemetry::timeline::Timeline,
-    trace::Trace,
-    user_token,
+    upstream::user_token,
 };
 
 /// The most of a response that is read.
@@ -134,7 +136,7 @@ impl Ending {
                 "A person must approve this call. Then send it again, unchanged."
             }
             Code::ConnectionRequired => "This needs your account at the provider. Connect it, and try again.",
-            code if crate::approval::is_told(code) => &failure.cause,
+            code if crate::decision::approval::is_told(code) => &failure.cause,
             code if message.is_empty() => code.sentence(),
             _ => message,
         };

@@ -3,6 +3,7 @@
 mod cache;
 #[cfg(feature = "ext-proc")]
 mod ext_proc;
+pub(crate) mod external_authorization;
 #[cfg(feature = "lua")]
 mod lua;
 mod snapshot;
@@ -30,14 +31,18 @@ use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::snapshot::edit_head;
 use super::{
-    Now, Proxy, RouteContext, authorize, body, canonicalize, compress,
-    context::RequestContext,
+    Now, Proxy, RouteContext,
+    decision::{
+        authorize,
+        context::RequestContext,
+        in_flight,
+        shadow::{Shadows, limits::Limits},
+    },
     exchange::{self, Exchange},
-    header_rules, in_flight,
+    inbound::{body, canonicalize, compress},
+    observe::telemetry::timeline::Operation,
     respond::{self, Code, Rejection},
-    scrub,
-    shadow::{Shadows, limits::Limits},
-    telemetry::timeline::Operation,
+    upstream::{header_rules, scrub},
 };
 
 /// Which plugins a request passes, with all that they ask of it.
@@ -330,7 +335,7 @@ impl Host for PluginHost<'_> {
         timeout: Duration,
     ) -> octelium_plugins::Asking<'a> {
         let cx = RouteContext { proxy: self.proxy, route: self.route, routes: self.routes };
-        Box::pin(crate::external_authorization::ask(cx, (self.request, self.caller), config, request, timeout))
+        Box::pin(external_authorization::ask(cx, (self.request, self.caller), config, request, timeout))
     }
 
     fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent> {

@@ -20,10 +20,12 @@ use tokio::time::Instant;
 
 use crate::{
     Proxy, RouteContext,
-    authenticate::TokenVerifier,
-    body,
+    decision::openapi,
     exchange::{Exchange, Request},
-    grpc, llm, mcp, openapi,
+    grpc,
+    identity::authenticate::TokenVerifier,
+    inbound::body,
+    llm, mcp,
     respond::Rejection,
     response_guard::{self, ResponseGuard, ResponseSummary},
 };
@@ -219,7 +221,7 @@ pub(crate) async fn send(
         }
         Protocol::Grpc(_) | Protocol::Http => {}
     }
-    crate::mirrors::start(cx, exchange, config);
+    crate::upstream::mirrors::start(cx, exchange, config);
     let keeps_headers = reads.headers || exchange.request.is_matched_by_headers();
     let prepared = proxy.forwarder.prepare(exchange, route, config, routes, keeps_headers).await?;
     proxy.forwarder.deliver(exchange, route, routes, prepared).await

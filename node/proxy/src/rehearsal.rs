@@ -24,20 +24,23 @@ use serde_json::json;
 
 use crate::{
     Proxy,
-    authenticate::TokenVerifier,
-    authorize,
-    configure::{self, GeneratedConfigs},
-    context::RequestContext,
-    cors,
+    decision::{
+        authorize,
+        configure::{self, GeneratedConfigs},
+        context::RequestContext,
+        in_flight,
+        openapi::{self, Tool},
+    },
     exchange::{Caller, Exchange, Id, Peer},
-    grpc, in_flight, llm, mcp, oauth,
-    openapi::{self, Tool},
+    grpc,
+    identity::{authenticate::TokenVerifier, oauth},
+    inbound::{cors, readings, routed},
+    llm, mcp,
+    observe::trace::Trace,
     protocol::{self, Protocol},
     random::Random,
-    readings,
     respond::{Code, Rejection},
-    routed, share,
-    trace::Trace,
+    share,
 };
 
 /// Rehearses on any thread but that of a runtime. It asks no server, so it doesn't know the annotations of tools.

@@ -6,12 +6,14 @@ use octelium_http::{Body, Detail, Headers, Response, TimeLimit};
 pub use octelium_http::{Code, Rejection};
 
 use super::{
-    approval, authenticate, browser,
+    decision::approval,
     exchange::{Exchange, Request},
     grpc::connect,
-    hex, plugins,
+    hex,
+    identity::{authenticate, browser},
+    plugins,
     protocol::Protocol,
-    user_token,
+    upstream::user_token,
 };
 
 /// Identifies the decision; also in the access log.

@@ -10,13 +10,12 @@ use octelium_http::{Body, BodyError, Observe, Response, Source, TimeLimit};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{
-    access_log::AccessLog,
     exchange::Exchange,
     grpc::status::Status,
+    observe::{access_log::AccessLog, telemetry::traffic::Stopwatch},
     protocol,
     respond::{Code, Rejection},
     shutdown,
-    telemetry::traffic::Stopwatch,
 };
 
 /// What the record of an exchange says of the response.

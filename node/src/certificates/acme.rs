@@ -26,7 +26,7 @@ use octelium_control::{
     certificates::{Edit, PROGRESS_PREFIX},
 };
 use octelium_http1::PoolLimits;
-use octelium_proxy::forward::egress::Egress;
+use octelium_proxy::upstream::forward::egress::Egress;
 
 use self::{
     challenge::Method,

@@ -6,7 +6,7 @@ use octelium_api::{
     core::service::spec::config::{Tls, tls::client_certificate},
 };
 use octelium_control::Control;
-use octelium_proxy::forward::tls;
+use octelium_proxy::upstream::forward::tls;
 use rustls::sign::CertifiedKey;
 
 use super::secrets;

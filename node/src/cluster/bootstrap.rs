@@ -4,7 +4,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use octelium_proxy::forward::tls::Unverified;
+use octelium_proxy::upstream::forward::tls::Unverified;
 use rustls::{
     ClientConfig, crypto::aws_lc_rs::default_provider, pki_types::ServerName, server::Acceptor, version::TLS13,
 };

@@ -22,7 +22,7 @@ use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::{body::Frame, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use octelium_consensus::transport::{CONVERSATIONS_BYTES_MAX, Link, LinkError, Method, Parts};
-use octelium_proxy::forward::{resolver::RESOLVER, tcp};
+use octelium_proxy::upstream::forward::{resolver::RESOLVER, tcp};
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, ServerName},

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
 use octelium_actors::sessions::ConnectionId;
 use octelium_consensus::Replica;
-use octelium_proxy::forward::tcp;
+use octelium_proxy::upstream::forward::tcp;
 use octelium_tunnel::Stream;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

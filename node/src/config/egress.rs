@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use anyhow::{Result, bail};
-use octelium_proxy::forward::egress::Egress;
+use octelium_proxy::upstream::forward::egress::Egress;
 use octelium_tunnel::proxy::{Proxy, variable};
 
 use super::{Settings, values::parse_resolve};

@@ -51,21 +51,25 @@ const CRATES: &[(&str, &[&str])] = &[
     ("octelium_node::listener", &["octelium_node::endpoints", "octelium_node::system::descriptors"]),
     ("octelium_node::memory", &["octelium_node::system::memory"]),
     ("octelium_node::time_zones", &["octelium_node::system::time_zones"]),
+    ("octelium_proxy::upstream_tokens", &["octelium_proxy::upstream::tokens"]),
 ];
 
-/// Modules of `octelium_control` that filters may name without their layer.
-const CONTROL_LAYERS: [(&str, &[&str]); 4] = [
-    ("change", &["plan", "store"]),
-    ("reports", &["rate_limits"]),
-    ("identity", &["auth", "connect", "login", "oauth2", "user_tokens"]),
-    ("cluster", &["key_rotation", "nodes", "rescue", "sweep"]),
+/// Modules that filters may name without their layer or group.
+const LAYERS: [(&str, &str, &[&str]); 7] = [
+    ("octelium_control", "change", &["plan", "store"]),
+    ("octelium_control", "reports", &["rate_limits"]),
+    ("octelium_control", "identity", &["auth", "connect", "login", "oauth2", "user_tokens"]),
+    ("octelium_control", "cluster", &["key_rotation", "nodes", "rescue", "sweep"]),
+    ("octelium_proxy", "decision", &["configure"]),
+    ("octelium_proxy", "observe", &["access_log"]),
+    ("octelium_proxy", "upstream", &["forward", "mirrors"]),
 ];
 
 fn with_layer(directive: &str) -> Option<String> {
-    let rest = directive.strip_prefix("octelium_control::")?;
+    let (name, rest) = directive.split_once("::")?;
     let module = rest.split([':', '=']).next()?;
-    let (layer, _) = CONTROL_LAYERS.iter().find(|(_, modules)| modules.contains(&module))?;
-    Some(format!("octelium_control::{layer}::{rest}"))
+    let (_, layer, _) = LAYERS.iter().find(|(of, _, modules)| *of == name && modules.contains(&module))?;
+    Some(format!("{name}::{layer}::{rest}"))
 }
 
 /// The same directive for the crates that its part stands for.
@@ -112,6 +116,7 @@ mod tests {
                 "octelium_control::login::recheck=off",
                 "octelium_control::identity::login::recheck=off,octelium_control::login::recheck=off",
             ),
+            ("octelium_proxy::forward=off", "octelium_proxy::upstream::forward=off,octelium_proxy::forward=off"),
             ("info,h2", "info,h2"),
             ("octelium_node[request{id=1}]=trace", "octelium_node[request{id=1}]=trace"),
         ] {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use octelium_http1::{Limits, PoolLimits};
-use octelium_proxy::admission::AdmissionLimits;
+use octelium_proxy::inbound::admission::AdmissionLimits;
 
 use super::{
     Settings,

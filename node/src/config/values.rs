@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Result, anyhow, bail};
 use octelium_api::{amount, duration, name};
-use octelium_proxy::client_address::Networks;
+use octelium_proxy::inbound::client_address::Networks;
 use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{CertificateFiles, Listen};

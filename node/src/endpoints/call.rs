@@ -19,8 +19,8 @@ use octelium_http::{Body, Response};
 use octelium_http1::Drain;
 use octelium_policy::OwnedRequest;
 use octelium_proxy::{
-    BUILT_IN_TIMEOUT, Connection, Now, Proxy, authorize, console_call,
-    context::RequestContext,
+    BUILT_IN_TIMEOUT, Connection, Now, Proxy, console_call,
+    decision::{authorize, context::RequestContext},
     exchange::Exchange,
     grpc,
     respond::{self, Code, Rejection},

@@ -14,11 +14,12 @@ use octelium_control::{
 };
 use octelium_http::{Body, CollectError, Response};
 use octelium_proxy::{
-    BUILT_IN_TIMEOUT, Now, Proxy, authorize,
-    browser::LoginStep,
+    BUILT_IN_TIMEOUT, Now, Proxy,
     built_in::{BuiltInEndpoints, Notice, ResponseFuture, SessionFuture},
+    decision::authorize,
     exchange::{Caller, Exchange},
-    grpc, oauth,
+    grpc,
+    identity::{browser::LoginStep, oauth},
     respond::{Code, Rejection},
 };
 use parking_lot::Mutex;
@@ -70,16 +71,19 @@ impl ControlEndpoints {
     }
 
     /// A worker's access to people's tokens for upstreams.
-    pub fn user_tokens(&self, sealing: Arc<octelium_consensus::SealingKey>) -> octelium_proxy::user_token::UserTokens {
+    pub fn user_tokens(
+        &self,
+        sealing: Arc<octelium_consensus::SealingKey>,
+    ) -> octelium_proxy::upstream::user_token::UserTokens {
         let endpoints = self.clone();
-        let renew: octelium_proxy::user_token::Renew = Box::new(move |wanted| {
+        let renew: octelium_proxy::upstream::user_token::Renew = Box::new(move |wanted| {
             let endpoints = endpoints.clone();
             Box::pin(async move {
                 let getting = endpoints.control.clone().user_token(wanted);
                 endpoints.run(false, getting).await.map_err(|error| error.to_string())?
             })
         });
-        octelium_proxy::user_token::UserTokens::new(sealing, self.control.public_url(), renew)
+        octelium_proxy::upstream::user_token::UserTokens::new(sealing, self.control.public_url(), renew)
     }
 
     /// The control plane itself.

@@ -17,9 +17,10 @@ use octelium_api::{
 };
 use octelium_http::{Body, Response};
 use octelium_proxy::{
-    BUILT_IN_TIMEOUT, body,
+    BUILT_IN_TIMEOUT,
     exchange::{Exchange, Request},
     grpc,
+    inbound::body,
     respond::{self, Code},
 };
 use prost_reflect::MethodDescriptor;

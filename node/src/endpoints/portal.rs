@@ -14,9 +14,9 @@ use octelium_portal::{
 };
 use octelium_proxy::{
     Proxy,
-    browser::LoginStep,
     built_in::Notice,
     exchange::{Caller, Exchange},
+    identity::browser::LoginStep,
     respond::{self, Code, Rejection},
 };
 use tracing::{Instrument, info_span};

@@ -7,8 +7,8 @@ use octelium_control::scim::{BODY_BYTES_MAX, Fault};
 use octelium_http::{Body, CollectError, Response};
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Proxy,
-    browser::LoginStep,
     exchange::Exchange,
+    identity::browser::LoginStep,
     respond::{self, Code, Rejection},
 };
 use tokio::time::timeout;

@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use octelium_actors::router::Port;
 use octelium_api::core::service::spec::listener::ClientValidation;
-use octelium_proxy::downstream::Rewind;
+use octelium_proxy::inbound::downstream::Rewind;
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig, SignatureScheme,
     client::danger::HandshakeSignatureValid,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use octelium_proxy::downstream::Rewind;
+use octelium_proxy::inbound::downstream::Rewind;
 use tokio::io::AsyncRead;
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";

@@ -4,8 +4,8 @@ use std::{io, sync::Arc, time::Duration};
 
 use octelium_actors::Views;
 use octelium_proxy::{
-    certificate::{CertificateRequest, Presented},
-    downstream::Rewind,
+    identity::certificate::{CertificateRequest, Presented},
+    inbound::downstream::Rewind,
 };
 use rustls::{
     ServerConfig,

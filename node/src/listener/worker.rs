@@ -24,21 +24,23 @@ use octelium_http1::{Drain, IN_FLIGHT_GRACE, Limits, Pool, PoolLimits};
 use octelium_http2::ServeError;
 use octelium_proxy::{
     Connection, Now, Proxy, TrustedProxy,
-    access_log::{AccessLog, FLUSH_EVERY},
-    admission::{AdmissionError, Admitted, ConnectionPermit, Connections},
-    authenticate::TokenVerifier,
-    client_address::Networks,
-    configure::GeneratedConfigs,
-    downstream::{self, Downstream, Rewind, Serving},
+    decision::{configure::GeneratedConfigs, in_flight::InFlight},
     exchange::Peer,
-    forward::{Forwarder, connect::Dialer, egress::Egress, endpoints::Endpoints, tcp},
-    identity_token::IdentityTokens,
-    in_flight::InFlight,
+    identity::{authenticate::TokenVerifier, view_age::ViewAge},
+    inbound::{
+        admission::{AdmissionError, Admitted, ConnectionPermit, Connections},
+        client_address::Networks,
+        downstream::{self, Downstream, Rewind, Serving},
+    },
+    observe::access_log::{AccessLog, FLUSH_EVERY},
     random::Random,
-    secrets::Secrets,
     shutdown::{Phase, Shutdown},
-    upstream_tokens::{UpstreamTokenCache, UpstreamTokens},
-    view_age::ViewAge,
+    upstream::{
+        forward::{Forwarder, connect::Dialer, egress::Egress, endpoints::Endpoints, tcp},
+        identity_token::IdentityTokens,
+        secrets::Secrets,
+        tokens::{UpstreamTokenCache, UpstreamTokens},
+    },
 };
 use octelium_telemetry::{Recorder, Telemetry};
 use tokio::{
@@ -96,7 +98,7 @@ pub struct Parts {
     /// The prompts and answers that the node has recorded.
     pub content: Arc<octelium_proxy::llm::content::Store>,
     /// The pods of Kubernetes Services.
-    pub kubernetes: Arc<octelium_proxy::forward::kubernetes::KubernetesServices>,
+    pub kubernetes: Arc<octelium_proxy::upstream::forward::kubernetes::KubernetesServices>,
     /// Opens Secrets and token keys.
     pub sealing: Arc<SealingKey>,
     /// The control plane.
@@ -249,7 +251,7 @@ async fn run(
         ("tunnels", loops.spawn_local(tunneled::serve(server.clone(), tunnels))),
     ];
     if index == 0 {
-        names.push(("probes", loops.spawn_local(octelium_proxy::forward::probes::run(server.proxy.clone()))));
+        names.push(("probes", loops.spawn_local(octelium_proxy::upstream::forward::probes::run(server.proxy.clone()))));
         names.push(("batches", loops.spawn_local(octelium_proxy::llm::settlement::run(server.proxy.clone()))));
     }
     for socket in sockets {

@@ -5,7 +5,7 @@ use std::{net::UdpSocket, sync::Arc};
 
 use anyhow::{Context, Result};
 use octelium_consensus::SealingKey;
-use octelium_proxy::body;
+use octelium_proxy::inbound::body;
 
 use crate::{
     admin::socket::AdminSocket,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use octelium_proxy::view_age::ViewAge;
+use octelium_proxy::identity::view_age::ViewAge;
 use tokio::time::MissedTickBehavior;
 
 use crate::served::Served;

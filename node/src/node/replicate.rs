@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use octelium_actors::{Views, cache, supervisor::Supervisor};
 use octelium_api::{Kind, Object};
 use octelium_consensus::{Freshness, Options, Replica, State};
-use octelium_proxy::view_age::ViewAge;
+use octelium_proxy::identity::view_age::ViewAge;
 
 use super::claim::Claimed;
 use crate::{

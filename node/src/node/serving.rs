@@ -8,9 +8,9 @@ use octelium_api::{Kind, name::DEFAULT_REGION};
 use octelium_control::access_log::Ring;
 use octelium_http1::PoolLimits;
 use octelium_proxy::{
-    admission::Connections,
+    inbound::admission::Connections,
     shutdown::{Phase, Shutdown},
-    upstream_tokens::UpstreamTokenCache,
+    upstream::tokens::UpstreamTokenCache,
 };
 use tokio::{
     runtime::Handle,

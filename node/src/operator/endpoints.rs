@@ -7,7 +7,7 @@ use octelium_k8s::{
     Release,
     endpoints::{self, Change},
 };
-use octelium_proxy::forward::kubernetes::{KubernetesServices, Port, Services};
+use octelium_proxy::upstream::forward::kubernetes::{KubernetesServices, Port, Services};
 
 use super::Operator;
 use crate::tasks::Tasks;

@@ -2,7 +2,7 @@
 //! one the log can't go on, and neither can the node.
 
 use octelium_http1::PoolLimits;
-use octelium_proxy::admission::AdmissionLimits;
+use octelium_proxy::inbound::admission::AdmissionLimits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Config;

@@ -16,7 +16,7 @@ use std::{
 };
 
 use octelium_control::access_log::Ring;
-use octelium_proxy::{
+use octelium_proxy::observe::{
     access_log::{BUFFER_BYTES, Sink as RecordSink},
     counts::{Counts, Totals},
 };

@@ -8,7 +8,7 @@ use octelium_api::{
     revision::verb,
 };
 use octelium_control::Control;
-use octelium_proxy::{Now, telemetry::unix_nanos};
+use octelium_proxy::{Now, observe::telemetry::unix_nanos};
 use octelium_telemetry::{
     Signal,
     otlp::{Attributes, LogRecord},

@@ -18,9 +18,8 @@ use octelium_api::{Kind, Object, core::cluster_config::spec};
 use octelium_consensus::{SealingKey, State};
 use octelium_proxy::{
     Now,
-    forward::connect::Dialer,
-    secrets::Secrets,
-    telemetry::{metrics::USERS, unix_nanos},
+    observe::telemetry::{metrics::USERS, unix_nanos},
+    upstream::{forward::connect::Dialer, secrets::Secrets},
 };
 use octelium_telemetry::{Signal, metrics::Deltas, otlp, queue::Queue};
 use tokio::{

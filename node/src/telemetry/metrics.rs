@@ -14,7 +14,7 @@ use std::{
 
 use octelium_actors::{Views, supervisor::Restarts};
 use octelium_consensus::Replica;
-use octelium_proxy::{admission::Connections, counts::Totals, view_age::ViewAge};
+use octelium_proxy::{identity::view_age::ViewAge, inbound::admission::Connections, observe::counts::Totals};
 use octelium_telemetry::{Telemetry, metrics::Histogram};
 use parking_lot::Mutex;
 use tokio::sync::watch;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
-use octelium_proxy::trace::Trace;
+use octelium_proxy::observe::trace::Trace;
 use octelium_telemetry::{Signal, Telemetry, queue::Chunk, truncate};
 use opentelemetry::{
     Context, InstrumentationScope,

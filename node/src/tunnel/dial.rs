@@ -4,7 +4,7 @@ use std::{io, net::SocketAddrV4, sync::Arc};
 
 use futures_util::{FutureExt, future::LocalBoxFuture};
 use octelium_actors::sessions::{ConnectionId, Listener};
-use octelium_proxy::forward::tunnel::{self, TunnelIo};
+use octelium_proxy::upstream::forward::tunnel::{self, TunnelIo};
 use octelium_tunnel::Stream;
 
 use super::Tunnels;

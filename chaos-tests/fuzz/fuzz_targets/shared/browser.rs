@@ -11,8 +11,8 @@ use octelium_consensus::SealingKey;
 use octelium_control::login::Callback;
 use octelium_http::Headers;
 use octelium_proxy::{
-    authenticate::basic_token,
-    scrub::{self, KeptHeaders},
+    identity::authenticate::basic_token,
+    upstream::scrub::{self, KeptHeaders},
 };
 use octelium_tokens::{
     TokenKeys,

@@ -3,7 +3,7 @@
 #[allow(dead_code, reason = "the portal uses the rest")]
 #[path = "../../../../node/portal/src/pages/approvals/content.rs"]
 mod approval;
-#[path = "../../../../node/proxy/src/certificate/claims.rs"]
+#[path = "../../../../node/proxy/src/identity/certificate/claims.rs"]
 mod claims;
 
 use std::{

@@ -10,7 +10,7 @@ use std::{
 mod frames;
 #[path = "../../../../api/tunnel/src/proxy/handshake.rs"]
 mod handshake;
-#[path = "../../../../node/proxy/src/upstream_tokens/aws/xml.rs"]
+#[path = "../../../../node/proxy/src/upstream/tokens/aws/xml.rs"]
 mod xml;
 
 /// Only what was written is read: a frame has one spelling, and no part of it is a frame.

@@ -12,7 +12,7 @@ use octelium_plugins::{
     compression::KnownTags,
     path::{PathRewrite, rewrite},
 };
-use octelium_proxy::{canonicalize, forward::retry};
+use octelium_proxy::{inbound::canonicalize, upstream::forward::retry};
 use percent_encoding::percent_decode_str;
 
 /// No path leaves the prefix of its replacement. One that a script sets decodes to what the script wrote.

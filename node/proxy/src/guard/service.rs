@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{Guards, Leg, Outcome, WHOLE_BYTES_MAX};
 use crate::{
-    body,
+    inbound::body,
     respond::{Code, Rejection},
 };
 

@@ -1,4 +1,4 @@
-//! Runs each [shadow](crate::shadow) guard alone, on a copy of what the real ones let pass.
+//! Runs each [shadow](crate::decision::shadow) guard alone, on a copy of what the real ones let pass.
 
 use std::{rc::Rc, sync::Arc};
 
@@ -10,14 +10,15 @@ use octelium_plugins::buffer;
 
 use super::{Guards, Leg, Outcome, selected};
 use crate::{
-    RouteContext, body,
-    exchange::Exchange,
-    protocol::Protocol,
-    respond::{Code, Rejection},
-    shadow::{
+    RouteContext,
+    decision::shadow::{
         Kind, Shadows, Verdict,
         mirror::{NO_ROOM, mirror},
     },
+    exchange::Exchange,
+    inbound::body,
+    protocol::Protocol,
+    respond::{Code, Rejection},
 };
 
 /// One leg of a shadow guard whose condition holds.

@@ -21,7 +21,7 @@ use octelium_llm::Framing;
 use octelium_plugins::{BufferError, Reservation};
 
 use super::{Guards, Leg, Record};
-use crate::{body, respond::Rejection};
+use crate::{inbound::body, respond::Rejection};
 
 /// So much is held without counting it against the node's memory for bodies.
 const UNCOUNTED_BYTES_MAX: usize = 32 << 10;

@@ -16,11 +16,12 @@ use percent_encoding::percent_decode_str;
 use super::{Call, ModelContext, conversations};
 use crate::{
     Proxy,
-    authenticate::TokenVerifier,
-    body,
     exchange::{Exchange, Request, Target},
-    forward, protocol, readings,
+    identity::authenticate::TokenVerifier,
+    inbound::{body, readings},
+    protocol,
     respond::{Code, Rejection},
+    upstream::forward,
 };
 
 /// Where SDKs put their key, beside `Authorization`.
@@ -104,8 +105,8 @@ pub(crate) fn check_plain(exchange: &Exchange, models: &Models) -> Result<(), Re
 
 /// Moves the caller's token from its SDK's header to where it is looked for.
 pub(crate) fn take_key(request: &mut Request, verifier: &TokenVerifier, routes: &Routes) -> Result<(), Rejection> {
-    let takes_jwts = crate::authenticate::bearer_providers(request).is_some();
-    let is_ours = |key: &str| takes_jwts && crate::bearer::is_jwt(key) || verifier.is_ours(key, routes);
+    let takes_jwts = crate::identity::authenticate::bearer_providers(request).is_some();
+    let is_ours = |key: &str| takes_jwts && crate::identity::bearer::is_jwt(key) || verifier.is_ours(key, routes);
     let is_token = |key: &&[u8]| str::from_utf8(key).is_ok_and(is_ours);
     if request.protocol.llm().is_none() {
         // A plain path has the same SDKs as its callers.

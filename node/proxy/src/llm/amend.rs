@@ -26,10 +26,10 @@ use octelium_policy::{Budget, Context, Expression, Value};
 
 use super::{Call, ModelContext, admit};
 use crate::{
-    Now, body,
-    context::RequestContext,
+    Now,
+    decision::{context::RequestContext, in_flight},
     exchange::{Exchange, Request},
-    in_flight,
+    inbound::body,
     protocol::Protocol,
     respond::{Code, Rejection},
 };

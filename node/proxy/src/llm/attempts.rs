@@ -50,8 +50,9 @@ use super::{
     stored::Sealing,
 };
 use crate::{
-    Proxy, RouteContext, body,
+    Proxy, RouteContext,
     exchange::{self, Exchange},
+    inbound::body,
 };
 
 /// Marks a count of tokens that is the gateway's own.

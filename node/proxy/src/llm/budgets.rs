@@ -25,9 +25,9 @@ use super::{
 use crate::{
     Proxy,
     exchange::Exchange,
+    observe::telemetry::timeline::Operation,
     plugins,
     respond::{Code, Rejection},
-    telemetry::timeline::Operation,
 };
 
 /// After so many seconds a request that reservations have blocked may come again. They vary, so that such requests spread out.

@@ -21,7 +21,7 @@ use octelium_translate::Way;
 use serde_json::json;
 
 use super::{Call, ModelContext, admit, attempts::receive::set_type, outgoing::OF_FORMAT, plan::Plan, stored::Sealing};
-use crate::{body, exchange::Exchange, plugins};
+use crate::{exchange::Exchange, inbound::body, plugins};
 
 const X_CACHE: HeaderName = HeaderName::from_static("x-cache");
 /// Two notes among an entry's headers: its [`shape`], and the usage of a Chat stream that doesn't show it.

@@ -26,9 +26,9 @@ use self::store::{Key, Request};
 pub use self::{answer::Answer, request::read_request, store::Store};
 use super::{Call, ModelContext, attempts::receive::has_type};
 use crate::{
-    body,
     exchange::Exchange,
     guard::{Leg, Outcome},
+    inbound::body,
     share::Holding,
     tap::tap,
 };

@@ -21,9 +21,10 @@ pub use self::replication::Conversations;
 use self::store::{Hash, hash};
 use super::{Call, stored::Owner};
 use crate::{
-    Proxy, body,
+    Proxy,
+    decision::in_flight,
     exchange::Exchange,
-    in_flight,
+    inbound::body,
     respond::{Code, Rejection},
 };
 

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 pub(super) use self::error::RawError;
 use self::{edits::Edit, error::ProviderError, redact::Redactor};
 use super::{Call, failed::Failed, outgoing::Incoming, plan::Plan};
-use crate::{access_log::members::Members, body, exchange::Request};
+use crate::{exchange::Request, inbound::body, observe::access_log::members::Members};
 
 /// The headers in which providers name a request.
 const REQUEST_IDS: [&str; 4] = ["x-request-id", "request-id", "x-amzn-requestid", "apim-request-id"];

@@ -18,9 +18,9 @@ use super::{
     plan::Candidate,
 };
 use crate::{
-    body::Reserver,
-    forward::retry::retry_after,
+    inbound::body::Reserver,
     respond::{Code, Rejection},
+    upstream::forward::retry::retry_after,
 };
 
 /// The largest error of a provider that is read.

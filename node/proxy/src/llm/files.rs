@@ -31,9 +31,10 @@ use octelium_policy::{Context, Value};
 use self::input::Input;
 use super::{Call, ModelContext, attempts::receive::set_type, failed::Failed, stored::Owner};
 use crate::{
-    Now, Proxy, RouteContext, body,
+    Now, Proxy, RouteContext,
+    decision::in_flight,
     exchange::Exchange,
-    in_flight,
+    inbound::body,
     respond::{Code, Rejection},
 };
 

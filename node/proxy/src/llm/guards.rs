@@ -11,16 +11,16 @@ use octelium_llm::{Endpoint, Framing, Prompt, Protocol, Recognized};
 
 use super::diagnosis::Diagnosis;
 use crate::{
-    access_log::capture,
-    body,
+    decision::in_flight,
     exchange::Exchange,
     guard::{
         Guards, Leg, Outcome, Selected, has_type,
         shadow::{self, Trial},
         stream,
     },
-    in_flight,
+    inbound::body,
     llm::{Call, ModelContext},
+    observe::access_log::capture,
     respond::{Code, Rejection},
 };
 

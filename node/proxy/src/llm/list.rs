@@ -21,8 +21,8 @@ use tokio::time::timeout;
 use super::ModelContext;
 use crate::{
     Now, RouteContext,
+    decision::in_flight,
     exchange::{self, Caller, Exchange},
-    in_flight,
     respond::{Code, Rejection},
 };
 

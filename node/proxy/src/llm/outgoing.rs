@@ -16,7 +16,8 @@ use super::{
     plan::{Candidate, Plan},
 };
 use crate::{
-    Now, body, exchange,
+    Now, exchange,
+    inbound::body,
     respond::{Code, Rejection},
 };
 

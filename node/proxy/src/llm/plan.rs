@@ -18,9 +18,10 @@ use octelium_translate::{Provider, Refused, Way, way};
 
 use super::{ModelContext, queue::Place, stages::Admitted, stored::Accounts};
 use crate::{
-    Now, body,
-    context::RequestContext,
+    Now,
+    decision::context::RequestContext,
     exchange::Exchange,
+    inbound::body,
     plugins,
     random::Random,
     respond::{Code, Rejection},

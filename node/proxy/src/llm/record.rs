@@ -15,11 +15,11 @@ use super::{
     view,
 };
 use crate::{
-    access_log::{
+    guard::Leg,
+    observe::access_log::{
         members::{Members, duration},
         record::Record,
     },
-    guard::Leg,
 };
 
 /// The most names of tools that are written.

@@ -37,7 +37,7 @@ fn describe(code: Code) -> (&'static str, bool) {
         Code::Unpriced => ("octelium_unpriced", true),
         Code::TranslationUnsupported => ("octelium_translation_unsupported", true),
         Code::ConnectionRequired => ("octelium_connection_required", true),
-        code if crate::approval::is_told(code) => ("octelium_approval", true),
+        code if crate::decision::approval::is_told(code) => ("octelium_approval", true),
         Code::GuardDenied | Code::GuardBlocked => ("octelium_guardrail", true),
         Code::PromptDenied => ("octelium_prompt_denied", true),
         Code::GuardFailed => ("octelium_guardrail", false),

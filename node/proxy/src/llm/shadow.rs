@@ -1,4 +1,4 @@
-//! Holds a request to its [shadow](crate::shadow) budgets, each with a plan and a meter of its own.
+//! Holds a request to its [shadow](crate::decision::shadow) budgets, each with a plan and a meter of its own.
 
 use std::{cell::RefCell, rc::Rc, sync::Arc};
 
@@ -13,12 +13,15 @@ use super::{
     plan::{self, Limits, Plan},
 };
 use crate::{
-    Now, Proxy, body,
-    context::RequestContext,
+    Now, Proxy,
+    decision::{
+        context::RequestContext,
+        shadow::{Kind, Shadows, Verdict},
+    },
     exchange::{self, Exchange, Outcome},
+    inbound::body,
     plugins,
     respond::Rejection,
-    shadow::{Kind, Shadows, Verdict},
 };
 
 /// The shadow budgets whose conditions hold for a request.

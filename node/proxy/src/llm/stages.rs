@@ -25,7 +25,8 @@ use super::{
     stored::{conversation, routes::possible_guards},
 };
 use crate::{
-    Now, RouteContext, authorize,
+    Now, RouteContext,
+    decision::authorize,
     exchange::Exchange,
     guard::{self, Guards, shadow::Trial},
     pipeline::{self, Decided},

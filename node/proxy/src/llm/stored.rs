@@ -32,9 +32,10 @@ pub(super) use self::{
 };
 use super::{Call, attempts, unknown_model};
 use crate::{
-    Now, Proxy, caller_headers,
+    Now, Proxy,
     exchange::Exchange,
     respond::{Code, Rejection},
+    upstream::caller_headers,
 };
 
 /// So much of an ID is repeated in a refusal.

@@ -14,8 +14,8 @@ use opentelemetry_semantic_conventions::attribute::ERROR_TYPE;
 
 use super::{Call, meter::Meter};
 use crate::{
+    observe::telemetry::{Finished, identity},
     respond::Code,
-    telemetry::{Finished, identity},
 };
 
 const OPERATION: &str = "gen_ai.operation.name";

@@ -17,13 +17,13 @@ use percent_encoding::percent_decode_str;
 
 use super::{Call, approval, seal::Seal, search, unknown_method};
 use crate::{
-    Now, Proxy, body,
+    Now, Proxy,
     exchange::{Exchange, Request, Target},
-    forward,
+    inbound::{body, readings},
+    observe::trace::Trace,
     protocol::Protocol,
-    readings,
     respond::{Code, Rejection},
-    trace::Trace,
+    upstream::forward,
 };
 
 /// How long a session lasts.

@@ -26,13 +26,13 @@ use super::{
     target::{self, Target},
 };
 use crate::{
-    Now, body,
+    Now,
+    decision::openapi::Tool,
     exchange::{Exchange, Peer, RefusedRequest},
-    openapi::Tool,
+    inbound::body,
+    observe::{telemetry::timeline::Timeline, trace::Trace},
     pipeline,
     respond::{Code, Rejection},
-    telemetry::timeline::Timeline,
-    trace::Trace,
 };
 
 /// The Service of such a server, and its document.
@@ -206,7 +206,9 @@ pub(super) async fn call(client: &Client, server: &Server, tool: &str, message: 
     call.report.borrow_mut().approval = approval;
     let rejection = match response {
         Ok(response) => return Ok(call.result(&result::of(client, response, is_safe, id).await)),
-        Err(rejection) if crate::approval::is_told(rejection.code) || rejection.code == Code::ConnectionRequired => {
+        Err(rejection)
+            if crate::decision::approval::is_told(rejection.code) || rejection.code == Code::ConnectionRequired =>
+        {
             return Err(rejection);
         }
         Err(rejection) => rejection,

@@ -1,4 +1,4 @@
-//! What a person [approves](crate::approval) of an MCP request.
+//! What a person [approves](crate::decision::approval) of an MCP request.
 
 use std::{sync::Arc, time::Duration};
 

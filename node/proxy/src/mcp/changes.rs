@@ -23,7 +23,7 @@ use super::{
     Client,
     lists::{Lists, RECENT},
 };
-use crate::in_flight;
+use crate::decision::in_flight;
 
 /// Each notification with the lists that it is about.
 const NOTIFICATIONS: [(Method, &[Listing]); 3] = [

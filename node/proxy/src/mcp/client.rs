@@ -26,14 +26,16 @@ use octelium_policy::{Context, Prospect, Value};
 
 use super::{Call, patience, redirect, reply::Reply, seal::Seal};
 use crate::{
-    Now, Proxy, RouteContext, bearer,
-    caller_headers::{self, IMPERSONAL},
-    configure,
-    context::RequestContext,
+    Now, Proxy, RouteContext,
+    decision::{configure, context::RequestContext, in_flight},
     exchange::{self, Caller, Exchange, Outcome},
-    header_rules, in_flight,
+    identity::bearer,
     respond::{Code, Rejection},
     share::Owner,
+    upstream::{
+        caller_headers::{self, IMPERSONAL},
+        header_rules,
+    },
 };
 
 /// The beginnings of the caller's headers that servers don't get: the gateway writes its own, or has checked them.

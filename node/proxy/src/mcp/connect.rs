@@ -15,7 +15,7 @@ use super::{Call, Client, Done, approval, view};
 use crate::{
     Now,
     respond::{Code, Rejection},
-    user_token,
+    upstream::user_token,
 };
 
 const TOOL: &str = "octelium_connect";

@@ -9,15 +9,15 @@ use octelium_llm::Framing;
 use octelium_mcp::{Message, Method};
 
 use crate::{
-    access_log::capture,
+    decision::in_flight,
     exchange::Exchange,
     guard::{
         Guards, Leg, WHOLE_BYTES_MAX, has_type,
         shadow::{self, Trial},
         stream::{self, Scopes, response_shape},
     },
-    in_flight,
     mcp::admit,
+    observe::access_log::capture,
     respond::{Code, Rejection},
 };
 

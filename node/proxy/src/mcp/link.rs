@@ -19,8 +19,8 @@ use super::{
     reply::malformed,
 };
 use crate::{
-    header_rules::sticky_key,
     respond::{Code, Rejection},
+    upstream::header_rules::sticky_key,
 };
 
 const DISCOVERY_KEPT_FOR: Duration = Duration::from_secs(60);
@@ -295,8 +295,11 @@ impl Client {
         let (id, is_sticky, key) =
             (self.request.owner().caller, key.is_some(), key.unwrap_or_else(|| self.proxy.random.next()));
         let caller = octelium_actors::router::balancing::Caller { id, key, is_sticky };
-        let standings =
-            server.config.delivery.as_ref().map(|all| crate::forward::health::standings(&self.route, all, caller));
+        let standings = server
+            .config
+            .delivery
+            .as_ref()
+            .map(|all| crate::upstream::forward::health::standings(&self.route, all, caller));
         let standings = standings.into_iter().flatten().chain(std::iter::repeat_with(Default::default));
         let shares = server.config.delivery.iter().flat_map(|delivery| &delivery.shares);
         let lots = shares.zip(standings).map(|(share, standing)| (standing.rank(), share.lot(key)));

@@ -12,8 +12,8 @@ use super::{
     lists::{Lists, Shown},
 };
 use crate::{
-    Now, Proxy, RouteContext, configure,
-    context::RequestContext,
+    Now, Proxy, RouteContext,
+    decision::{configure, context::RequestContext},
     exchange::{self, Caller, Exchange},
     protocol::Protocol,
     share,

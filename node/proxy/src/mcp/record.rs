@@ -4,11 +4,11 @@ use octelium_mcp::{Kind, Method};
 
 use super::{Call, view};
 use crate::{
-    access_log::{
+    observe::access_log::{
         members::{Members, duration},
         record::Record,
     },
-    sigv4,
+    upstream::sigv4,
 };
 
 pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {

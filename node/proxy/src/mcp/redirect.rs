@@ -8,8 +8,8 @@ use url::{Position, Url};
 
 use crate::{
     exchange::Exchange,
-    forward,
     respond::{Code, Rejection},
+    upstream::forward,
 };
 
 /// A path without its final slash, or with one if it has none.

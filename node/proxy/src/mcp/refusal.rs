@@ -10,7 +10,7 @@ use octelium_mcp::{Change, Fault, Json, Message, Method, edited, fault, sse::Eve
 
 use super::{Call, Report, view};
 use crate::{
-    approval,
+    decision::approval,
     exchange::{Exchange, Id},
     respond::{self, Code, Rejection},
 };

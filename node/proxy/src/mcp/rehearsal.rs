@@ -17,7 +17,9 @@ use super::{
     target::{self, Target},
     view,
 };
-use crate::{RouteContext, body, exchange::Exchange, in_flight, rehearsal::Means, respond::Rejection};
+use crate::{
+    RouteContext, decision::in_flight, exchange::Exchange, inbound::body, rehearsal::Means, respond::Rejection,
+};
 
 /// The path and the body of a call of the sample's tool, in the newest version that the Service serves.
 pub(crate) fn call(

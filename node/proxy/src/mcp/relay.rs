@@ -32,7 +32,7 @@ use super::{
     unknown_method,
 };
 use crate::{
-    authorize,
+    decision::authorize,
     respond::{Code, Rejection},
 };
 

@@ -16,10 +16,10 @@ use tokio::time::timeout;
 
 use super::{Client, admit, client::lost};
 use crate::{
-    body,
     exchange::Exchange,
-    forward::endpoints::EndpointGuard,
+    inbound::body,
     respond::{Code, Rejection},
+    upstream::forward::endpoints::EndpointGuard,
 };
 
 /// The largest message of a server.

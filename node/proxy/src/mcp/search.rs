@@ -13,9 +13,9 @@ use serde_json::json;
 
 use super::{Call, Client, Done, lists::Shown};
 use crate::{
-    body,
+    decision::in_flight,
     exchange::{Exchange, Request},
-    in_flight,
+    inbound::body,
     respond::Rejection,
     share,
 };

@@ -18,10 +18,10 @@ use super::{
     suspend, view,
 };
 use crate::{
-    Now, RouteContext, approval, authorize, body, configure,
-    context::RequestContext,
+    Now, RouteContext,
+    decision::{approval, authorize, configure, context::RequestContext, in_flight},
     exchange::Exchange,
-    in_flight,
+    inbound::body,
     respond::{Code, Rejection},
 };
 

@@ -14,7 +14,7 @@ use octelium_telemetry::{
 use opentelemetry_semantic_conventions::attribute::{ERROR_TYPE, RPC_RESPONSE_STATUS_CODE};
 
 use super::{Call, view};
-use crate::telemetry::{Finished, OTHER, traffic::CalledTool};
+use crate::observe::telemetry::{Finished, OTHER, traffic::CalledTool};
 
 const METHOD: &str = "mcp.method.name";
 const SERVER: &str = "octelium.mcp.server";

@@ -7,8 +7,8 @@ use octelium_policy::{EvalError, McpField, Value};
 
 use super::Call;
 use crate::{
-    body,
     exchange::{Id, Request},
+    inbound::body,
 };
 
 /// The most names in `capabilities`.

@@ -17,7 +17,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::{Ending, Place, Problem, RESPONSE_BYTES_MAX, Visitor, report};
-use crate::{Now, configure};
+use crate::{Now, decision::configure};
 
 /// Anthropic's API needs a maximum.
 const OUTPUT_TOKENS: u64 = 4096;

@@ -9,10 +9,11 @@ use octelium_plugins::cache::{self, Environment, Revalidation};
 use super::PluginHost;
 use crate::{
     Now, Proxy, RouteContext,
-    context::RequestContext,
+    decision::context::RequestContext,
     exchange::{Exchange, Outcome},
-    header_rules, pipeline,
+    pipeline,
     respond::{self, Rejection},
+    upstream::header_rules,
 };
 
 /// The time limit of a request in the background, with its body.

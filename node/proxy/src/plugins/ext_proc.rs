@@ -9,8 +9,9 @@ use octelium_http2::SendOptions;
 pub use octelium_plugins::ext_proc::{Endpoint, Opening};
 
 use crate::{
-    Proxy, body,
-    forward::{Forwarder, recording::Recording},
+    Proxy,
+    inbound::body,
+    upstream::forward::{Forwarder, recording::Recording},
 };
 
 const METHOD_PATH: &str = "/envoy.service.ext_proc.v3.ExternalProcessor/Process";

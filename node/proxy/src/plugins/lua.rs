@@ -10,7 +10,7 @@ use octelium_plugins::{
 };
 use tokio::time::{Instant, timeout};
 
-use crate::{Proxy, outbound::Outbound};
+use crate::{Proxy, upstream::outbound::Outbound};
 
 /// The time limit for a request, with the wait for its turn.
 const TIMEOUT: Duration = Duration::from_secs(6);

@@ -8,7 +8,7 @@ use octelium_plugins::{Host, RequestEdits, RequestHead, Snapshot};
 use octelium_policy::{Context, Reads, Request, Value};
 
 use super::PluginHost;
-use crate::{Now, body, context::RequestContext, exchange};
+use crate::{Now, decision::context::RequestContext, exchange, inbound::body};
 
 pub(super) struct RequestCopy {
     request: exchange::Request,

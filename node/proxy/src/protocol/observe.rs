@@ -8,9 +8,11 @@ use octelium_telemetry::{
 
 use super::Protocol;
 use crate::{
-    access_log::{members::Members, record::Record},
     llm, mcp,
-    telemetry::{Finished, timeline::Operation, traffic::CalledTool},
+    observe::{
+        access_log::{members::Members, record::Record},
+        telemetry::{Finished, timeline::Operation, traffic::CalledTool},
+    },
 };
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use octelium_api::user::approval;
 use octelium_policy::{EvalError, LlmField, McpField, Value};
 
 use super::Protocol;
-use crate::{approval::Subject, exchange::Request, llm, mcp, respond::Rejection};
+use crate::{decision::approval::Subject, exchange::Request, llm, mcp, respond::Rejection};
 
 impl Protocol {
     /// A member of `ctx.request.llm`.

@@ -23,7 +23,9 @@ use octelium_control::{
 };
 use octelium_http::Body;
 use octelium_policy::OwnedRequest;
-use octelium_proxy::{BUILT_IN_TIMEOUT, Now, authenticate, context::RequestContext, exchange::Exchange, grpc, respond};
+use octelium_proxy::{
+    BUILT_IN_TIMEOUT, Now, decision::context::RequestContext, exchange::Exchange, grpc, identity::authenticate, respond,
+};
 use opentelemetry_semantic_conventions::attribute::{RPC_METHOD, RPC_RESPONSE_STATUS_CODE, RPC_SYSTEM_NAME, USER_NAME};
 use tokio::time::sleep;
 use tonic::{Code, Status};

@@ -3,7 +3,7 @@
 use std::{panic::resume_unwind, pin::pin, rc::Rc};
 
 use octelium_http1::Drain;
-use octelium_proxy::{forward::tcp, shutdown::Phase};
+use octelium_proxy::{shutdown::Phase, upstream::forward::tcp};
 use tokio::{
     net::TcpListener,
     sync::mpsc,

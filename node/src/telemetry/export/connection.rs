@@ -23,7 +23,7 @@ use octelium_actors::{
     view::View,
 };
 use octelium_http1::Connect;
-use octelium_proxy::{
+use octelium_proxy::upstream::{
     forward::{
         connect::{Connector, Dialer, UpstreamIo},
         tls,

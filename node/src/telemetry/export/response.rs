@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use bytes::Bytes;
 use http::{HeaderMap, Response, header};
 use octelium_api::status;
-use octelium_proxy::{forward::retry::retry_after, grpc::status::Status};
+use octelium_proxy::{grpc::status::Status, upstream::forward::retry::retry_after};
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceResponse;
 use prost::{Message, Name};
 use tonic::Code;

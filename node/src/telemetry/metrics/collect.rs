@@ -10,7 +10,7 @@ use octelium_actors::{
     membership::envelope::DropReason, rate_limiter::counters::WaitOutcome, router::balancing::Condition,
     supervisor::Restarts,
 };
-use octelium_proxy::{admission::AdmissionError, counts::CLASSES, respond::Code};
+use octelium_proxy::{inbound::admission::AdmissionError, observe::counts::CLASSES, respond::Code};
 use octelium_telemetry::metrics::{Descriptor, Family, Point, SERIES_DEFAULT, Value};
 use opentelemetry_semantic_conventions::attribute as semconv;
 

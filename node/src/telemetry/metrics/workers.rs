@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use octelium_proxy::forward::Forwarder;
+use octelium_proxy::upstream::forward::Forwarder;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 

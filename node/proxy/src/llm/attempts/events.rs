@@ -8,8 +8,8 @@ use octelium_http::{Body, BodyError, Code};
 use octelium_plugins::Reservation;
 
 use crate::{
-    forward::endpoints::EndpointGuard,
     llm::{Call, queue, stream::Stream},
+    upstream::forward::endpoints::EndpointGuard,
 };
 
 /// So much of an unfinished event is held without counting it against the node's memory for bodies.

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use super::{Attempts, OpenAttempt};
 use crate::{
     exchange::Exchange,
-    header_rules,
     llm::{
         amend, caller_key,
         diagnosis::Evidence,
@@ -21,6 +20,7 @@ use crate::{
         stored::{self, Accounts, Owner, Sealing},
     },
     respond::{Code, Rejection},
+    upstream::header_rules,
 };
 
 impl Attempts {

@@ -11,7 +11,7 @@ use octelium_translate::Back;
 
 use super::events::Events;
 use crate::{
-    body,
+    inbound::body,
     llm::{Call, diagnosis::RawError, failed::Failed, stream::Stream},
     respond::{Code, Rejection},
     share::Owner,

@@ -8,10 +8,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Answer, Attempts, OpenAttempt, events::Events, receive::Receiver, remove};
 use crate::{
-    RouteContext, header_rules,
+    RouteContext,
     llm::{Call, conversations, failed::Failed, meter::UPDATE_INTERVAL, queue, stored::Sealing},
+    observe::telemetry::timeline,
     respond::{Code, Rejection},
-    telemetry::timeline,
+    upstream::header_rules,
 };
 
 /// The beginnings of the provider's headers that tell of its account, and so of everybody's use.
@@ -79,7 +80,7 @@ impl Attempts {
         let config = exchange.outcome.config.clone().expect("the request was made for one");
         // A check is no caller's request.
         if self.models.is_some() {
-            crate::mirrors::start(RouteContext { proxy, route, routes }, exchange, &config);
+            crate::upstream::mirrors::start(RouteContext { proxy, route, routes }, exchange, &config);
         }
         let prepared =
             proxy.forwarder.prepare(exchange, route, &config, routes, self.left > 0 || self.reads.headers).await?;

@@ -23,8 +23,8 @@ use tokio::time::Instant;
 
 use super::{Conversations, SUMMARY_LABEL, Scope, store::Record};
 use crate::{
-    body,
     exchange::Exchange,
+    inbound::body,
     llm::{
         Call, ModelContext,
         stored::{Home, Owner},

@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::{Scope, unavailable, why_missing};
 use crate::{
-    body,
     exchange::{Exchange, Request},
+    inbound::body,
     llm::{ModelContext, attempts::receive::set_type},
     respond::{Code, Rejection},
 };

@@ -23,9 +23,9 @@ use super::{
     provider::{body_of, malformed},
 };
 use crate::{
-    body,
     exchange::Exchange,
     guard::Guards,
+    inbound::body,
     llm::{
         failed::Failed,
         guards,

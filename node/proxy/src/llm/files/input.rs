@@ -13,7 +13,7 @@ use octelium_plugins::{BufferError, Reservation};
 
 use super::invalid;
 use crate::{
-    body,
+    inbound::body,
     respond::{Code, Rejection},
 };
 

@@ -20,9 +20,9 @@ use super::{
     notes::{Notes, outdated},
 };
 use crate::{
-    body,
+    decision::in_flight,
     exchange::{Exchange, Request},
-    in_flight,
+    inbound::body,
     llm::{
         Call, ModelContext, budgets,
         outgoing::Incoming,

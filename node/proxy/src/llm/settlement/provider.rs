@@ -17,7 +17,7 @@ use super::DAY_SECONDS;
 use crate::{
     Now, Proxy,
     exchange::{Caller, Exchange, Peer},
-    trace::Trace,
+    observe::trace::Trace,
 };
 
 /// The limit for a response's head, for a small body, and for each piece of a large one.

@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     Proxy,
+    decision::shadow::{Kind, Shadows},
     exchange::Exchange,
     llm::{
         budgets::{amount, name},
@@ -35,7 +36,6 @@ use crate::{
     },
     plugins,
     respond::{Code, Rejection},
-    shadow::{Kind, Shadows},
 };
 
 /// The pause before spare is recalled again, or a write is repeated.

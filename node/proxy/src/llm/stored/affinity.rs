@@ -14,8 +14,9 @@ use octelium_translate::{Refused, Way};
 
 use super::{Home, Owner, References, conversation, home, refuses_raw_ids, request::unreachable, target_at};
 use crate::{
-    Proxy, body,
+    Proxy,
     exchange::Exchange,
+    inbound::body,
     llm::{
         ModelContext, caller_key,
         plan::{Candidate, Plan},

@@ -22,9 +22,10 @@ use super::{
     target_at,
 };
 use crate::{
-    Now, body,
-    context::RequestContext,
+    Now,
+    decision::context::RequestContext,
     exchange::{self, Exchange},
+    inbound::body,
     llm::{
         Call, ModelContext,
         stages::{self, Admitted, Origin},
@@ -138,7 +139,8 @@ pub(in crate::llm) fn check_rules(
     else {
         return Ok(());
     };
-    let (reads, session) = (crate::in_flight::reads(exchange.session(), route), exchange.session().map(AsRef::as_ref));
+    let (reads, session) =
+        (crate::decision::in_flight::reads(exchange.session(), route), exchange.session().map(AsRef::as_ref));
     let body = exchange.request.buffered.as_ref().filter(|_| reads.texts);
     let texts = body.map(|body| Value::List(Prompt::texts(recognized, body).iter().map(Value::string).collect()));
     if reads.body_map {

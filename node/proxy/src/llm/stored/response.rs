@@ -14,7 +14,7 @@ use octelium_tokens::owned::split;
 
 use super::{Home, Owner, References, conversation, leads_to_route, request::REPEATED_BYTES_MAX};
 use crate::{
-    body,
+    inbound::body,
     llm::{attempts::receive::has_type, failed::ERROR_BYTES_MAX},
     respond::{Code, Rejection},
 };

@@ -12,10 +12,11 @@ use url::form_urlencoded;
 
 use super::{Owner, Sealing, is_owned, not_found, target_at};
 use crate::{
-    Now, Proxy, body,
+    Now, Proxy,
+    decision::in_flight,
     exchange::{Exchange, Target},
     guard::Guards,
-    in_flight,
+    inbound::body,
     llm::{ModelContext, conversations, failed::Failed, guards, settlement},
     respond::{Code, Rejection},
 };

@@ -10,8 +10,8 @@ use octelium_plugins::{
 use serde_json::json;
 
 use crate::{
-    body,
     exchange::Id,
+    inbound::body,
     mcp::Client,
     respond::{Code, Rejection},
     share,

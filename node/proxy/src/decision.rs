@@ -1,0 +1,9 @@
+//! Whether a request may go on, now and while it lasts, and with which configuration.
+
+pub(crate) mod approval;
+pub mod authorize;
+pub mod configure;
+pub mod context;
+pub mod in_flight;
+pub(crate) mod openapi;
+pub(crate) mod shadow;

@@ -1,0 +1,87 @@
+//! Chooses the configuration: the first rule of dynamicConfig that holds, else the default one.
+
+use std::{cell::RefCell, sync::Arc};
+
+use octelium_actors::router::{Choice, EffectiveConfig, Route, compile};
+use octelium_api::Object;
+use octelium_policy::{BoundedMap, Budget, Context, EvalError};
+
+use crate::respond::{Code, Rejection};
+
+/// Generated configurations that one worker keeps.
+const GENERATED_MAX: usize = 1024;
+/// The largest value that is kept. Configurations of larger ones are compiled each time.
+const KEPT_BYTES_MAX: usize = 8 << 10;
+
+/// The configurations that expressions made, of one worker: the same value is checked and compiled once.
+#[derive(Default)]
+pub struct GeneratedConfigs(RefCell<BoundedMap<CacheKey, Arc<EffectiveConfig>, GENERATED_MAX>>);
+
+/// The versions of a Service and of its Namespace, and what its expression made, as JSON.
+type CacheKey = (String, String);
+
+/// The configuration that applies; `None`: there is no default one.
+///
+/// A condition that fails counts as false. If the chosen expression fails, the request is refused: the next rule or the
+/// default could lead to an upstream that the request was never meant for. The same holds for conditions that cost too
+/// much: a caller could choose the default by what it sends.
+///
+/// # Errors
+/// If the chosen expression makes no valid configuration, or finding out which applies costs too much.
+pub fn choose(
+    route: &Route,
+    context: &Context<'_>,
+    generated: &GeneratedConfigs,
+) -> Result<Option<Arc<EffectiveConfig>>, Rejection> {
+    if route.rules.is_empty() {
+        return Ok(route.config.clone());
+    }
+    let mut budget = Budget::default();
+    let path = context.request.map_or("", |request| request.path());
+    for candidate in route.rule_index.candidates(path) {
+        let Some(rule) = route.rules.get(candidate.number) else { continue };
+        // The index decides conditions on the path alone. For a gRPC request they are evaluated, as rules see no path
+        // there.
+        let holds = if candidate.holds && context.request.is_some_and(|request| request.grpc().is_none()) {
+            Ok(true)
+        } else {
+            rule.condition.evaluate(context, None, &mut budget)
+        };
+        match holds {
+            Ok(true) => {}
+            Ok(false) => continue,
+            Err(error @ EvalError::Budget) => {
+                return Err(Rejection::new(Code::ConfigInvalid, format!("a condition of dynamicConfig: {error}")));
+            }
+            Err(error) => {
+                tracing::debug!(service = route.reference.name, %error, "a condition of dynamicConfig failed");
+                continue;
+            }
+        }
+        return match &rule.choice {
+            Choice::Named(config) => Ok(config.clone()),
+            Choice::Generated(expression) => {
+                let invalid = |cause: String| Rejection::new(Code::ConfigInvalid, cause);
+                let value =
+                    expression.evaluate(context, None, &mut budget).map_err(|error| invalid(error.to_string()))?;
+                generated.get(route, &value.to_json()).map(Some).map_err(invalid)
+            }
+        };
+    }
+    Ok(route.config.clone())
+}
+
+impl GeneratedConfigs {
+    fn get(&self, route: &Route, value: &serde_json::Value) -> Result<Arc<EffectiveConfig>, String> {
+        let key = ([&*route.reference.resource_version, &route.namespace.resource_version].concat(), value.to_string());
+        if let Some(config) = self.0.borrow().get(&key) {
+            return Ok(config.clone());
+        }
+        let Object::Service(service) = &route.service.stored().object else { return Err("not a Service".into()) };
+        let config = Arc::new(compile::generated(service, route.confinement.as_deref(), value)?);
+        if key.1.len() <= KEPT_BYTES_MAX {
+            self.0.borrow_mut().insert(key, config.clone());
+        }
+        Ok(config)
+    }
+}

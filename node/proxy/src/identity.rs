@@ -1,0 +1,9 @@
+//! Finds who calls, by token, cookie, certificate or tunnel, and keeps that credential from everybody else.
+
+pub mod authenticate;
+pub(crate) mod bearer;
+pub mod browser;
+pub mod certificate;
+pub mod oauth;
+pub mod strip_credentials;
+pub mod view_age;

@@ -1,0 +1,512 @@
+//! Finds the Session of an access token, a JWT, a cookie, a certificate or a tunnel. Each worker verifies a token once and keeps it in a bounded
+//! cache. Whether it is still valid is looked up in the view of Sessions on every request.
+
+use std::{borrow::Cow, cell::RefCell, rc::Rc, sync::Arc};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use octelium_actors::{
+    router::{Access, Routes},
+    sessions::{ConnectionId, SessionEntry, Sessions, entry::LiveToken, gate},
+};
+use octelium_consensus::SealingKey;
+use octelium_http::Headers;
+use octelium_policy::BoundedMap;
+use octelium_tokens::{
+    TOKEN_CHARS, Token, TokenError, TokenKeys, TokenKind,
+    browser::{HOST_COOKIE, SessionCookie, find_cookie},
+    owned::OwnerKeys,
+    sealer::Sealer,
+};
+
+use super::{
+    bearer::{self, BearerTokens},
+    browser, certificate,
+    view_age::ViewAge,
+};
+use crate::{
+    exchange::{Caller, Exchange, Request},
+    respond::{Code, Rejection},
+    share,
+};
+
+/// The header that carries an access token, before cookie and `Authorization`.
+const HEADER: &str = "x-octelium-auth";
+const COOKIE: &str = "octelium_auth";
+/// Where AWS tools put their session token.
+pub(crate) const AWS_TOKEN: &str = "x-amz-security-token";
+
+/// The most tokens that a worker keeps, and the most cookies.
+const TOKENS_MAX: usize = 16_384;
+const AWAITED_MAX: usize = 8192;
+/// No token of the gateway is longer. Longer texts are refused unread.
+const TOKEN_BYTES_MAX: usize = 512;
+/// Why a genuine token is refused that has ended, or that is newer than the view.
+const SESSION_UNKNOWN: &str = "the token's Session is gone";
+const TOKEN_UNKNOWN: &str = "the token was replaced or its life is over";
+
+/// Verifies access tokens for one worker, and remembers those that are genuine.
+pub struct TokenVerifier {
+    sealing: Arc<SealingKey>,
+    inner: RefCell<Inner>,
+    pub(crate) bearer: BearerTokens,
+    certificates: BearerTokens,
+}
+
+/// Token keys by name, sealed, as in the view of routes.
+type SealedKeys = Arc<[(String, Arc<[u8]>)]>;
+
+#[derive(Default)]
+struct Inner {
+    sealed: Option<SealedKeys>,
+    keys: Option<TokenKeys>,
+    sealer: Option<Rc<Sealer>>,
+    owner_keys: Option<Arc<OwnerKeys>>,
+    tokens: BoundedMap<Box<str>, Token, TOKENS_MAX>,
+    cookies: BoundedMap<Box<[u8]>, OpenedCookie, TOKENS_MAX>,
+    /// The keys of tokens that stayed unknown after the node had tried to catch up.
+    awaited: BoundedMap<u64, (), AWAITED_MAX>,
+}
+
+/// A cookie, with the [realm](Request::cookie_realm) and the host for which it has opened.
+struct OpenedCookie {
+    cookie: SessionCookie,
+    realm: Arc<str>,
+    host: Box<str>,
+}
+
+/// What a request shows.
+#[derive(Debug, PartialEq, Eq)]
+enum Shown<'a> {
+    Token(Cow<'a, str>),
+    /// That of a browser's Session.
+    Cookie(&'a [u8]),
+}
+
+/// The sources that only some clusters and Services have.
+#[derive(Clone, Copy, Default)]
+struct Sources<'a> {
+    offers_login: bool,
+    /// A browser sends its host's cookie also where only a token counts.
+    lacks_login: bool,
+    allows_basic: bool,
+    key_header: Option<&'a http::HeaderName>,
+}
+
+impl<'a> Sources<'a> {
+    #[inline]
+    fn of(request: &'a Request, routes: &Routes) -> Self {
+        let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
+        Self {
+            offers_login: routes.offers_login,
+            lacks_login: request.lacks_login(),
+            allows_basic: block.is_some_and(|block| block.allows_basic),
+            key_header: block.and_then(|block| block.key_header.as_ref()),
+        }
+    }
+}
+
+impl TokenVerifier {
+    /// With an empty cache.
+    pub fn new(sealing: Arc<SealingKey>) -> Self {
+        Self {
+            sealing,
+            inner: RefCell::default(),
+            bearer: BearerTokens::default(),
+            certificates: BearerTokens::default(),
+        }
+    }
+
+    /// Whether `text` is a token of this cluster, of any kind, valid or not.
+    pub fn is_ours(&self, text: &str, routes: &Routes) -> bool {
+        let mut inner = self.inner.borrow_mut();
+        if self.refresh(&mut inner, routes).is_err() || inner.tokens.get(text).is_some() {
+            return true;
+        }
+        let Some(keys) = &inner.keys else { return true };
+        let verified = keys.verify(text, TokenKind::Access, 0);
+        // Forged tokens count too: a text that names one of our keys is meant for nobody else.
+        !matches!(verified, Err(TokenError::Malformed | TokenError::UnknownKey))
+    }
+
+    /// The keys for state that callers hold. Without token keys, they open nothing.
+    pub fn sealer(&self, routes: &Routes) -> Rc<Sealer> {
+        let inner = &mut *self.inner.borrow_mut();
+        self.refresh(inner, routes).ok();
+        inner.sealer.get_or_insert_with(|| Rc::new(inner.keys.as_ref().map(Sealer::new).unwrap_or_default())).clone()
+    }
+
+    /// The keys of owned IDs, once the cluster has one.
+    pub(crate) fn owner_keys(&self, routes: &Routes) -> Option<Arc<OwnerKeys>> {
+        let inner = &mut *self.inner.borrow_mut();
+        self.refresh(inner, routes).ok()?;
+        if inner.owner_keys.is_none() {
+            inner.owner_keys = OwnerKeys::new(&routes.keys, &self.sealing).map(Arc::new);
+        }
+        inner.owner_keys.clone()
+    }
+
+    /// Signs an identity token; `None` without token keys.
+    pub(crate) fn sign_identity(&self, routes: &Routes, claims: &serde_json::Value, now_unix: i64) -> Option<String> {
+        let inner = &mut *self.inner.borrow_mut();
+        self.refresh(inner, routes).ok()?;
+        inner.keys.as_ref()?.sign_identity(claims, now_unix)
+    }
+
+    /// What a Session's cookie says, if it was made for the host and the realm of this request.
+    pub(crate) fn cookie(&self, text: &[u8], request: &Request, routes: &Routes) -> Option<SessionCookie> {
+        let (realm, host) = (request.cookie_realm()?, request.service_host());
+        {
+            let inner = &mut *self.inner.borrow_mut();
+            self.refresh(inner, routes).ok()?;
+            if let Some(known) = inner.cookies.get(text).filter(|known| known.realm == *realm && *known.host == *host) {
+                return Some(known.cookie);
+            }
+        }
+        let text = Some(text).filter(|text| text.len() <= TOKEN_BYTES_MAX)?;
+        let cookie = SessionCookie::open(&self.sealer(routes), realm, host, text)?;
+        let cookies = &mut self.inner.borrow_mut().cookies;
+        cookies.insert(text.into(), OpenedCookie { cookie, realm: realm.clone(), host: host.into() });
+        Some(cookie)
+    }
+
+    fn refresh(&self, inner: &mut Inner, routes: &Routes) -> Result<(), String> {
+        if !inner.sealed.as_ref().is_some_and(|sealed| Arc::ptr_eq(sealed, &routes.keys)) {
+            // Tokens of a removed key must not stay in the cache.
+            *inner = Inner::default();
+            let keys = TokenKeys::open(&routes.keys, &self.sealing).map_err(|error| error.to_string())?;
+            inner.keys = Some(keys);
+            inner.sealed = Some(routes.keys.clone());
+        }
+        Ok(())
+    }
+
+    /// The token in `text`, if its signature is ours; its expiry is checked each time.
+    fn verify(&self, text: &str, routes: &Routes, now_unix: i64) -> Result<Token, String> {
+        let mut inner = self.inner.borrow_mut();
+        let inner = &mut *inner;
+        self.refresh(inner, routes)?;
+        if let Some(&token) = inner.tokens.get(text) {
+            return if now_unix < token.expires_unix { Ok(token) } else { Err("the token is expired".into()) };
+        }
+        if text.starts_with("eyJ") && bearer::is_jwt(text) {
+            return Err("the token is a JWT, and the Service has no `bearerProviders`".into());
+        }
+        if text.len() > TOKEN_BYTES_MAX {
+            return Err("the token is too long".into());
+        }
+        let keys = inner.keys.as_ref().ok_or("no token key is known yet")?;
+        let token = keys.verify(text, TokenKind::Access, now_unix).map_err(|error| error.to_string())?;
+        inner.tokens.insert(text.into(), token);
+        Ok(token)
+    }
+
+    /// Notes that a token of [`unknown_token`] isn't worth another wait.
+    pub(crate) fn note_awaited(&self, key: u64) {
+        self.inner.borrow_mut().awaited.insert(key, ());
+    }
+
+    fn forget(&self, text: &str) {
+        self.inner.borrow_mut().tokens.remove(text);
+    }
+}
+
+/// Finds the caller's Session, where the Service asks for one.
+///
+/// # Errors
+/// `UNAUTHENTICATED`, with the reason for the log only; `VIEW_TOO_OLD` if the view of Sessions is too old to tell.
+pub fn identify(
+    exchange: &mut Exchange,
+    access: Access,
+    routes: &Routes,
+    sessions: &Sessions,
+    verifier: &TokenVerifier,
+    view_age: &ViewAge,
+    now_unix: i64,
+) -> Result<(), Rejection> {
+    if access != Access::Session {
+        return Ok(());
+    }
+    view_age.check()?;
+    let request = &exchange.request;
+    if let Some(providers) = certificate::providers(request)
+        && let Some(session) = of_certificate(request, providers, routes, sessions, verifier, now_unix)?
+    {
+        // A browser sends it unasked, as it does a cookie.
+        accept(exchange, with_its_token(session), true, sessions, now_unix)?;
+        return certificate::check_site(&exchange.request);
+    }
+    let mut is_cookie = false;
+    let found = match &request.peer.tunnel {
+        Some(tunnel) => of_tunnel(tunnel.connection, sessions, now_unix).map_err(str::to_owned),
+        None => shown(&request.headers, Sources::of(request, routes)).and_then(|shown| match shown {
+            Shown::Token(text) => match bearer_providers(request).filter(|_| bearer::is_jwt(&text)) {
+                Some(providers) => {
+                    let session = verifier.bearer.get(&text, providers, &sessions.issuers(), now_unix);
+                    session.map(with_its_token).ok_or_else(String::new)
+                }
+                None => of_token(&text, routes, sessions, verifier, now_unix),
+            },
+            Shown::Cookie(text) => {
+                is_cookie = true;
+                of_cookie(text, request, routes, sessions, verifier, now_unix).map_err(str::to_owned)
+            }
+        }),
+    };
+    let found = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
+    accept(exchange, found, is_cookie, sessions, now_unix)
+}
+
+/// The Session of the connection's certificate; `None` if the request's own credential decides. A key that isn't meant for the
+/// gateway doesn't: SDKs for models insist on sending one.
+fn of_certificate(
+    request: &Request,
+    providers: &Arc<[String]>,
+    routes: &Routes,
+    sessions: &Sessions,
+    verifier: &TokenVerifier,
+    now_unix: i64,
+) -> Result<Option<Arc<SessionEntry>>, Rejection> {
+    let is_jwt = |text: &str| bearer_providers(request).is_some() && bearer::is_jwt(text);
+    let missing = match shown(&request.headers, Sources::of(request, routes)) {
+        Ok(Shown::Token(text)) if !is_jwt(&text) && !verifier.is_ours(&text, routes) => None,
+        Ok(_) => return Ok(None),
+        Err(cause) => Some(cause),
+    };
+    let session = certificate::identify(request, providers, (&verifier.certificates, &sessions.issuers()), now_unix)?;
+    let Some(cause) = missing.filter(|_| session.is_none()) else { return Ok(session) };
+    let lack = match request.peer.certificate.get() {
+        Some(_) => "no client certificate",
+        None => "a client certificate needs TLS to the node itself, from an address outside `trustedHops`",
+    };
+    Err(Rejection::new(Code::Unauthenticated, format!("{cause}, and {lack}")))
+}
+
+/// The Service's `bearerProviders`, if it has any.
+#[inline]
+pub(crate) fn bearer_providers(request: &Request) -> Option<&Arc<[String]>> {
+    Some(&request.route.as_ref()?.authentication.as_deref()?.bearer_providers).filter(|all| !all.is_empty())
+}
+
+/// The JWT of a request, with the providers that may vouch for it. [`identify`] refuses one that it doesn't know yet.
+pub(crate) fn shown_jwt(request: &Request, routes: &Routes) -> Option<(Arc<[String]>, String)> {
+    let providers = bearer_providers(request).filter(|_| request.peer.tunnel.is_none())?;
+    let Shown::Token(text) = shown(&request.headers, Sources::of(request, routes)).ok()? else { return None };
+    bearer::is_jwt(&text).then(|| (providers.clone(), text.into_owned()))
+}
+
+/// Whether [`identify`] has refused a genuine token only because the view doesn't have it.
+#[inline]
+pub(crate) fn is_unknown(rejection: &Rejection) -> bool {
+    [SESSION_UNKNOWN, TOKEN_UNKNOWN].contains(&rejection.cause.as_str())
+}
+
+/// The key of the request's token, unless the worker has already waited for that in vain.
+pub(crate) fn unknown_token(request: &Request, routes: &Routes, verifier: &TokenVerifier) -> Option<u64> {
+    let Shown::Token(text) = shown(&request.headers, Sources::of(request, routes)).ok()? else { return None };
+    let key = share::key(&*text);
+    let is_awaited = verifier.inner.borrow().awaited.get(&key).is_some();
+    (!is_awaited && request.peer.tunnel.is_none()).then_some(key)
+}
+
+/// The Session of a JWT has no other token.
+pub(crate) fn with_its_token(session: Arc<SessionEntry>) -> (Arc<SessionEntry>, LiveToken) {
+    let token = session.tokens.first().copied().unwrap_or(LiveToken { id: 0, until_unix: 0 });
+    (session, token)
+}
+
+/// Makes a valid Session the caller, and checks what the Service asks of one.
+#[inline]
+pub(crate) fn accept(
+    exchange: &mut Exchange,
+    (session, token): (Arc<SessionEntry>, LiveToken),
+    is_cookie: bool,
+    sessions: &Sessions,
+    now_unix: i64,
+) -> Result<(), Rejection> {
+    let request = &exchange.request;
+    super::oauth::check_audience(request.route.as_deref(), &session)
+        .map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
+    if let Some(last) = &session.last_use {
+        sessions.key_uses.report_session(session.uid, last, now_unix);
+    }
+    let session = &exchange.caller.insert(Caller { session, token }).session;
+    if is_cookie {
+        browser::check(request, session)?;
+    }
+    request.route.as_ref().map_or(Ok(()), |route| route.check_assurance(session, now_unix))
+}
+
+fn of_cookie(
+    text: &[u8],
+    request: &Request,
+    routes: &Routes,
+    sessions: &Sessions,
+    verifier: &TokenVerifier,
+    now_unix: i64,
+) -> Result<(Arc<SessionEntry>, LiveToken), &'static str> {
+    let cookie = verifier.cookie(text, request, routes);
+    let cookie = cookie.ok_or("the cookie is damaged, or is for another host or Service")?;
+    let entry = sessions.get(cookie.session).ok_or("the cookie's Session is gone")?;
+    let token = entry.tokens.first().ok_or("the cookie's Session was revoked")?.id;
+    let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
+    let counts_age = block.is_some_and(|block| block.assurance.age_max.is_some());
+    if entry.status().is_some_and(|status| cookie.is_outdated(status, counts_age)) {
+        return Err("the cookie is older than the Session's last step-up");
+    }
+    check(entry, token, now_unix)
+}
+
+/// The Session of an access token, and that token. The error is for the log.
+fn of_token(
+    text: &str,
+    routes: &Routes,
+    sessions: &Sessions,
+    verifier: &TokenVerifier,
+    now_unix: i64,
+) -> Result<(Arc<SessionEntry>, LiveToken), String> {
+    let token = verifier.verify(text, routes, now_unix)?;
+    let entry = sessions.get(token.subject);
+    let checked = entry.ok_or(SESSION_UNKNOWN).and_then(|entry| check(entry, token.id, now_unix));
+    match checked.as_ref().map(|(entry, _)| &entry.key) {
+        Ok(None) => {}
+        Ok(Some(key)) => sessions.key_uses.report(key, now_unix),
+        Err(_) => verifier.forget(text),
+    }
+    checked.map_err(str::to_owned)
+}
+
+/// The Session whose tunnel this is, and its newest access token. The client has to renew that as any caller does.
+fn of_tunnel(
+    id: ConnectionId,
+    sessions: &Sessions,
+    now_unix: i64,
+) -> Result<(Arc<SessionEntry>, LiveToken), &'static str> {
+    let entry = sessions.get(id.session).ok_or("the tunnel's Session is gone")?;
+    if entry.connection.as_ref().is_none_or(|connection| connection.id != id) {
+        return Err("the tunnel is closed");
+    }
+    let token = entry.tokens.iter().find(|token| now_unix < token.until_unix);
+    let token =
+        token.ok_or("the access token of the tunnel's Session is expired, and the client hasn't renewed it")?.id;
+    check(entry, token, now_unix)
+}
+
+/// Whether this token of a Session is still valid, and no gate is closed for the Session. One that owes a factor was
+/// admitted only where it may be.
+pub fn is_valid(sessions: &Sessions, session: u128, token: u128, now_unix: i64) -> bool {
+    let entry = sessions.get(session).and_then(|entry| check(entry, token, now_unix).ok());
+    entry.is_some_and(|(entry, _)| gate::closed_beside_factors(&entry).is_none())
+}
+
+pub(crate) fn check(
+    entry: Arc<SessionEntry>,
+    token: u128,
+    now_unix: i64,
+) -> Result<(Arc<SessionEntry>, LiveToken), &'static str> {
+    if let Some(end) = gate::ended(&entry, now_unix) {
+        return Err(end.reason());
+    }
+    let token = entry.live(token, now_unix).ok_or(TOKEN_UNKNOWN)?;
+    Ok((entry, token))
+}
+
+/// What the first source that is present has. If that is invalid, the next source isn't tried.
+#[inline]
+fn shown<'h>(headers: &'h Headers, sources: Sources<'_>) -> Result<Shown<'h>, String> {
+    let text = |value| std::str::from_utf8(value).ok().filter(|text| text.is_ascii());
+    let token = |text| Ok(Shown::Token(Cow::Borrowed(text)));
+    let name = sources.key_header.filter(|_| !headers.contains_key(HEADER)).map_or(HEADER, http::HeaderName::as_str);
+    let mut ours = headers.get_all(name);
+    if let Some(value) = ours.next().filter(|value| !value.is_empty()) {
+        return match ours.next() {
+            None => text(value).map_or_else(|| Err("the token is not text".to_owned()), token),
+            Some(_) => Err(format!("several {} headers", if name == HEADER { "X-Octelium-Auth" } else { name })),
+        };
+    }
+    if headers.contains_key("cookie") {
+        let counts = sources.offers_login && !sources.lacks_login;
+        if let Some(value) = counts.then(|| find_cookie(headers.get_all("cookie"), HOST_COOKIE)).flatten() {
+            return Ok(Shown::Cookie(value));
+        }
+        // Any subdomain's script can plant this one in a browser.
+        let is_ignored =
+            || sources.offers_login && ["sec-fetch-site", "origin"].iter().any(|name| headers.contains_key(name));
+        if let Some(value) = cookie(headers).filter(|_| !is_ignored()) {
+            return token(value);
+        }
+    }
+    let mut authorizations = headers.get_all("authorization");
+    let Some(value) = authorizations.next() else { return Err("no credential".to_owned()) };
+    if authorizations.next().is_some() {
+        return Err("several Authorization headers".to_owned());
+    }
+    let value = text(value).ok_or_else(|| "the Authorization header is not text".to_owned())?;
+    let found = match value.split_once(' ') {
+        Some((scheme, value)) if scheme.eq_ignore_ascii_case("bearer") && !value.is_empty() => return token(value),
+        // A page could send a browser to a URL with somebody else's token in it.
+        Some((scheme, pair)) if sources.allows_basic && scheme.eq_ignore_ascii_case("basic") => {
+            basic_token(pair).filter(|_| !headers.contains_key("sec-fetch-site")).map(Cow::Owned)
+        }
+        Some((scheme, _)) if scheme.starts_with("AWS4-") => {
+            headers.get_one(AWS_TOKEN).and_then(text).map(Cow::Borrowed)
+        }
+        _ => None,
+    };
+    found.map(Shown::Token).ok_or_else(|| "the Authorization header has no bearer token".to_owned())
+}
+
+/// The password of HTTP Basic, or the user name if that is the token, as in `https://TOKEN@host`.
+pub fn basic_token(encoded: &str) -> Option<String> {
+    let pair = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
+    let (user, password) = pair.split_once(':')?;
+    // `docker login --password-stdin` and files leave a line break.
+    let password = password.trim_ascii();
+    Some(if password.len() != TOKEN_CHARS && user.len() == TOKEN_CHARS { user } else { password }.to_owned())
+}
+
+/// Whether a request shows a token, valid or not.
+pub(crate) fn has_token(headers: &Headers) -> bool {
+    let is_bearer = |value: &[u8]| value.get(..7).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer "));
+    headers.get_all(HEADER).any(|value| !value.is_empty())
+        || cookie(headers).is_some()
+        || headers.get_all("authorization").any(is_bearer)
+}
+
+fn cookie(headers: &Headers) -> Option<&str> {
+    let values = headers.get_all("cookie").filter_map(|value| std::str::from_utf8(value).ok());
+    let mut pairs = values.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
+    pairs.find(|(name, value)| *name == COOKIE && !value.is_empty()).map(|(_, value)| value)
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{HeaderName, HeaderValue};
+
+    use super::*;
+
+    #[test]
+    fn the_first_source_that_is_present_decides() {
+        for (lines, expected) in [
+            (vec![], Err("no credential")),
+            (vec![("x-octelium-auth", "a"), ("cookie", "octelium_auth=b"), ("authorization", "Bearer c")], Ok("a")),
+            (vec![("x-octelium-auth", ""), ("cookie", "k=v; octelium_auth=b"), ("authorization", "Bearer c")], Ok("b")),
+            (vec![("cookie", "k=v"), ("authorization", "Bearer c")], Ok("c")),
+            (vec![("authorization", "bearer c")], Ok("c")),
+            (vec![("authorization", "Basic c")], Err("the Authorization header has no bearer token")),
+            (vec![("authorization", "Bearer ")], Err("the Authorization header has no bearer token")),
+            (vec![("x-octelium-auth", "a"), ("x-octelium-auth", "b")], Err("several X-Octelium-Auth headers")),
+            (vec![("authorization", "Bearer a"), ("authorization", "Bearer b")], Err("several Authorization headers")),
+        ] {
+            let mut headers = Headers::new();
+            for (name, value) in &lines {
+                headers.append(HeaderName::from_static(name), &HeaderValue::from_static(value));
+            }
+            let expected = expected.map(|token| Shown::Token(token.into()));
+            assert_eq!(
+                shown(&headers, Sources::default()).map_err(|error| error.leak() as &str),
+                expected,
+                "{lines:?}"
+            );
+        }
+    }
+}

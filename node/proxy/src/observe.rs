@@ -1,0 +1,6 @@
+//! What a request leaves behind: its record, spans and metrics.
+
+pub mod access_log;
+pub mod counts;
+pub mod telemetry;
+pub mod trace;

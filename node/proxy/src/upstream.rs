@@ -1,0 +1,15 @@
+//! Sends requests on, with the upstream's own credential and only the headers that it may get.
+
+pub(crate) mod caller_headers;
+pub mod forward;
+pub(crate) mod forwarded;
+pub(crate) mod header_rules;
+pub mod identity_token;
+pub(crate) mod mirrors;
+pub mod outbound;
+mod own_address;
+pub mod scrub;
+pub mod secrets;
+pub(crate) mod sigv4;
+pub mod tokens;
+pub mod user_token;

@@ -1,0 +1,131 @@
+//! The caller's own token for an upstream. One that is valid comes from the view. All else is up to the control plane.
+
+use std::{cell::RefCell, pin::Pin, sync::Arc};
+
+use http::{HeaderName, HeaderValue, Method, header};
+use octelium_actors::router::{
+    Route, Routes,
+    user_token::{UserClient, Wanted},
+};
+use octelium_consensus::SealingKey;
+use octelium_http::{Body, Response};
+use octelium_policy::BoundedMap;
+use octelium_tokens::connection::Access;
+use url::form_urlencoded::byte_serialize;
+
+use crate::{
+    Now,
+    decision::in_flight,
+    exchange::Exchange,
+    respond::{Code, ErrorFormat, Rejection},
+};
+
+/// Has the link at which the caller connects their account.
+pub const CONNECT: HeaderName = HeaderName::from_static("x-octelium-connect");
+/// The most tokens that a worker keeps opened.
+const OPENED_MAX: usize = 4096;
+
+/// Asks the control plane for a token. `None`: the person has to connect their account.
+pub type Renew = Box<dyn Fn(Wanted) -> Pin<Box<dyn Future<Output = Result<Option<String>, String>>>>>;
+
+/// One worker's access to the connections.
+pub struct UserTokens {
+    sealing: Arc<SealingKey>,
+    public_url: Box<str>,
+    renew: Renew,
+    /// By the key's name, which has its version: the header, and when it is due.
+    opened: RefCell<BoundedMap<Arc<str>, (HeaderValue, i64), OPENED_MAX>>,
+}
+
+fn bearer(token: &str) -> Option<HeaderValue> {
+    let mut value = HeaderValue::try_from(["Bearer ", token].concat()).ok()?;
+    value.set_sensitive(true);
+    Some(value)
+}
+
+impl UserTokens {
+    pub fn new(sealing: Arc<SealingKey>, public_url: &str, renew: Renew) -> Self {
+        Self { sealing, public_url: public_url.into(), renew, opened: RefCell::default() }
+    }
+
+    /// The `Authorization` for the caller. `refused` is one that the upstream has answered with 401.
+    ///
+    /// # Errors
+    /// If the caller has to connect their account, or their token can't be renewed now.
+    pub(crate) async fn get(
+        &self,
+        client: &Arc<UserClient>,
+        exchange: &mut Exchange,
+        route: &Route,
+        routes: &Routes,
+        refused: Option<&[u8]>,
+    ) -> Result<HeaderValue, Rejection> {
+        let unavailable = |cause: String| Rejection::new(Code::TokenUnavailable, cause);
+        if *exchange.outcome.effects.edits.method().unwrap_or(&exchange.request.method) == Method::TRACE {
+            return Err(Rejection::new(Code::MethodNotAllowed, "the response to TRACE would show the token"));
+        }
+        let session = exchange.session().ok_or_else(|| unavailable("userToken needs a User".to_owned()))?;
+        let prefix = client.prefix(&session.user.reference.uid, &route.uid);
+        if refused.is_none()
+            && let Some(token) = self.valid(routes, &prefix)
+        {
+            return Ok(token);
+        }
+        let refused =
+            refused.map(|line| String::from_utf8_lossy(line.strip_prefix(b"Bearer ").unwrap_or(line)).into_owned());
+        let mut asking = (self.renew)(Wanted { service: route.uid.clone(), prefix, client: client.clone(), refused });
+        match in_flight::or_revoked(exchange, Pin::new(&mut asking)).await?.map_err(unavailable)? {
+            Some(token) => bearer(&token).ok_or_else(|| unavailable("the token can't stand in a header".to_owned())),
+            None => Err(self.missing(client, exchange, route)),
+        }
+    }
+
+    fn valid(&self, routes: &Routes, prefix: &str) -> Option<HeaderValue> {
+        let (name, sealed) = routes.connections_with(prefix).last()?;
+        let mut opened = self.opened.borrow_mut();
+        if opened.get(name).is_none() {
+            let access = Access::open(&self.sealing, name, sealed)?;
+            opened.insert(name.clone(), (bearer(&access.token)?, access.renew_unix));
+        }
+        opened.get(name).filter(|(_, due)| Now::read().unix < *due).map(|(token, _)| token.clone())
+    }
+
+    /// The refusal that asks the caller to connect. Its cause is for them to read, and ends with the [`link`].
+    ///
+    /// The link logs nobody in: whoever was sent such a one would give their account to its sender.
+    pub(crate) fn missing(&self, client: &UserClient, exchange: &Exchange, route: &Route) -> Rejection {
+        let user = exchange.session().map_or("", |session| &session.user.reference.name);
+        let (user, service) = (byte_serialize(user.as_bytes()).collect::<String>(), &route.reference.name);
+        let which = if client.is_default { String::new() } else { format!("&upstream={}", client.binding) };
+        let link = format!("{}/connect/{service}?user={user}{which}", self.public_url);
+        Rejection::new(
+            Code::ConnectionRequired,
+            format!("Connect your account in a browser, and then try again: {link}"),
+        )
+    }
+}
+
+/// Where the caller connects their account, if that is what the refusal asks for.
+pub(crate) fn link(rejection: &Rejection) -> Option<&str> {
+    rejection.cause.rsplit(' ').next().filter(|_| rejection.code == Code::ConnectionRequired)
+}
+
+/// Writes the body of that refusal for a plain HTTP caller. A link has no character but `&` that must be escaped.
+pub(crate) fn explain(rejection: &Rejection, link: &str, format: ErrorFormat, response: &mut Response) {
+    let (name, cause) = (rejection.code.text(), &rejection.cause);
+    let (media_type, text) = match format {
+        ErrorFormat::Json => {
+            ("application/json", format!("{}\n", serde_json::json!({ "error": name, "message": cause, "url": link })))
+        }
+        ErrorFormat::Html => {
+            let link = link.replace('&', "&amp;");
+            let page = format!(
+                "<!doctype html><title>{name}</title><p><a href=\"{link}\">Connect your account</a>, and then try again.</p>\n"
+            );
+            ("text/html; charset=utf-8", page)
+        }
+        ErrorFormat::Text | ErrorFormat::Connect(_) => ("text/plain; charset=utf-8", format!("{name}: {cause}\n")),
+    };
+    response.headers.append(&header::CONTENT_TYPE, &HeaderValue::from_static(media_type));
+    response.body = Body::full(text);
+}
