@@ -46,7 +46,8 @@ pub(crate) fn member(call: &Call, request: &Request, field: LlmField) -> Result<
             let cost = request.route.as_ref().and_then(|route| max_cost(route, recognized, prompt));
             Value::Double(cost.unwrap_or_default() as f64 / 1e6)
         }
-        LlmField::Texts if !read?.0.endpoint.names_model() => Value::list(Vec::new()),
+        // A conversation's items name no model, but will be the prompt of one.
+        LlmField::Texts if !read?.0.endpoint.names_model() && prompt?.items == 0 => Value::list(Vec::new()),
         LlmField::Texts => {
             let (recognized, body) = (read?.0, request.buffered.as_ref().ok_or(EvalError::Unread)?);
             let texts = || Value::List(Prompt::texts(recognized, body).iter().map(Value::string).collect());
