@@ -290,6 +290,53 @@ fn the_layers_of_control_import_only_lower_ones() {
     assert_layered("node/control/src", CONTROL_LAYERS);
 }
 
+/// The modules of `node/proxy/src`, lowest first. Those on one line may import each other.
+const PROXY_LAYERS: [&str; 5] = [
+    "hex random route_context share tap",
+    "inbound identity decision upstream observe plugins guard grpc built_in exchange protocol respond response_guard shutdown",
+    "llm",
+    "mcp",
+    "console_call pipeline playground rehearsal",
+];
+
+/// The files and folders that may import a higher module.
+const PROXY_EXCEPTIONS: [(&str, &str); 6] = [
+    ("protocol", "llm"),
+    ("protocol", "mcp"),
+    // These send requests of their own through the pipeline's stages.
+    ("plugins/cache", "pipeline"),
+    ("llm/stages", "pipeline"),
+    ("mcp/api", "pipeline"),
+    ("mcp/rehearsal", "rehearsal"),
+];
+
+#[test]
+fn the_proxy_reaches_models_and_mcp_only_through_protocol() {
+    let layer = |module: &str| PROXY_LAYERS.iter().position(|line| line.split(' ').any(|name| name == module));
+    for (path, _, code) in layered_files("node/proxy/src", &PROXY_LAYERS.join(" ")) {
+        let module = name_at(path.to_str().unwrap());
+        let may_use = |other: &str| {
+            let is_lower = layer(other).is_some() && layer(other) <= layer(module) && (module, other) != ("mcp", "llm");
+            is_lower
+                || PROXY_EXCEPTIONS.iter().any(|(from, to)| path.with_extension("").starts_with(from) && *to == other)
+        };
+        for import in imports(&code, path.iter().count()) {
+            let is_shared = ["BUILT_IN_TIMEOUT", "Connection", "Now", "Proxy", "RouteContext"].contains(&import);
+            assert!(is_shared || may_use(import), "node/proxy/src/{} may not import `{import}`", path.display());
+        }
+        // These reach a protocol's call without an import.
+        let code = code.replace("(_)", "");
+        for (protocol, ways) in [("llm", [".llm()", "Protocol::Llm("]), ("mcp", [".mcp()", "Protocol::Mcp("])] {
+            let is_used = ways.iter().any(|way| code.contains(way));
+            assert!(
+                !is_used || may_use(protocol),
+                "node/proxy/src/{} must ask `Protocol` about {protocol}",
+                path.display()
+            );
+        }
+    }
+}
+
 /// Any layer can add methods to these types, and a call needs no import. Calls are found by the usual names of receivers.
 #[test]
 fn the_layers_of_control_call_no_methods_of_higher_ones() {
