@@ -1,4 +1,5 @@
-//! One request, one straight line: the only place that knows the order of the stages.
+//! One request, one straight line: the only place that knows the order of the stages. For a prompt, it goes on in
+//! `llm/stages.rs`.
 
 use std::{
     ops::ControlFlow::{self, Break, Continue},

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use octelium_llm::{Prompt, Reasoning};
+use octelium_llm::{Endpoint, Prompt, Reasoning};
 use octelium_translate::reasoning::{Setting, resolve};
 
 use super::{
@@ -49,7 +49,10 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     out.boolean("isUpstreamInvoked", is_invoked);
     let Some(prompt) = call.prompt.get() else { return };
     let amended = call.amended.get().map(|amended| &**amended);
-    request(out, prompt, amended, &meter, call.guards.has_objected());
+    // Items can be refused before any guard has read them.
+    let has_items = call.route.as_ref().is_some_and(|route| route.endpoint == Endpoint::Conversation);
+    let hides_names = call.guards.has_objected() || has_items && record.exchange.outcome.rejection.is_some();
+    request(out, prompt, amended, &meter, hides_names);
     reasoning(out, amended.and_then(|amended| amended.reasoning.as_ref()), call, &meter);
     call.guards.write(out);
     if !meter.attempts.is_empty() {

@@ -121,17 +121,9 @@ impl Origin<'_> {
             Self::Call => Ok(Vec::new()),
             // It has allowed the request, but not as a model's input.
             Self::Items(target) => conversation::check_rules(cx.route, call, exchange, target).map(|()| Vec::new()),
-            Self::BatchLine | Self::Recheck(_) => {
-                let Decided { decision, config, selected, .. } = pipeline::decide(cx, exchange, Now::read());
-                // Nobody could review a batch, so a line that needs approval is denied.
-                authorize::enforce(exchange, decision).map_err(|_| {
-                    let model = call.prompt.get().map_or("", |prompt| &prompt.model);
-                    Rejection::new(Code::Denied, format!("policies don't allow this request to `{model}`"))
-                })?;
-                exchange.outcome.config = config?;
-                // A condition that fails mustn't stop a line that passes no plugins.
-                if matches!(self, Self::Recheck(_)) { Ok(Vec::new()) } else { selected }
-            }
+            Self::BatchLine => decide_line(cx, call, exchange).and_then(|decided| decided.selected),
+            // A plugin's condition that fails mustn't stop a line that passes no plugins.
+            Self::Recheck(_) => decide_line(cx, call, exchange).map(|_| Vec::new()),
         }
     }
 
@@ -246,4 +238,15 @@ impl Origin<'_> {
             Self::Items(_) => Ok(read),
         }
     }
+}
+
+/// Decides a line as the pipeline does a call. Nobody could review a batch, so a line that needs approval is denied.
+fn decide_line(cx: RouteContext<'_>, call: &Call, exchange: &mut Exchange) -> Result<Decided, Rejection> {
+    let decided = pipeline::decide(cx, exchange, Now::read());
+    authorize::enforce(exchange, decided.decision.clone()).map_err(|_| {
+        let model = call.prompt.get().map_or("", |prompt| &prompt.model);
+        Rejection::new(Code::Denied, format!("policies don't allow this request to `{model}`"))
+    })?;
+    exchange.outcome.config = decided.config.clone()?;
+    Ok(decided)
 }
