@@ -4,12 +4,17 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
+    inputs:
+      full:
+        description: Run the full tier instead of the gate
+        type: boolean
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 env:
@@ -19,11 +24,11 @@ jobs:
   # One job, because the phases share their build.
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ inputs.full && 240 || 90 }}
     steps:
       - uses: actions/checkout@v5
         with:
-          # .ci/run needs the whole history.
+          # The full tier builds old releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Install Rust
@@ -36,12 +41,14 @@ jobs:
         id: cache
         with:
           path: ~/octelium-ci.tar
-          key: ubuntu-24.04-rust-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/**', '.ci/**') }}
+          key: ${{ inputs.full && 'full' || 'gate' }}-ubuntu-24.04-rust-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/**', '.ci/**') }}
       - name: Unpack the cache
         if: steps.cache.outputs.cache-hit == 'true'
         run: sudo tar -xf ~/octelium-ci.tar --numeric-owner -C /var/cache && rm -f ~/octelium-ci.tar
       - name: Run all phases
-        run: sudo --preserve-env=RUSTUP_TOOLCHAIN env "PATH=$PATH" "RUSTUP_HOME=$(rustup show home)" XDG_CACHE_HOME=/var/cache .ci/run
+        run: >-
+          sudo --preserve-env=RUSTUP_TOOLCHAIN env "PATH=$PATH" "RUSTUP_HOME=$(rustup show home)" XDG_CACHE_HOME=/var/cache
+          .ci/run ${{ inputs.full && 'full' || '' }}
       - name: Pack the cache
         if: steps.cache.outputs.cache-hit != 'true'
         run: sudo tar -cf ~/octelium-ci.tar --numeric-owner --remove-files -C /var/cache octelium-ci

@@ -11,7 +11,13 @@ env:
   RUSTUP_TOOLCHAIN: "1.95"
 
 jobs:
+  full:
+    uses: ./.github/workflows/ci.yml
+    with:
+      full: true
+
   build:
+    needs: full
     # The packages need the glibc of the system that builds them, and that of 24.04 is too new for Debian 12.
     runs-on: ubuntu-22.04
     timeout-minutes: 120
