@@ -60,7 +60,7 @@ pub struct Options {
     /// version 0.2.0 doesn't have is left out
     #[arg(long, value_name = "FILE")]
     other_binary: Option<PathBuf>,
-    /// Release 0.3.0 or 0.2.0 of that program: all nodes begin with it, and are upgraded one at a time in the first half of the run
+    /// An earlier release of that program: all nodes begin with it, and are upgraded one at a time in the first half of the run
     #[arg(long, value_name = "FILE", conflicts_with = "other_binary")]
     upgrade_from: Option<PathBuf>,
     /// Adds the callers of teams, approvals, batches and a full queue, and ends with `rotate --compromised`
@@ -191,6 +191,7 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     if options.agents && from == Some(Release::V0_2) {
         bail!("--agents needs budgets, which release 0.2.0 doesn't have");
     }
+    nodes.is_old_excused = matches!(from, Some(Release::V0_2 | Release::V0_3));
     nodes.found().await?;
     let history = Arc::new(History::new(load::REGISTERS));
     let addresses = (0..count).map(|node| nodes.network.address(node)).collect();
@@ -235,21 +236,21 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     let mut slots = None;
     let made = Box::pin(async {
         // Each workload begins as soon as all nodes can serve it.
-        if has_new && from != Some(Release::V0_2) {
-            features.begin_new(&mut callers, seed).await?;
-        }
-        if let Some(from) = from {
-            upgrade::run(&features, nodes, &mut faults, from, length / 2).await?;
-            until = Instant::now() + length / 2;
-        }
-        if from == Some(Release::V0_2) {
-            features.begin_new(&mut callers, seed).await?;
-        }
-        if has_new {
-            let slots = slots.insert(Slots::begin(&world, nodes, &mut callers, seed).await?);
-            if options.all {
-                slots.judge_queue(&mut callers);
-                features.begin_all(&mut callers, seed).await?;
+        for release in [Release::V0_2, Release::V0_3, Release::V0_4].into_iter().filter(|_| has_new) {
+            match release {
+                Release::V0_2 => {}
+                Release::V0_3 => features.begin_new(&mut callers, seed).await?,
+                Release::V0_4 => {
+                    let slots = slots.insert(Slots::begin(&world, nodes, &mut callers, seed).await?);
+                    if options.all {
+                        slots.judge_queue(&mut callers);
+                        features.begin_all(&mut callers, seed).await?;
+                    }
+                }
+            }
+            if from == Some(release) {
+                upgrade::run(&features, nodes, &mut faults, release, length / 2).await?;
+                until = Instant::now() + length / 2;
             }
         }
         faults.until(nodes, until).await

@@ -74,7 +74,7 @@ pub struct Run<'a> {
     pub promise: Promise,
     pub calls: &'a [ModelCall],
     pub crashes: &'a [Crash],
-    /// Until when each node ran the old version; empty without an upgrade.
+    /// Until when each node ran a release before 0.4.0; empty if none did.
     pub upgrades: &'a [u64],
     pub books: &'a Books,
 }

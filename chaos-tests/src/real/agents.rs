@@ -62,6 +62,8 @@ pub async fn run(world: &World, nodes: &mut Nodes, length: Duration, seed: u64) 
             faults.until(nodes, Instant::now() + rest / u32::try_from(nodes.len())?).await?;
             faults.make(nodes, Fault::Upgrade, node).await?;
         }
+    }
+    if nodes.is_old_excused {
         // What a killed node of 0.3.0 has left held may block the present budgets for good.
         for newest in &newest {
             newest.fetch_add(2, Relaxed);

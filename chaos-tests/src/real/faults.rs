@@ -306,7 +306,9 @@ async fn one(
             ended(nodes, node, Duration::from_secs(20)).await.context("after SIGTERM")?;
             if fault == Fault::Upgrade {
                 nodes.upgraded = Some(node + 1);
-                history.inner.lock().upgrades.push(history.now());
+                if nodes.is_old_excused {
+                    history.inner.lock().upgrades.push(history.now());
+                }
             }
             nodes.kill(node).await?;
             nodes.start(node, None, &[])?;

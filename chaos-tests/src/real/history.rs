@@ -81,7 +81,7 @@ pub struct Inner {
     pub certificates: Option<Certificates>,
     pub deeds: Deeds,
     pub crashes: Vec<Crash>,
-    /// Until when each of the upgraded nodes ran the old version.
+    /// Until when each of the upgraded nodes ran a release before 0.4.0.
     pub upgrades: Vec<u64>,
     /// The node whose wall clock is off now.
     pub wrong_clock: Option<usize>,

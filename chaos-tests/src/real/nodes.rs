@@ -42,6 +42,8 @@ pub struct Nodes {
     pub programs: Vec<PathBuf>,
     /// Instead of turns: the first so many nodes start with the second program, and the others with the first.
     pub upgraded: Option<usize>,
+    /// Whether the upgrade is from a release before 0.4.0, which promises less about budgets and first log-ins.
+    pub is_old_excused: bool,
     /// More of them for each start.
     pub arguments: Vec<String>,
     directory: PathBuf,
@@ -70,6 +72,7 @@ impl Nodes {
             far,
             programs,
             upgraded: None,
+            is_old_excused: false,
             arguments,
             directory,
             processes,

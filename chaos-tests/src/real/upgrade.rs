@@ -21,6 +21,7 @@ type Feature = (&'static str, Option<String>);
 pub enum Release {
     V0_2,
     V0_3,
+    V0_4,
 }
 
 impl Release {
@@ -31,7 +32,8 @@ impl Release {
         match String::from_utf8_lossy(&output.stdout).split_whitespace().nth(1) {
             Some("0.2.0") => Ok(Self::V0_2),
             Some("0.3.0") => Ok(Self::V0_3),
-            _ => bail!("{} is neither release 0.3.0 nor 0.2.0", program.display()),
+            Some("0.4.0") => Ok(Self::V0_4),
+            _ => bail!("{} is none of the releases 0.2.0, 0.3.0 and 0.4.0", program.display()),
         }
     }
 }
@@ -53,7 +55,7 @@ pub async fn run(
         tokio::select! {
             made = faults.until(nodes, until) => made?,
             // The first `node` nodes are upgraded.
-            () = keep_trying(features, &all, node, old), if node > 0 => {}
+            () = keep_trying(features, &all, node, old), if node > 0 && !all.is_empty() => {}
         }
         faults.make(nodes, Fault::Upgrade, node).await?;
         // Nothing is wrong now, so each answer must be the one that is due. The history says if it isn't.
@@ -62,8 +64,10 @@ pub async fn run(
             patiently(PATIENCE, trying).await.ok();
         }
     }
-    // What a killed node of 0.3.0 has left held may block the present budget for good. Callers also use the one before.
-    features.newest_budget.fetch_add(2, Relaxed);
+    if nodes.is_old_excused {
+        // What a killed node of 0.3.0 has left held may block the present budget for good. Callers also use the one before.
+        features.newest_budget.fetch_add(2, Relaxed);
+    }
     Ok(())
 }
 
@@ -81,7 +85,9 @@ fn all(features: &Features, from: Release) -> Vec<Feature> {
         all.extend(include_str!("upgrade/after-0.2.0.yaml").split("---\n").map(feature));
         all.push(("rotation", None));
     }
-    all.extend(include_str!("upgrade/after-0.3.0.yaml").split("---\n").map(feature));
+    if from != Release::V0_4 {
+        all.extend(include_str!("upgrade/after-0.3.0.yaml").split("---\n").map(feature));
+    }
     all
 }
 
