@@ -1,4 +1,4 @@
-//! The one way to skip a test. The crates' tests include this file with `#[path]`.
+//! The one way to skip a test. Tests that don't use `node/testkit` include this file with `#[path]`.
 
 use std::{
     env,

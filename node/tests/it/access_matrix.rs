@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
 use crate::{
-    console::support::{follow, visit},
+    fixtures::console::support::{follow, visit},
     people::support::browser::Browser,
     support::{
         api::Api,

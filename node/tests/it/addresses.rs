@@ -205,7 +205,7 @@ async fn a_long_log_in_url_passes_in_both_directions_and_protocols() {
             .await;
     let cluster = Cluster::start().await;
     cluster.api.apply(&[with("svc", &upstream.url(), Value::Null, Value::Null)]).await;
-    let mut client = crate::http2::plain(cluster.http).await;
+    let mut client = crate::fixtures::http2::plain(cluster.http).await;
     for length in [12_000, 30_000] {
         let target = format!("/sso?SAMLRequest={}", "x".repeat(length));
         let (url, location) = (format!("http://svc.octelium.test{target}"), format!("https://idp.test{target}"));

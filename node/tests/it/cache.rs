@@ -1,134 +1,22 @@
 //! The cache plugin: what it stores, and what it answers with.
 
-mod isolation;
-mod purge;
 #[cfg(feature = "lua")]
 mod scripts;
-mod shares;
-mod stale;
-mod waiting;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use octelium_api::control::{CacheStats, GetCacheStatsRequest};
 use octelium_node::config::Settings;
-use serde_json::{Value, json};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
+use serde_json::json;
+
+use crate::{
+    fixtures::cache::{
+        Manual, STORED, anonymous, asking, begin, cached, plugin, scripted, shared, start, stats, told, with_http,
+    },
+    support::{
+        cluster::Cluster,
+        http::{Call, get, post},
+        until,
+        upstream::{Reply, Upstream},
+    },
 };
-
-use crate::support::{
-    api::Api,
-    cluster::Cluster,
-    http::{Answer, Call, Connection, get, post},
-    manifest::{merge, service},
-    soon, until,
-    upstream::{Reply, Upstream, answer},
-};
-
-/// A plugin that runs for all requests, unless it has a condition.
-fn plugin(name: &str, mut members: Value) -> Value {
-    members["name"] = json!(name);
-    members.as_object_mut().unwrap().entry("condition").or_insert(json!({ "matchAny": true }));
-    members
-}
-
-/// The Service `svc` with this `http`.
-fn with_http(url: &str, http: Value) -> Value {
-    service("svc", url, json!({ "config": { "http": http } }))
-}
-
-/// The Service `svc` with one cache plugin.
-fn cached(url: &str, block: Value) -> Value {
-    with_http(url, json!({ "plugins": [plugin("cache", json!({ "cache": block }))] }))
-}
-
-fn anonymous(mut service: Value) -> Value {
-    merge(&mut service["spec"], json!({ "isAnonymous": true, "authorization": null }));
-    service
-}
-
-/// A cache block whose entries all callers share.
-fn shared() -> Value {
-    json!({ "key": { "eval": "ctx.request.http.uri" } })
-}
-
-/// An upstream that numbers its responses in their bodies. A request's `Reply-Status` is their status, and each other
-/// `Reply-<name>` becomes a header.
-async fn scripted() -> Upstream {
-    let count = AtomicUsize::new(0);
-    Upstream::start(move |seen| {
-        let headers = seen.headers.iter().filter_map(|(name, value)| Some((name.strip_prefix("reply-")?, &**value)));
-        let number = count.fetch_add(1, Ordering::SeqCst) + 1;
-        let status = seen.header("reply-status").unwrap_or("200");
-        let body = if status == "304" || seen.method == "HEAD" { String::new() } else { format!("response {number}") };
-        match status {
-            "reset" => Reply::Reset,
-            _ => answer(&format!("{status} Scripted"), &headers.collect::<Vec<_>>(), body),
-        }
-    })
-    .await
-}
-
-/// A GET that has [`scripted`] respond with these headers.
-fn asking(target: &str, reply: &[(&str, &str)]) -> Call {
-    reply.iter().fold(get("svc", target), |call, (name, value)| call.header(&format!("reply-{name}"), value))
-}
-
-/// A node with an anonymous Service that caches [`scripted`].
-async fn start(block: Value) -> (Cluster, Upstream) {
-    let (cluster, upstream) = (Cluster::start().await, scripted().await);
-    cluster.api.apply(&[anonymous(cached(&upstream.url(), block))]).await;
-    (cluster, upstream)
-}
-
-/// The parameters of `Cache-Status`, without `ttl`.
-fn told(answer: &Answer) -> &str {
-    let status = answer.header("cache-status").unwrap_or_else(|| panic!("{answer:?}"));
-    status.strip_prefix("octelium; ").unwrap().split("; ttl=").next().unwrap()
-}
-
-const STORED: &str = "fwd=uri-miss; stored";
-
-async fn stats(api: &Api) -> CacheStats {
-    let stats = api.control().get_cache_stats(GetCacheStatsRequest { service: "svc".to_owned() }).await;
-    stats.unwrap().into_inner().services.pop().unwrap_or_default()
-}
-
-/// An upstream whose responses the test sends when it wants to.
-struct Manual(TcpListener);
-
-impl Manual {
-    async fn behind(cluster: &Cluster) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        cluster.api.apply(&[anonymous(cached(&url, json!({})))]).await;
-        Self(listener)
-    }
-
-    /// The connection of the next request, whose head was read.
-    async fn next(&self) -> TcpStream {
-        let (mut stream, _) = soon("a request", self.0.accept()).await.unwrap();
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") {
-            head.push(stream.read_u8().await.unwrap());
-        }
-        stream
-    }
-
-    async fn respond(mut stream: TcpStream, control: &str, body: &str) {
-        let head = format!("HTTP/1.1 200 OK\r\nConnection: close\r\nCache-Control: {control}");
-        stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).await.unwrap();
-    }
-}
-
-/// Sends a request without waiting for its response.
-async fn begin(cluster: &Cluster, call: &Call) -> Connection {
-    let mut connection = cluster.connect().await;
-    connection.send(call.bytes()).await;
-    connection
-}
 
 #[tokio::test]
 async fn p_g07_a_response_is_served_again_until_its_ttl_is_over() {
@@ -332,7 +220,7 @@ async fn bodies_variants_and_the_store_are_bounded() {
     }
     let bytes = stats(&cluster.api).await.bytes;
     assert!((800_000..=1 << 20).contains(&bytes), "{bytes}");
-    purge::purge(&cluster.api, ["", "", ""]).await;
+    crate::fixtures::cache::purge::purge(&cluster.api, ["", "", ""]).await;
     until("an empty store", async || (stats(&cluster.api).await.bytes == 0).then_some(())).await;
     until("the memory to be of use again", async || {
         let entries = stats(&cluster.api).await.entries;

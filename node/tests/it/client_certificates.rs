@@ -1,8 +1,5 @@
 //! Workloads get in with client certificates.
 
-mod connections;
-mod support;
-
 use octelium_api::{
     control::{CheckIdentityProviderRequest, ExplainDecisionRequest},
     core::ListUserOptions,
@@ -10,8 +7,8 @@ use octelium_api::{
 use rcgen::{BasicConstraints, DnType, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SerialNumber, date_time_ymd};
 use serde_json::{Value, json};
 
-use self::support::{BILLING, Ca, Site, provider, user, with_uris};
 use crate::{
+    fixtures::client_certificates::support::{BILLING, Ca, Site, provider, user, with_uris},
     people::support::sessions_of,
     support::{
         http::{Call, get, post},

@@ -1,21 +1,16 @@
 //! The book's examples do what their pages promise. `tests/book.rs` checks that all of them are accepted.
 
-use std::{fs, path::Path};
-
 use octelium_api::control::ApplyRequest;
 use serde_json::json;
 
-use crate::support::{
-    cluster::Cluster,
-    http::{Call, get},
-    manifest,
+use crate::{
+    fixtures::documents::read,
+    support::{
+        cluster::Cluster,
+        http::{Call, get},
+        manifest,
+    },
 };
-
-/// A page, by its path in the repository. It is read at run time, so that editing it doesn't rebuild the tests.
-pub fn read(path: &str) -> String {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
-    fs::read_to_string(file).unwrap_or_else(|error| panic!("{path}: {error}"))
-}
 
 /// The first block of YAML on a page that contains `part`.
 pub fn example(path: &str, part: &str) -> String {

@@ -1,71 +1,23 @@
 //! External processors.
 
-mod ends;
-mod envoy;
-mod faults;
-mod mock;
-
 use std::sync::atomic::Ordering;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::mpsc;
 
 use self::mock::{Message, Server, Stage, field, number, set, set_with};
-use crate::support::{
-    api::violations,
-    cluster::Cluster,
-    http::{Answer, Call, full, get, post},
-    manifest::{merge, service},
-    soon, until,
-    upstream::{Reply, Upstream, answer},
+pub use crate::fixtures::ext_proc::mock;
+use crate::{
+    fixtures::ext_proc::{BODY_MODES, anonymous, assert_failed, bodies, plugin, serve, start, with},
+    support::{
+        api::violations,
+        cluster::Cluster,
+        http::{Call, full, get, post},
+        manifest::service,
+        soon, until,
+        upstream::{Reply, Upstream, answer},
+    },
 };
-
-const BODY_MODES: [&str; 3] = ["BUFFERED", "STREAMED", "FULL_DUPLEX_STREAMED"];
-const FAILED: (u16, &str) = (502, "PROCESSOR_FAILED");
-
-fn plugin(address: &str, more: Value) -> Value {
-    let mut block = json!({ "address": address, "messageTimeout": { "seconds": 6 } });
-    merge(&mut block, more);
-    json!({ "name": "processor", "condition": { "matchAny": true }, "extProc": block })
-}
-
-fn with(mut plugin: Value, more: Value) -> Value {
-    merge(&mut plugin, more);
-    plugin
-}
-
-fn bodies(mode: &str) -> Value {
-    json!({ "processingMode": { "requestBodyMode": mode, "responseBodyMode": mode } })
-}
-
-fn all_parts(mode: &str) -> Value {
-    with(bodies(mode), json!({ "processingMode": { "requestTrailerMode": "SEND", "responseTrailerMode": "SEND" } }))
-}
-
-fn anonymous(name: &str, url: &str, plugins: &[Value]) -> Value {
-    service(
-        name,
-        url,
-        json!({ "isAnonymous": true, "authorization": null, "config": { "http": { "plugins": plugins } } }),
-    )
-}
-
-async fn serve(cluster: &Cluster, upstream: &Upstream, plugins: &[Value]) {
-    cluster.api.apply(&[anonymous("svc", &upstream.url(), plugins)]).await;
-}
-
-/// A node with the Service `svc`, whose requests pass `processor`.
-async fn start(upstream: &Upstream, processor: &Server, block: Value) -> Cluster {
-    let cluster = Cluster::start().await;
-    serve(&cluster, upstream, &[plugin(&processor.address, block)]).await;
-    cluster
-}
-
-async fn assert_failed(cluster: &Cluster, answer: &Answer, cause: &str) {
-    assert_eq!(answer.short(), FAILED);
-    let record = cluster.record_of(answer).await.to_string();
-    assert!(record.contains("plugin `processor`") && record.contains(cause), "{record}");
-}
 
 #[tokio::test]
 async fn p_e01_headers_and_bodies_are_edited_both_ways() {
@@ -118,17 +70,6 @@ async fn p_e04_a_slow_processor_is_502_and_the_upstream_is_not_asked() {
     assert_failed(&cluster, &answer, "messageTimeout").await;
     assert!(answer.text().contains("external processor failed"), "{}", answer.text());
     assert!(upstream.seen().is_empty());
-}
-
-#[tokio::test]
-async fn p_e05_a_body_above_32_mib_is_not_buffered() {
-    const BYTES: usize = (32 << 20) + 1;
-    let upstream =
-        Upstream::start(|_| Reply::Last([&b"HTTP/1.1 200 OK\r\n\r\n"[..], &vec![b'x'; BYTES]].concat())).await;
-    let cluster = start(&upstream, &Server::answering(Message::pass).await, bodies("BUFFERED")).await;
-    assert_failed(&cluster, &cluster.call(&get("svc", "/")).await, "more than 33554432 bytes").await;
-    let upload = Call::new("PUT", "svc", "/").header("Content-Length", &BYTES.to_string());
-    assert_eq!(cluster.call(&upload).await.short(), (413, "BODY_TOO_LARGE"));
 }
 
 #[tokio::test]

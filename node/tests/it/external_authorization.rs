@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::{
+    fixtures::teams::{Teams, invalid},
     support::{
         api::violations,
         cluster::Cluster,
@@ -12,7 +13,6 @@ use crate::{
         mcp::{self, Client, MODERN, server::Server},
         upstream::{Reply, Seen, Upstream, answer},
     },
-    teams::{Teams, invalid},
 };
 
 /// Decides by the path that the caller has asked for.

@@ -1,7 +1,5 @@
 //! Services of mode GRPC: whatever happens to a call, it ends with a status.
 
-pub mod peers;
-
 use std::{sync::atomic::Ordering, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -9,12 +7,14 @@ use octelium_node::config::Settings;
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
 
-use self::peers::{Ended, HI, Server, open, unary};
-use crate::support::{
-    cluster::Cluster,
-    http::{get, post},
-    manifest::{merge, only, rule, service},
-    soon, until,
+use crate::{
+    fixtures::grpc::peers::{Ended, HI, Server, open, unary},
+    support::{
+        cluster::Cluster,
+        http::{get, post},
+        manifest::{merge, only, rule, service},
+        soon, until,
+    },
 };
 
 fn grpc_service(name: &str, url: &str, mut more: Value) -> Value {

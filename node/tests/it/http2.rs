@@ -13,12 +13,15 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::support::{
-    cluster::Cluster,
-    http::{Io, full, get, post, tls_client},
-    manifest::service,
-    soon, until,
-    upstream::{Reply, Upstream, answer},
+use crate::{
+    fixtures::http2::{client, plain},
+    support::{
+        cluster::Cluster,
+        http::{Io, full, get, post, tls_client},
+        manifest::service,
+        soon, until,
+        upstream::{Reply, Upstream, answer},
+    },
 };
 
 /// An answer, whole.
@@ -34,16 +37,6 @@ impl Answer {
     fn code(&self) -> &str {
         self.headers.get("x-octelium-error").map(|code| code.to_str().unwrap()).unwrap_or_default()
     }
-}
-
-async fn client(io: Box<dyn Io>) -> SendRequest<Bytes> {
-    let (client, connection) = soon("the handshake", h2::client::handshake(io)).await.unwrap();
-    tokio::spawn(async move { connection.await.ok() });
-    client
-}
-
-pub async fn plain(address: SocketAddr) -> SendRequest<Bytes> {
-    client(Box::new(TcpStream::connect(address).await.unwrap())).await
 }
 
 /// What is chosen of `alpn`.
@@ -378,7 +371,7 @@ async fn h_a6_an_upstream_may_speak_http2() {
     let trailers = response.body_mut().trailers().await.unwrap().unwrap();
     assert_eq!(trailers["grpc-status"], "0");
 
-    // Those of a request don't: see `bodies.rs`.
+    // Those of a request don't: see `cluster/bodies.rs`.
     let mut request = self::request("POST", "clear", "/");
     request.headers_mut().insert("authorization", HeaderValue::try_from(format!("Bearer {token}")).unwrap());
     let (response, mut stream) = client.ready().await.unwrap().send_request(request, false).unwrap();
@@ -408,7 +401,7 @@ async fn a_connection_that_reaches_its_stream_limit_is_reported() {
         open.push((response, soon("the request", silent.accept()).await.unwrap()));
         let mut metrics = crate::support::http::Connection::plain(node.metrics.unwrap()).await;
         let text = metrics.call(&crate::support::http::get("metrics", "/metrics")).await.text();
-        assert_eq!(crate::metrics::value(&text, "octelium_http2_stream_limit_reached_total"), expected);
+        assert_eq!(crate::fixtures::metrics::value(&text, "octelium_http2_stream_limit_reached_total"), expected);
     }
     drop(open);
     assert!(node.signal("TERM").await.errors.contains("has reached http2StreamsMax"));

@@ -7,14 +7,13 @@ use octelium_node::config::Settings;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 
-use crate::{
-    octeliumctl::shell,
-    support::{
-        cluster::{Cluster, DOMAIN},
-        http::{Connection, get},
-        manifest::service,
-        process, soon,
-    },
+use crate::support::{
+    cluster::{Cluster, DOMAIN},
+    http::{Connection, get},
+    manifest::service,
+    process,
+    shell::shell,
+    soon,
 };
 
 async fn sessions(cluster: &Cluster) -> usize {

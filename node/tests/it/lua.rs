@@ -2,99 +2,22 @@
 
 mod client;
 mod library;
-mod limits;
 mod mistakes;
 mod unchanged;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::support::{
-    api::violations,
-    cluster::Cluster,
-    http::{Answer, Call, get, post},
-    manifest::{merge, service},
-    upstream::{Reply, Upstream, answer},
+use crate::{
+    fixtures::lua::{Stage, on_request, on_response, plugin},
+    support::{
+        api::violations,
+        http::{get, post},
+        upstream::{Reply, Upstream, answer},
+    },
 };
 
 /// `{"a":1}` in gzip.
 const GZIPPED: &[u8] = b"\x1f\x8b\x08\0\0\0\0\0\x02\x03\xab\x56\x4a\x54\xb2\x32\xac\x05\0\xaf\xac\x1b\x56\x07\0\0\0";
-
-/// A Service with Lua plugins, and its caller.
-struct Stage {
-    cluster: Cluster,
-    upstream: Upstream,
-    token: String,
-}
-
-/// A plugin; `more` is laid over it.
-fn plugin(name: &str, script: &str, more: Value) -> Value {
-    let mut plugin = json!({ "name": name, "condition": { "matchAny": true }, "lua": { "inline": script } });
-    merge(&mut plugin, more);
-    plugin
-}
-
-/// A script with one hook, in which `req` is `octelium.req`.
-fn hook(name: &str, body: &str) -> String {
-    format!("local req = octelium.req function {name}(ctx) {body} end ")
-}
-
-fn on_request(body: &str) -> String {
-    hook("onRequest", body)
-}
-
-fn on_response(body: &str) -> String {
-    hook("onResponse", body)
-}
-
-impl Stage {
-    async fn new() -> Self {
-        Self::before(Upstream::ok().await).await
-    }
-
-    async fn before(upstream: Upstream) -> Self {
-        let cluster = Cluster::start().await;
-        let token = cluster.api.caller("alice").await;
-        Self { cluster, upstream, token }
-    }
-
-    fn service(&self, plugins: &[Value]) -> Value {
-        service("svc", &self.upstream.url(), json!({ "config": { "http": { "plugins": plugins } } }))
-    }
-
-    async fn plugins(&self, plugins: &[Value]) -> &Self {
-        self.cluster.api.apply(&[self.service(plugins)]).await;
-        self
-    }
-
-    async fn script(&self, script: &str) -> &Self {
-        self.plugins(&[plugin("main", script, json!({}))]).await
-    }
-
-    async fn scripts(&self, first: &str, second: &str) -> &Self {
-        self.plugins(&[plugin("first", first, json!({})), plugin("second", second, json!({}))]).await
-    }
-
-    async fn call(&self, call: Call) -> Answer {
-        self.cluster.call(&call.token(&self.token)).await
-    }
-
-    async fn get(&self, target: &str) -> Answer {
-        self.call(get("svc", target)).await
-    }
-
-    /// The cause of a refusal with status 500 and this code.
-    async fn cause(&self, answer: &Answer, code: &str) -> String {
-        assert_eq!(answer.short(), (500, code));
-        self.cluster.record_of(answer).await["error"]["cause"].as_str().unwrap().to_owned()
-    }
-
-    /// Makes a call that the script must let pass.
-    async fn passes(&self, call: Call) -> Answer {
-        let answer = self.call(call).await;
-        assert!(answer.code().is_empty(), "{}", self.cluster.record_of(&answer).await["error"]);
-        answer
-    }
-}
 
 #[tokio::test]
 async fn p_l01_either_hook_may_be_missing() {

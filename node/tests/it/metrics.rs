@@ -5,31 +5,16 @@ use std::time::Duration;
 use octelium_node::config::Settings;
 use serde_json::json;
 
-use crate::support::{
-    cluster::Cluster,
-    http::{Answer, Call, Connection, get},
-    manifest::service,
-    until,
-    upstream::{Reply, Upstream},
+use crate::{
+    fixtures::metrics::{ask, value, with_metrics},
+    support::{
+        cluster::Cluster,
+        http::{Call, Connection, get},
+        manifest::service,
+        until,
+        upstream::{Reply, Upstream},
+    },
 };
-
-pub async fn with_metrics() -> Cluster {
-    Cluster::with(Settings { metrics_listen: Some("127.0.0.1:0".to_owned()), ..Settings::default() }).await
-}
-
-pub async fn ask(cluster: &Cluster, path: &str) -> Answer {
-    let address = cluster.node.metrics.as_ref().unwrap().address;
-    Connection::plain(address).await.call(&get("metrics", path)).await
-}
-
-/// The value of the one line that begins with this name and these labels.
-pub fn value(text: &str, series: &str) -> f64 {
-    let found: Vec<_> = text.lines().filter_map(|line| line.strip_prefix(series)?.strip_prefix(' ')).collect();
-    match found.as_slice() {
-        [value] => value.parse().unwrap(),
-        found => panic!("{series}: {found:?} in\n{text}"),
-    }
-}
 
 #[tokio::test]
 async fn what_happens_is_counted_and_shown() {
@@ -94,7 +79,7 @@ async fn denials_are_counted_and_what_broke_off_is_not_under_way() {
 async fn every_figure_is_explained() {
     let cluster = with_metrics().await;
     let text = ask(&cluster, "/metrics").await.text();
-    let docs = crate::documents::read("docs/src/metrics.md");
+    let docs = crate::fixtures::documents::read("docs/src/metrics.md");
     let mut families = Vec::new();
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# TYPE ") {

@@ -5,7 +5,7 @@ mod tools;
 use serde_json::{Value, json};
 
 use crate::{
-    metrics::{ask, with_metrics},
+    fixtures::metrics::{ask, with_metrics},
     support::{
         cluster::Cluster,
         http::{Answer, Call, get, post},

@@ -4,60 +4,18 @@ use octelium_node::config::Settings;
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
 };
 
-use crate::support::{
-    cluster::Cluster,
-    http::{Call, Connection, get},
-    manifest::{only, rule, service},
-    upstream::{Reply, Upstream},
+use crate::{
+    fixtures::streams::{head, until_received, upgrade, websocket_echo},
+    support::{
+        cluster::Cluster,
+        http::get,
+        manifest::{only, rule, service},
+        upstream::{Reply, Upstream},
+    },
 };
-
-const SWITCH: &str = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
-    Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\nX-Octelium-Session: forged\r\n\r\n";
-
-pub fn upgrade(host: &str, target: &str) -> Call {
-    get(host, target)
-        .header("Connection", "Upgrade")
-        .header("Upgrade", "websocket")
-        .header("Sec-WebSocket-Version", "13")
-        .header("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ==")
-}
-
-async fn head(stream: &mut TcpStream) -> String {
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        head.push(char::from(stream.read_u8().await.unwrap()));
-    }
-    head
-}
-
-/// Answers every upgrade, then sends back what it gets.
-pub async fn websocket_echo() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            tokio::spawn(async move {
-                let head = head(&mut stream).await.to_ascii_lowercase();
-                assert!(head.contains("connection: upgrade\r\nupgrade: websocket\r\n"), "{head}");
-                assert!(head.contains("sec-websocket-key: dghlihnhbxbszsbub25jzq==\r\n"), "{head}");
-                assert!(!head.contains("authorization"), "{head}");
-                stream.write_all(SWITCH.as_bytes()).await.unwrap();
-                let (mut read, mut write) = stream.split();
-                tokio::io::copy(&mut read, &mut write).await.ok();
-            });
-        }
-    });
-    url
-}
-
-pub async fn until_received(connection: &mut Connection, text: &str) {
-    while !connection.received().ends_with(text) {
-        assert!(connection.more().await > 0, "the connection ended: {:?}", connection.received());
-    }
-}
 
 #[tokio::test]
 async fn h_a7_websocket_frames_come_back_as_they_were_sent_and_leave_one_record() {

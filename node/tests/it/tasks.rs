@@ -4,7 +4,7 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use crate::{
-    metrics::{ask, value, with_metrics},
+    fixtures::metrics::{ask, value, with_metrics},
     support::{cluster::Cluster, soon, until},
 };
 

@@ -1,6 +1,10 @@
 //! Providers' official SDKs, Pydantic AI and Vercel's AI SDK against the AI gateway (`node/tests/llm`).
 //! `.ci/tools/llm` installs them.
 
+mod content {
+    mod recorded;
+}
+
 use std::{path::Path, process::Stdio, time::Duration};
 
 use serde_json::{Value, json};

@@ -1,35 +1,56 @@
-//! A node with other projects' software: Kubernetes, Podman, real clients and servers, and public test suites.
-//! The scripts in `.ci/tools` install it.
+//! A node with other projects' software: Kubernetes, Chromium, Pebble, real clients and servers, and public test suites.
+//! The scripts in `.ci/tools` install it, and `cargo test-gate` runs the tests.
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 #![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
 
+mod acme;
+mod approvals {
+    mod portal;
+}
 mod auth_request;
 mod cache;
-mod containers;
+mod console {
+    mod chromium;
+}
 mod docker;
 // Tests start in the order of their names. This is the longest, and would run alone if it started late.
 mod exchanges;
+mod forward_proxy;
 mod grpc;
 mod health;
 #[cfg(feature = "kubernetes")]
-mod kubernetes;
+mod kubernetes {
+    mod containers;
+    mod endpoints;
+    mod gitops;
+    mod members;
+    mod routes;
+    mod server;
+    mod service_accounts;
+}
 mod llm;
 mod mcp;
 mod mcp_peers;
-mod model;
-mod openapi;
-mod published;
-mod sdk;
-mod transparency;
-
-#[path = "../it"]
-#[allow(dead_code, reason = "the tests in `it` use the rest")]
-mod it {
-    pub mod ext_proc {
-        pub mod mock;
+mod notifiers;
+mod people {
+    #[cfg(feature = "passkeys")]
+    mod chromium;
+    mod documentation;
+    mod portal {
+        mod snippets;
     }
-    pub mod ports;
-    pub mod support;
+    pub mod scim;
+    mod tools;
+}
+mod published;
+mod quickstart_ai;
+mod sdk;
+mod teams {
+    mod reports;
+}
+mod transparency;
+mod tunnels {
+    mod nat;
 }
 
-use it::support;
+use octelium_testkit::{self as support, fixtures, ports};

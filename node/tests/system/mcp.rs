@@ -1,6 +1,7 @@
 //! The MCP gateway and the bridge with the official SDKs, reference servers and conformance suite. `.ci/tools/mcp` installs
 //! them, and their drivers are in `node/tests/mcp`.
 
+mod bridge;
 mod playwright;
 
 use std::{
@@ -18,7 +19,7 @@ use tokio::{
 };
 
 use crate::{
-    it::ports::free,
+    ports::free,
     support::{
         llm::Gateway,
         mcp::{Client, LEGACY, MODERN, bridge::Bridge},

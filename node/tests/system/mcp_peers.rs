@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use crate::{
-    it::ports::free,
+    ports::free,
     support::{
         llm::{Gateway, with},
         mcp::{Client, LEGACY, MODERN, config, server::Server, service},

@@ -1,4 +1,4 @@
-//! The store of approvals: its log entries, its clock and its bounds. `node/tests/it/approvals.rs` sends real requests.
+//! The store of approvals: its log entries, its clock and its bounds. `node/tests/cluster/approvals.rs` sends real requests.
 
 use std::{sync::Arc, time::Duration};
 

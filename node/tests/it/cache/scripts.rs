@@ -2,8 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::{STORED, asking, plugin, scripted, shared, told, with_http};
-use crate::support::{cluster::Cluster, http::get};
+use crate::{
+    fixtures::cache::{STORED, asking, plugin, scripted, shared, told, with_http},
+    support::{cluster::Cluster, http::get},
+};
 
 /// Tells the upstream who calls, signs the response with that name, and fails where the path says so.
 fn script() -> Value {
@@ -60,7 +62,7 @@ async fn a_304_that_a_script_calls_200_is_not_stored() {
     let script =
         plugin("script", json!({ "lua": { "inline": "function onResponse() octelium.req.setStatusCode(200) end" } }));
     let http = json!({ "plugins": [script, plugin("cache", json!({ "cache": {} }))] });
-    cluster.api.apply(&[super::anonymous(with_http(&upstream.url(), http))]).await;
+    cluster.api.apply(&[crate::fixtures::cache::anonymous(with_http(&upstream.url(), http))]).await;
     assert_eq!(told(&cluster.call(&asking("/", &[("status", "304")])).await), "fwd=uri-miss");
     assert_eq!(cluster.call(&get("svc", "/")).await.text(), "response 2");
 }

@@ -2,15 +2,12 @@
 
 use std::{fs, sync::Arc};
 
-use octelium_api::{
-    auth::{AuthenticateWithAssertionRequest, SessionToken},
-    core::session::status::authentication::info::{Aal, Details},
-};
+use octelium_api::core::session::status::authentication::info::{Aal, Details};
 use serde_json::{Value, json};
-use tonic::{Code, Status};
+use tonic::Code;
 
-use super::{Site, block, now};
 use crate::{
+    fixtures::issuers::{Site, assertions::log_in, block, now},
     people::support::{
         provider::{AUTHORITY, Key, document},
         sessions_of,
@@ -25,11 +22,6 @@ use crate::{
 };
 
 const GITHUB: &str = "https://token.actions.githubusercontent.com";
-
-pub(super) async fn log_in(site: &Site, token: &str) -> Result<SessionToken, Status> {
-    let request = AuthenticateWithAssertionRequest { assertion: token.to_owned(), ..Default::default() };
-    Ok(site.cluster.api.auth().authenticate_with_assertion(request).await?.into_inner())
-}
 
 /// The User of the Session that the assertion starts, or the reason in its record.
 pub(super) async fn outcome(site: &Site, token: &str) -> String {

@@ -4,8 +4,8 @@ use octelium_api::core::ListUserOptions;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::{Site, now};
 use crate::{
+    fixtures::issuers::{Site, now},
     people::support::{provider::Key, sessions_of},
     support::{
         http::{Connection, get, post},

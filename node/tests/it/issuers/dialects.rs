@@ -3,8 +3,9 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
-use super::{Site, assertions::outcome};
+use super::assertions::outcome;
 use crate::{
+    fixtures::issuers::Site,
     people::support::provider::{Key, encode},
     support::manifest::resource,
 };

@@ -2,18 +2,18 @@
 
 use serde_json::json;
 
-use super::{
-    assert_error, assert_error_event, assert_refused, count,
-    translated::{events, joined},
-};
-use crate::support::{
-    collector::assert_has,
-    llm::{
-        Gateway,
-        ask::{Format, chat},
-        budget, model, with,
+use super::{assert_error, assert_error_event, assert_refused, count};
+use crate::{
+    fixtures::llm::translated::{events, joined},
+    support::{
+        collector::assert_has,
+        llm::{
+            Gateway,
+            ask::{Format, chat},
+            budget, model, with,
+        },
+        provider::TEXT,
     },
-    provider::TEXT,
 };
 
 #[tokio::test]

@@ -1,24 +1,25 @@
 //! Budgets on one node: what is reserved, and what is charged.
 
-use std::{fs, time::Instant};
+use std::time::Instant;
 
-use chrono::{Datelike, TimeZone, Utc};
 use futures_util::future::join_all;
-use octelium_api::control::{ListRateLimitsRequest, SummarizeUsageRequest, rate_limit::Unit};
+use octelium_api::control::{SummarizeUsageRequest, rate_limit::Unit};
 use serde_json::{Value, json};
 
 use super::{assert_error, assert_refused, count, counters};
-use crate::support::{
-    collector::assert_has,
-    llm::{
-        Gateway,
-        ask::{Format, chat, post_json},
-        budget, model, with,
+use crate::{
+    fixtures::llm::budgets::EXCEEDED,
+    support::{
+        collector::assert_has,
+        llm::{
+            Gateway,
+            ask::{Format, chat, post_json},
+            budget, model, with,
+        },
+        until,
     },
-    tool, until,
 };
 
-const EXCEEDED: &str = "octelium_budget_exceeded";
 const HELD: &str = "octelium_budget_held";
 
 async fn limited(limit: Value) -> Gateway {
@@ -317,50 +318,6 @@ async fn use_beyond_the_estimate_is_a_debt_until_the_window_has_passed() {
     })
     .await;
     assert!(began.elapsed().as_millis() >= 1_900, "{:?}", began.elapsed());
-}
-
-#[tokio::test]
-async fn a_month_begins_at_local_midnight() {
-    let Some(library) = tool("faketime/libfaketimeMT.so.1") else { return };
-    let directory = tempfile::tempdir().unwrap();
-    let (clock, new) = (directory.path().join("clock"), directory.path().join("new"));
-    let shift = |seconds: i64| fs::write(&new, format!("{seconds:+}")).and_then(|()| fs::rename(&new, &clock)).unwrap();
-    shift(0);
-    let environment = [
-        ("LD_PRELOAD", library.to_str().unwrap()),
-        ("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap()),
-        ("FAKETIME_NO_CACHE", "1"),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    ];
-    let gateway = Gateway::with(&[], &environment).await;
-    let calendar = json!({ "every": "MONTH", "zone": "Pacific/Auckland" });
-    let month = budget("month", json!({ "limit": 100, "scope": "OUTPUT", "window": null, "calendar": calendar }));
-    // Sessions would not outlive the jump of the clock.
-    let anonymous = json!({ "spec": { "isAnonymous": true, "authorization": null } });
-    gateway.apply(&[with(gateway.service("ai", json!({ "plugins": [month] })), anonymous)]).await;
-    let spend = async || gateway.call(chat("gpt-full").max(100).anonymous()).await;
-
-    // In February, Auckland is 13 hours ahead of UTC.
-    let year = Utc::now().year() + 1;
-    let midnight = (Utc.with_ymd_and_hms(year, 1, 31, 11, 0, 0).unwrap() - Utc::now()).num_seconds();
-    shift(midnight - 600);
-    assert_eq!(spend().await.status, 200);
-    let refused = spend().await;
-    assert_refused(&refused, 429, EXCEEDED);
-    assert!((500..=602).contains(&refused.header("retry-after").unwrap().parse().unwrap()), "{:?}", refused.headers);
-    shift(midnight + 2);
-    assert_eq!((spend().await.status, spend().await.status), (200, 429));
-
-    shift(0);
-    until("both periods", async || {
-        let mut found: Vec<_> =
-            counters(&gateway.api).await.into_iter().map(|one| (one.period, one.used + one.held)).collect();
-        found.sort();
-        (found == [(format!("{year}-01"), 100), (format!("{year}-02"), 100)]).then_some(())
-    })
-    .await;
-    let in_force = ListRateLimitsRequest { only_budgets: true, ..Default::default() };
-    assert_eq!(gateway.api.control().list_rate_limits(in_force).await.unwrap().into_inner().rate_limits, []);
 }
 
 #[tokio::test]

@@ -2,20 +2,20 @@
 
 use serde_json::{Value, json};
 
-use super::{
-    Ctl, assert_refused, count,
-    translated::{events, joined},
-};
-use crate::support::{
-    collector::assert_has,
-    llm::{
-        Gateway,
-        ask::{Ask, Format, chat},
-        budget, model, with,
+use super::{Ctl, assert_refused, count};
+use crate::{
+    fixtures::llm::translated::{events, joined},
+    support::{
+        collector::assert_has,
+        llm::{
+            Gateway,
+            ask::{Ask, Format, chat},
+            budget, model, with,
+        },
+        manifest::{only, rule},
+        provider::TEXT,
+        until,
     },
-    manifest::{only, rule},
-    provider::TEXT,
-    until,
 };
 
 fn cache(more: Value) -> Value {

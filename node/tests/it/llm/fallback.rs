@@ -45,7 +45,7 @@ async fn f1_f4_a_failure_before_the_first_content_goes_unnoticed() {
             let ask = format.ask(behavior).at(&service);
             let answer = gateway.ask(&if behavior == "s500" { ask } else { ask.stream() }).await;
             assert_eq!(
-                super::as_sent(format, &answer),
+                crate::fixtures::llm::as_sent(format, &answer),
                 String::from_utf8_lossy(&gateway.provider(format).sent()),
                 "{format:?} {behavior}"
             );

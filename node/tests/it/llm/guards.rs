@@ -3,19 +3,19 @@
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::{
-    Ctl, assert_error, assert_error_event, assert_refused,
-    translated::{events, joined},
-};
-use crate::support::{
-    collector::assert_has,
-    llm::{
-        Gateway,
-        ask::{Format, chat, post_json},
-        with,
+use super::{Ctl, assert_error, assert_error_event, assert_refused};
+use crate::{
+    fixtures::llm::translated::{events, joined},
+    support::{
+        collector::assert_has,
+        llm::{
+            Gateway,
+            ask::{Format, chat, post_json},
+            with,
+        },
+        manifest::{resource, rule},
+        upstream::{Reply, Seen, Upstream, answer},
     },
-    manifest::{resource, rule},
-    upstream::{Reply, Seen, Upstream, answer},
 };
 
 const CARD: &str = "4111 1111 1111 1111";

@@ -1,55 +1,30 @@
 //! What a provider stores has an owner and a home.
 
 mod conversations;
-mod keys;
 mod routes;
 
 use serde_json::{Value, json};
 
-use super::{assert_error, assert_refused};
-use crate::support::{
-    http::{Connection, get},
-    llm::{
-        Gateway,
-        ask::{Ask, Format},
-        with,
+use super::assert_refused;
+use crate::{
+    fixtures::llm::owned::{after, answered, ask, assert_not_found, knows_secret, start},
+    support::{
+        http::{Connection, get},
+        llm::{
+            Gateway,
+            ask::{Ask, Format},
+            with,
+        },
+        provider::Vendor,
+        responses::Accounts,
+        upstream::{Upstream, answer},
     },
-    provider::Vendor,
-    responses::{Accounts, RAW},
-    upstream::{Upstream, answer},
 };
-
-async fn start(llm: Value) -> (Gateway, Accounts) {
-    let (gateway, accounts) = (Gateway::start().await, Accounts::start().await);
-    gateway.apply(&[accounts.service(&gateway, "ai", llm)]).await;
-    (gateway, accounts)
-}
-
-fn ask(model: &str) -> Ask {
-    Format::Responses.ask(model)
-}
-
-fn after(response: &Value, model: &str) -> Ask {
-    ask(model).with(json!({ "previous_response_id": response["id"] }))
-}
 
 /// The next turn of an agent, which sends all items again.
 fn replaying(response: &Value, model: &str) -> Ask {
     let user = [json!({ "role": "user", "content": "hi" })];
     ask(model).with(json!({ "input": ([&user[..], response["output"].as_array().unwrap(), &user].concat()) }))
-}
-
-/// The answer, or the last one of a stream. It has nothing raw.
-async fn answered(gateway: &Gateway, ask: &Ask) -> Value {
-    let answer = gateway.ask(ask).await;
-    let text = answer.text();
-    assert!(answer.status == 200 && !text.contains(RAW), "{}: {text}", ask.body());
-    text.rsplit_once("data: ")
-        .map_or_else(|| answer.json(), |(_, last)| serde_json::from_str::<Value>(last).unwrap()["response"].take())
-}
-
-async fn knows_secret(gateway: &Gateway, ask: &Ask) -> bool {
-    answered(gateway, ask).await.to_string().contains("secret")
 }
 
 /// A response that was made at the account `one` without the gateway.
@@ -79,13 +54,6 @@ fn places(response: &Value, model: &str, change: fn(&str) -> String) -> [Ask; 9]
         json!({ "tools": [{ "type": "code_interpreter", "container": { "type": "auto", "file_ids": [file] } }] }),
     ]
     .map(|more| ask(model).with(more))
-}
-
-async fn assert_not_found(gateway: &Gateway, ask: &Ask) {
-    match ask.body()["previous_response_id"].is_string() {
-        true => assert_refused(&*gateway.ask(ask).await, 400, "previous_response_not_found"),
-        false => assert_error(ask.format, &*gateway.ask(ask).await, 404),
-    }
 }
 
 #[tokio::test]

@@ -61,7 +61,11 @@ async fn each_format_passes_unchanged_and_its_usage_is_read() {
         for ask in [format.to("tools"), format.to("tools").stream()] {
             let (answer, provider) = (gateway.ask(&ask).await, gateway.provider(format));
             assert_eq!((answer.status, answer.is_whole), (200, true), "{ask:?}: {}", answer.text());
-            assert_eq!(super::as_sent(format, &answer), String::from_utf8_lossy(&provider.sent()), "{ask:?}");
+            assert_eq!(
+                crate::fixtures::llm::as_sent(format, &answer),
+                String::from_utf8_lossy(&provider.sent()),
+                "{ask:?}"
+            );
             assert_eq!((provider.last().target, provider.last().body), (ask.path(), ask.body().to_string().into()));
             let (protocol, route) = match format {
                 Format::Chat => ("OPENAI", "CHAT_COMPLETIONS"),

@@ -6,16 +6,18 @@ use octelium_api::{
 };
 use serde_json::{Value, json};
 
-use super::manifests::refusal;
-use crate::support::{
-    http::get,
-    llm::{
-        Gateway,
-        ask::{Format, chat},
-        with,
+use crate::{
+    fixtures::llm::manifests::refusal,
+    support::{
+        http::get,
+        llm::{
+            Gateway,
+            ask::{Format, chat},
+            with,
+        },
+        manifest::{resource, secret},
+        provider::{Provider, Vendor},
     },
-    manifest::{resource, secret},
-    provider::{Provider, Vendor},
 };
 
 const PAGE: &str = include_str!("../../../../docs/src/providers.md");

@@ -29,21 +29,6 @@ fn events(text: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn s1_single_bytes_and_crlf_make_the_same_events() {
-    let gateway = Gateway::serving(json!({})).await;
-    for format in Format::ALL {
-        let answer = gateway.ask(&format.to("bytes").stream()).await;
-        assert_eq!(
-            super::as_sent(format, &answer),
-            String::from_utf8_lossy(&gateway.provider(format).sent()),
-            "{format:?}"
-        );
-        let usage = json!({ "state": "COMPLETE", "inputTokens": 100, "outputTokens": 50 });
-        assert_has(&gateway.info(&answer).await, json!({ "usage": usage, "finishReason": "STOP", "stream": true }));
-    }
-}
-
-#[tokio::test]
 async fn s2_each_piece_arrives_before_the_next_is_sent() {
     let gateway = Gateway::serving(json!({})).await;
     let asks = Format::ALL.map(|format| format.to("gated").stream());
@@ -186,7 +171,8 @@ async fn an_event_of_5_mib_arrives_whole_and_keeps_its_usage() {
     // The last event of Responses has both the whole text and the usage.
     for (format, copies) in [(Format::Chat, 1), (Format::Responses, 5)] {
         let answer = gateway.ask(&format.to("big-5").stream()).await;
-        let (text, sent) = (super::as_sent(format, &answer), String::from_utf8(gateway.openai.sent()).unwrap());
+        let (text, sent) =
+            (crate::fixtures::llm::as_sent(format, &answer), String::from_utf8(gateway.openai.sent()).unwrap());
         assert_eq!(
             text.len(),
             sent.len() + copies * (5 << 20),

@@ -65,7 +65,7 @@ async fn omitted_and_default_parameters_hold_for_every_format() {
         (json!({ "defaults": { "n": 8 } }), "can't know the most"),
     ] {
         let service = gateway.service("ai", with(one_target(target), ceiling.clone()));
-        let refusal = super::manifests::refusal(&gateway, &service).await;
+        let refusal = crate::fixtures::llm::manifests::refusal(&gateway, &service).await;
         assert!(refusal.contains(expected) && refusal.contains("targets[0]"), "{refusal}");
     }
 }

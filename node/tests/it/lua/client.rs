@@ -1,34 +1,9 @@
 //! The HTTP client of scripts. Every URL here leads to a server that its test has started.
 
-use serde_json::json;
-
-use super::{Stage, on_request, plugin};
-use crate::support::{
-    http::post,
-    upstream::{Authority, Upstream, answer},
+use crate::{
+    fixtures::lua::Stage,
+    support::upstream::{Authority, Upstream, answer},
 };
-
-impl Stage {
-    /// Applies a script that posts to the URL in the request's body, and answers with the outcome.
-    async fn client(&self, allowed: &[&Upstream]) {
-        let script = on_request(
-            "local client = http.client()
-             client:setHeader('X-Key', 'old')
-             local request = client:request()
-             request:setHeader('x-key', 'secret')
-             request:setBody('sent')
-             local response, problem = request:post(req.getRequestBody())
-             req.setResponseBody(problem or response:code() .. response:header('X-A') .. response:body())
-             req.exit(200)",
-        );
-        let allowed: Vec<String> = allowed.iter().map(|server| server.address.to_string()).collect();
-        self.plugins(&[plugin("main", &script, json!({ "lua": { "allowedDestinations": allowed } }))]).await;
-    }
-
-    async fn fetch(&self, url: &str) -> String {
-        self.passes(post("svc", "/", url)).await.text()
-    }
-}
 
 /// Redirects `/STATUS?LOCATION`.
 async fn server() -> Upstream {

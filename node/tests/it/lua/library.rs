@@ -2,8 +2,10 @@
 
 use serde_json::json;
 
-use super::{Stage, on_request, on_response, plugin};
-use crate::support::http::{get, post};
+use crate::{
+    fixtures::lua::{Stage, on_request, on_response, plugin},
+    support::http::{get, post},
+};
 
 /// A failed assertion is reported with its line in the script.
 #[tokio::test]

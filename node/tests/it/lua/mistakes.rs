@@ -1,24 +1,8 @@
 //! Scripts that compile, but don't do what they seem to.
 
-use octelium_api::control::ApplyRequest;
 use serde_json::json;
 
-use super::{Stage, on_request, plugin};
-use crate::support::manifest;
-
-impl Stage {
-    /// What a dry run of `apply` says about the scripts of a manifest.
-    async fn warnings(&self, text: &str) -> Vec<String> {
-        let request = ApplyRequest { changes: manifest::read(text).unwrap(), dry_run: true, ..ApplyRequest::default() };
-        let results = self.cluster.api.control().apply(request).await.unwrap().into_inner().results;
-        results.into_iter().flat_map(|result| result.warnings).filter(|text| text.contains(".lua.")).collect()
-    }
-
-    async fn warnings_of(&self, script: &str) -> String {
-        let warnings = self.warnings(&self.service(&[plugin("main", script, json!({}))]).to_string()).await;
-        warnings.join("\n").replace("spec.config.http.plugins[0].lua.inline: ", "")
-    }
-}
+use crate::fixtures::lua::{Stage, on_request, plugin};
 
 #[tokio::test]
 async fn apply_warns_of_missing_hooks_and_unknown_names() {

@@ -1,7 +1,9 @@
 //! What a script doesn't change reaches the upstream as the caller sent it.
 
-use super::{Stage, on_request};
-use crate::support::http::{get, post};
+use crate::{
+    fixtures::lua::{Stage, on_request},
+    support::http::{get, post},
+};
 
 fn editing(edit: &str) -> String {
     on_request(&format!(

@@ -2,12 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::{Federation, one_and_two};
-use crate::support::{
-    cluster::DOMAIN,
-    http::post,
-    llm::{Gateway, with},
-    mcp::{ACCEPT, CAPABILITIES, Client, LEGACY, MODERN, VERSION, error, response, text},
+use crate::{
+    fixtures::mcp::{Federation, one_and_two},
+    support::{
+        cluster::DOMAIN,
+        http::post,
+        llm::{Gateway, with},
+        mcp::{ACCEPT, CAPABILITIES, Client, LEGACY, MODERN, VERSION, error, response, text},
+    },
 };
 
 #[tokio::test]

@@ -2,11 +2,13 @@
 
 use serde_json::json;
 
-use super::{Federation, tools_of};
-use crate::support::{
-    llm::{Gateway, exchange::Exchange, person, with},
-    manifest::{only, rule, secret},
-    mcp::{LEGACY, MODERN, server::Fault, service},
+use crate::{
+    fixtures::mcp::{Federation, tools_of},
+    support::{
+        llm::{Gateway, exchange::Exchange, person, with},
+        manifest::{only, rule, secret},
+        mcp::{LEGACY, MODERN, server::Fault, service},
+    },
 };
 
 const CHANGED: &str = "notifications/tools/list_changed";

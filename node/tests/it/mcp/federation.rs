@@ -2,11 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::{Federation, ann, bob, one_and_two, tools_of};
 use crate::{
+    fixtures::{
+        mcp::{Federation, ann, one_and_two, tools_of},
+        tunnels::program::Machine,
+    },
     support::{
         cluster::Cluster,
-        collector::{Collector, assert_has},
+        collector::assert_has,
         http::{Connection, get},
         llm::{Gateway, with},
         manifest::secret,
@@ -17,7 +20,6 @@ use crate::{
         },
         until,
     },
-    tunnels::program::Machine,
 };
 
 /// A client's version, and whether its server is a legacy one.
@@ -188,28 +190,6 @@ async fn m11_progress_arrives_live_and_a_cancellation_reaches_the_server() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn m12_a_servers_question_is_answered_at_another_node() {
-    let all = Federation::on(Gateway::three().await, json!({})).await;
-    let other = all.gateway.nodes[1].http;
-    let (modern, legacy) = (all.ann(MODERN).await, all.ann(LEGACY).await);
-    assert_eq!(modern.answering("m2_ask", &modern.at(other), "Ann").await, "Hello, Ann");
-    assert_eq!(all.m2.last("tools/call").1["params"]["requestState"], "state of m2");
-    assert_eq!(legacy.answering("m0_ask", &legacy.at(other), "Annie").await, "Hello, Annie");
-    assert_eq!(legacy.answering("m1_ask", &legacy.at(other), "Anna").await, "Hello, Anna");
-
-    let state = result(&modern.call("m2_ask", json!({})).await)["requestState"].take();
-    let (calls, bob) = (all.calls(), modern.by(&all.gateway.bob));
-    for (client, name, state) in
-        [(&bob, "m2_ask", &state), (&modern, "m1_ask", &state), (&modern, "m2_ask", &json!("state of m2"))]
-    {
-        let params = json!({ "name": name, "arguments": {}, "requestState": state, "inputResponses": {} });
-        assert_eq!(error(&client.ask("tools/call", params).await).1, -32602, "{name} with {state}");
-    }
-    assert_eq!(all.calls(), calls);
-    all.assert_no_violations();
-}
-
 #[tokio::test]
 async fn changes_reach_subscribers_until_they_leave() {
     for (version, is_legacy_server) in PAIRINGS {
@@ -239,25 +219,6 @@ async fn changes_reach_subscribers_until_they_leave() {
 }
 
 #[tokio::test]
-async fn m14_a_long_list_has_pages_whose_cursor_is_its_callers_own() {
-    let all =
-        Federation::on(Gateway::start().await, json!({ "servers": [{ "config": "m0" }, { "config": "m1" }] })).await;
-    let mut expected = Vec::new();
-    for server in [&all.m0, &all.m1] {
-        server.state().tools = (0..5001).map(|number| json!({ "name": format!("t{number:04}") })).collect();
-        expected.extend((0..5001).map(|number| format!("{}_t{number:04}", server.name)));
-    }
-    let client = bob(&all.gateway, MODERN).await;
-    // On a busy machine, the first attempt is cut for time.
-    until("all tools", async || (client.names("tools").await == expected).then_some(())).await;
-    let first = result(&client.ask("tools/list", json!({})).await);
-    assert_eq!(first["tools"].as_array().unwrap().len(), 10_000);
-    for cursor in [&first["nextCursor"], &json!("500")] {
-        assert_eq!(error(&all.ann(MODERN).await.ask("tools/list", json!({ "cursor": cursor })).await), (400, -32602));
-    }
-}
-
-#[tokio::test]
 async fn a_call_has_a_record_and_metrics_with_its_server_and_tool() {
     let all = Federation::start().await;
     let (client, node) = (all.ann(MODERN).await, &all.gateway.nodes[0]);
@@ -280,16 +241,6 @@ async fn a_call_has_a_record_and_metrics_with_its_server_and_tool() {
         text.lines().any(is_of_call).then_some(())
     })
     .await;
-}
-
-#[tokio::test]
-async fn a_call_has_a_span() {
-    let Some(collector) = Collector::start().await else { return };
-    let all = Federation::start().await;
-    all.gateway.apply(&collector.manifests(json!({ "traces": {} }))).await;
-    assert_eq!(all.ann(MODERN).await.text("m1_add", one_and_two()).await, "3");
-    let span = collector.find("Spans", |span| span["name"] == "tools/call add").await.to_string();
-    assert!(["mcp.method.name", "gen_ai.tool.name", "\"m1\""].iter().all(|text| span.contains(text)), "{span}");
 }
 
 #[tokio::test]

@@ -2,11 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::{Federation, ann, one_and_two};
-use crate::support::{
-    llm::{Gateway, person},
-    mcp::{CAPABILITIES, Client, LEGACY, MODERN, VERSIONS, error, notified, result, server::tool, text},
-    until,
+use crate::{
+    fixtures::mcp::{Federation, ann, one_and_two},
+    support::{
+        llm::person,
+        mcp::{CAPABILITIES, Client, LEGACY, MODERN, VERSIONS, error, notified, result, server::tool, text},
+        until,
+    },
 };
 
 /// The `params` that repeat a call of `tool` with an answer to the question in `asked`.
@@ -48,22 +50,6 @@ async fn agents_of_one_user_with_other_names_or_sessions_share_no_session_at_a_s
     assert_ne!(session(&client, "terminal").await, first);
     assert_ne!(session(&client.by(&again), "editor").await, first);
     assert_eq!(session(&client, "editor").await, first);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_modern_client_answers_a_legacy_server_at_any_node() {
-    let all = Federation::on(Gateway::three().await, json!({})).await;
-    all.m0.state().tools.push(tool("ask-aside", false));
-    let client = all.ann(MODERN).await;
-    // The result needs several letters.
-    let long = "n".repeat(200_000);
-    for (tool, node, name) in [("m0_ask", 0, "Ann"), ("m0_ask", 1, &long), ("m0_ask-aside", 2, "Anna")] {
-        let other = client.at(all.gateway.nodes[node].http);
-        assert!(client.answering(tool, &other, name).await == format!("Hello, {name}"), "{tool} at {node}");
-    }
-    assert_eq!(all.calls(), 3, "no tool runs twice");
-    assert_eq!(all.m0.last("initialize").1["params"]["capabilities"], json!({ "elicitation": {} }));
-    all.assert_no_violations();
 }
 
 #[tokio::test]

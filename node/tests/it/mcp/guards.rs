@@ -2,11 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::Federation;
-use crate::support::{
-    llm::Gateway,
-    mcp::{LEGACY, MODERN, error, messages, result, server::tool},
-    until,
+use crate::{
+    fixtures::mcp::Federation,
+    support::{
+        llm::Gateway,
+        mcp::{LEGACY, MODERN, error, messages, result, server::tool},
+        until,
+    },
 };
 
 fn guard(name: &str, guardrail: Value) -> Value {

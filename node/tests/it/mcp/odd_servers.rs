@@ -4,16 +4,18 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{Federation, ann, one_and_two, tools_of};
-use crate::support::{
-    llm::{Gateway, with},
-    manifest::{only, rule, secret},
-    mcp::{
-        LEGACY, MODERN, config, error, notified, result,
-        server::{Server, tool},
-        service,
+use crate::{
+    fixtures::mcp::{Federation, ann, one_and_two, tools_of},
+    support::{
+        llm::{Gateway, with},
+        manifest::{only, rule, secret},
+        mcp::{
+            LEGACY, MODERN, config, error, notified, result,
+            server::{Server, tool},
+            service,
+        },
+        until,
     },
-    until,
 };
 
 #[tokio::test]

@@ -2,12 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::{Federation, bob, one_and_two};
-use crate::support::{
-    llm::{Gateway, with},
-    manifest::{only, rule},
-    mcp::{Client, LEGACY, MODERN, error, result, server::tool},
-    until,
+use crate::{
+    fixtures::mcp::{Federation, bob, one_and_two},
+    support::{
+        llm::{Gateway, with},
+        manifest::{only, rule},
+        mcp::{Client, LEGACY, MODERN, error, result, server::tool},
+        until,
+    },
 };
 
 async fn found(client: &Client, arguments: Value) -> Vec<String> {

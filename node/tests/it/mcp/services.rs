@@ -2,17 +2,19 @@
 
 use serde_json::json;
 
-use super::{ann, bob, one_and_two, tools_of};
-use crate::support::{
-    http::get,
-    llm::{Gateway, with},
-    manifest::{self, only, rule, secret},
-    mcp::{
-        LEGACY, MODERN, error, result,
-        server::{Server, tool},
-        service, text,
+use crate::{
+    fixtures::mcp::{ann, bob, one_and_two, tools_of},
+    support::{
+        http::get,
+        llm::{Gateway, with},
+        manifest::{self, only, rule, secret},
+        mcp::{
+            LEGACY, MODERN, error, result,
+            server::{Server, tool},
+            service, text,
+        },
+        upstream::{Upstream, answer},
     },
-    upstream::{Upstream, answer},
 };
 
 #[tokio::test]

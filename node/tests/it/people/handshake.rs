@@ -234,7 +234,7 @@ async fn a_refusal_at_the_provider_is_shown_and_can_be_tried_again() {
 
 #[test]
 fn the_manual_lists_exactly_the_reasons_of_a_failed_log_in() {
-    let page = crate::documents::read("docs/src/errors.md");
+    let page = crate::fixtures::documents::read("docs/src/errors.md");
     let section = page.split("\n## ").find(|section| section.starts_with("LOGIN_FAILED")).unwrap();
     let cells = |row: &str| row.split(" | ").take(2).collect::<Vec<_>>().join(" ");
     let mut listed: Vec<_> = section.lines().filter(|line| line.starts_with("| `")).map(cells).collect();

@@ -7,7 +7,7 @@ use octelium_api::{
 use serde_json::json;
 
 use crate::{
-    console::support::{open, visit},
+    fixtures::console::support::{open, visit},
     ports,
     support::{
         http::{Call, get},

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::{
+    fixtures::streams::{until_received, upgrade, websocket_echo},
     ports::free,
-    streams::{until_received, upgrade, websocket_echo},
     support::{
         cluster::Cluster,
         http::{Connection, get},

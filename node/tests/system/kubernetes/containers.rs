@@ -8,8 +8,7 @@ use octelium_node::config::Settings;
 use serde_json::{Value, json};
 
 use crate::{
-    containers::{eventually, managed},
-    it::ext_proc::mock,
+    fixtures::containers::{eventually, managed},
     kubernetes::server::{Release, Server},
     support::{
         api::{by_name, deletion},
@@ -273,7 +272,8 @@ async fn what_others_add_stays_and_what_they_break_is_repaired() {
 async fn configurations_share_the_containers_of_their_parent_and_a_processor_is_one_too() {
     let Some(stage) = Stage::new().await else { return };
     let upstream = saying("served").await;
-    let processor = mock::Server::answering(mock::Message::pass).await;
+    let processor =
+        crate::fixtures::ext_proc::mock::Server::answering(crate::fixtures::ext_proc::mock::Message::pass).await;
     let port: u16 = processor.address.rsplit(':').next().unwrap().parse().unwrap();
     let block = json!({ "container": { "image": "processor", "port": port }, "messageTimeout": { "seconds": 6 } });
     let on = |path: &str| json!({ "match": format!("ctx.request.http.path == '{path}'") });

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::{Release, Server},
     support::{
         api::violations,

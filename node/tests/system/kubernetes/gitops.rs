@@ -8,7 +8,7 @@ use octelium_api::control::{ApplyRequest, WaitForIndexRequest};
 use serde_json::{Value, json};
 
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::Server,
     support::{api::by_name, manifest},
 };

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use self::site::{Port, Site, items, request};
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::{Release, Server},
     support::{
         api::deletion,

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, process::Command, sync::Mutex};
 
 use crate::{
-    containers::{PATIENCE, eventually, pause},
+    fixtures::containers::{PATIENCE, eventually, pause},
     support::skip,
 };
 

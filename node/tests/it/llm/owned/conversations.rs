@@ -2,16 +2,22 @@
 
 use serde_json::{Value, json};
 
-use super::{answered, ask, assert_refused, knows_secret, made_directly, start};
-use crate::support::{
-    http::{Call, get},
-    llm::{
-        Gateway,
-        ask::{Ask, post_json},
-        budget, with,
+use super::made_directly;
+use crate::{
+    fixtures::llm::{
+        assert_refused,
+        owned::{answered, ask, knows_secret, start},
     },
-    manifest::{only, rule},
-    responses::RAW,
+    support::{
+        http::{Call, get},
+        llm::{
+            Gateway,
+            ask::{Ask, post_json},
+            budget, with,
+        },
+        manifest::{only, rule},
+        responses::RAW,
+    },
 };
 
 fn path(conversation: &Value, rest: &str) -> String {
@@ -150,7 +156,7 @@ async fn a_ceiling_reserves_the_context_window_for_a_conversation() {
     let ceiling = budget("day", json!({ "limit": 100_000, "estimate": "BOUND" }));
     let (gateway, _accounts) = start(json!({ "plugins": [ceiling] })).await;
     let (own, first) = (created(&gateway, "codex").await, answered(&gateway, &ask("codex").max(100)).await);
-    let expected = gateway.ask(&super::after(&first, "codex").max(100)).await;
+    let expected = gateway.ask(&crate::fixtures::llm::owned::after(&first, "codex").max(100)).await;
     assert_ne!(expected.status, 200);
     assert_eq!(gateway.ask(&within(&own, "codex").max(100)).await.short(), expected.short());
 }

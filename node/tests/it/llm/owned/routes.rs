@@ -2,13 +2,19 @@
 
 use serde_json::{Value, json};
 
-use super::{after, answered, ask, assert_refused, knows_secret, made_directly, replaying, start};
-use crate::support::{
-    http::{Call, get},
-    llm::{ask::post_json, budget, with},
-    manifest::{only, rule},
-    responses::RAW,
-    upstream::Upstream,
+use super::{made_directly, replaying};
+use crate::{
+    fixtures::llm::{
+        assert_refused,
+        owned::{after, answered, ask, knows_secret, start},
+    },
+    support::{
+        http::{Call, get},
+        llm::{ask::post_json, budget, with},
+        manifest::{only, rule},
+        responses::RAW,
+        upstream::Upstream,
+    },
 };
 
 const ACTIONS: [(&str, &str); 5] =

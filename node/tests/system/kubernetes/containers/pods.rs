@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Stage, name, values, web, web_with};
 use crate::{
-    containers::{eventually, managed},
+    fixtures::containers::{eventually, managed},
     kubernetes::server::Server,
     support::manifest::merge,
 };

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::gateway::{Gateway, object};
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::Server,
     support::{
         cluster::DOMAIN,

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::gateway::{Gateway, kubernetes_secret, object, secret};
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::{Release, Server},
     support::manifest::{self, resource},
 };

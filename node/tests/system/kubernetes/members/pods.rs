@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, process::Child};
 
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::{Release, Server},
     support::{
         api::Api,

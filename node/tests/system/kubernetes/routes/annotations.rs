@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::site::{Port, Site, request};
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::Release,
     support::{
         http::{Connection, post},

@@ -7,7 +7,7 @@ use tokio::process::Command;
 
 use super::site::{Site, request};
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::run,
     support::{cluster::DOMAIN, http::Connection, process::client_program, upstream::Authority},
 };

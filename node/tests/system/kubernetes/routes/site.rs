@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 
 use crate::{
-    containers::eventually,
+    fixtures::containers::eventually,
     kubernetes::server::Release,
     support::{
         api::Api,

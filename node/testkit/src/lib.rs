@@ -1,0 +1,52 @@
+//! What the tests share: a cluster of one node, its callers, its administrators and its upstreams.
+#![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
+#![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
+#![allow(missing_docs, clippy::new_without_default, clippy::should_implement_trait, reason = "only our tests use it")]
+
+pub mod api;
+pub mod batches;
+pub mod browser;
+pub mod cluster;
+pub mod collector;
+pub mod fixtures;
+pub mod http;
+pub mod json;
+pub mod llm;
+pub mod manifest;
+pub mod mcp;
+pub mod pod;
+pub mod ports;
+pub mod process;
+pub mod provider;
+pub mod refusals;
+pub mod responses;
+pub mod routes;
+pub mod shell;
+#[path = "../../../.ci/skip.rs"]
+pub mod skip;
+pub mod upstream;
+
+use std::time::{Duration, Instant};
+
+pub use skip::{skip, tool};
+
+/// Longer than anything here takes, on the slowest machine.
+pub const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Asks again and again until there is something; fails the test if there never is.
+pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+    let start = Instant::now();
+    loop {
+        if let Some(found) = probe().await {
+            return found;
+        }
+        assert!(start.elapsed() < PATIENCE, "waited in vain: {what}");
+        // A probe often takes milliseconds of CPU time, which a long wait would take from the other tests.
+        tokio::time::sleep((start.elapsed() / 40).clamp(Duration::from_millis(5), Duration::from_millis(25))).await;
+    }
+}
+
+/// Fails the test where `future` doesn't end in time.
+pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("waited in vain: {what}"))
+}

@@ -1,0 +1,279 @@
+//! Budgets and usage across crashes, stops and damaged journals.
+
+use std::{fs, path::PathBuf};
+
+use futures_util::future::join_all;
+use octelium_api::control::{
+    ListRateLimitsRequest, ReleaseRateLimitsRequest, RemoveNodeRequest, SetNodeDrainedRequest, SummarizeUsageRequest,
+    Usage,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    fixtures::llm::counters,
+    ports::free,
+    support::{
+        llm::{Gateway, ask::chat, budget, exchange::Exchange, with},
+        until,
+    },
+};
+
+/// What `gpt-ok` costs, in millionths of a dollar.
+const COST: u64 = 600;
+const LIMIT: u64 = 2_000_000;
+/// Three streams with this maximum may cost $1.92.
+const OUTPUT_MAX: u64 = 64_000;
+
+/// Each has one budget of its own name. `sync` only serves [`crash`].
+async fn with_services(gateway: Gateway) -> Gateway {
+    let ceiling = json!({ "estimate": "BOUND", "outputCap": "CAP" });
+    let allow = json!({ "onUnavailable": "ALLOW" });
+    let all = [("typical", json!({})), ("allow", allow), ("ceiling", ceiling.clone()), ("sync", ceiling)];
+    let services = all.map(|(name, more)| {
+        let plugin = budget(name, with(json!({ "budget": (LIMIT / 1_000_000).to_string() }), more));
+        // Without a leader, Sessions are refused before any budget.
+        let anonymous = json!({ "spec": { "isAnonymous": true, "authorization": null } });
+        with(gateway.service(name, json!({ "plugins": [plugin] })), anonymous)
+    });
+    gateway.apply(&services).await;
+    gateway
+}
+
+async fn three() -> Gateway {
+    with_services(Gateway::three_at([free(), free(), free()]).await).await
+}
+
+async fn open(gateway: &Gateway, service: &str, node: usize, model: &str, max: u64) -> Exchange {
+    Exchange::open(gateway.nodes[node].http, chat(model).stream().max(max).at(service).anonymous()).await
+}
+
+async fn spend(gateway: &Gateway, service: &str, node: usize, calls: u64) {
+    for _ in 0..calls {
+        let answer = open(gateway, service, node, "gpt-ok", 100).await.finish().await;
+        assert_eq!(answer.status, 200, "{service}: {}", answer.text());
+    }
+}
+
+/// A stream that has begun, and waits for the provider's gate.
+async fn stream(gateway: &Gateway, service: &str, node: usize) -> Exchange {
+    let mut stream = open(gateway, service, node, "gpt-torn", OUTPUT_MAX).await;
+    stream.read_until(|text| text.contains("Hello")).await;
+    stream
+}
+
+/// Kills a node once its journal has all that has happened: a call under a ceiling waits for that.
+async fn crash(gateway: &mut Gateway, node: usize) {
+    spend(gateway, "sync", node, 1).await;
+    gateway.nodes[node].process.take().unwrap().kill().await;
+}
+
+/// Starts the nodes that don't run.
+async fn restart(gateway: &mut Gateway) {
+    join_all(gateway.nodes.iter_mut().filter(|node| node.process.is_none()).map(|node| node.restart())).await;
+    gateway.api = gateway.api_at(0).await;
+}
+
+/// What is used and held of a Service's budget.
+async fn account(gateway: &Gateway, service: &str) -> (u64, u64) {
+    let found = counters(&gateway.api).await.into_iter().find(|counter| counter.plugin == service);
+    found.map_or((0, 0), |counter| (counter.used, counter.held))
+}
+
+async fn usage(gateway: &Gateway, service: &str) -> Usage {
+    until("usage", async || {
+        let request = SummarizeUsageRequest { service: service.to_owned(), ..Default::default() };
+        Some(gateway.api.control().summarize_usage(request).await.ok()?.into_inner().total.unwrap_or_default())
+    })
+    .await
+}
+
+/// Waits until so many requests are recorded and nothing is held, and asserts that the budget equals the usage.
+async fn settled(gateway: &Gateway, service: &str, requests: u64) -> Usage {
+    let recorded = async || Some(usage(gateway, service).await).filter(|usage| usage.requests >= requests);
+    let usage = until(&format!("{requests} requests of {service}"), recorded).await;
+    let free = async || Some(account(gateway, service).await).filter(|(_, held)| *held == 0);
+    let (used, _) = until(&format!("{service} to hold nothing"), free).await;
+    assert_eq!((usage.requests, usage.micro_dollars), (requests, used), "{service}: {usage:?}");
+    usage
+}
+
+/// Spare isn't shown as held, so only a call that needs nearly all that is left proves that no share remains.
+async fn assert_ceiling_is_free(gateway: &Gateway) {
+    let (used, _) = account(gateway, "ceiling").await;
+    let answer = open(gateway, "ceiling", 0, "gpt-ok", (LIMIT - used) / 10 - 300).await.finish().await;
+    assert_eq!(answer.status, 200, "{}", answer.text());
+}
+
+fn journals(gateway: &Gateway) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = fs::read_dir(gateway.nodes[0].path("data/journal")).unwrap().map(|entry| entry.unwrap().path());
+    let files: Vec<_> = paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect();
+    assert!(files.iter().any(|(_, bytes)| !bytes.is_empty()));
+    files
+}
+
+#[tokio::test]
+async fn a_crash_charges_finished_calls_exactly_and_streams_by_estimate_and_frees_the_rest() {
+    let mut gateway = with_services(Gateway::start().await).await;
+    let mut streams = Vec::new();
+    for service in ["typical", "ceiling"] {
+        spend(&gateway, service, 0, 40).await;
+        streams.extend(join_all((0..3).map(|_| stream(&gateway, service, 0))).await);
+    }
+    crash(&mut gateway, 0).await;
+    restart(&mut gateway).await;
+    for service in ["typical", "ceiling"] {
+        let usage = settled(&gateway, service, 43).await;
+        assert_eq!((usage.estimated_requests, usage.micro_dollars - usage.estimated_micro_dollars), (3, 40 * COST));
+        assert!((1..LIMIT / 10).contains(&usage.estimated_micro_dollars), "{service}: {usage:?}");
+    }
+    assert_ceiling_is_free(&gateway).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopping_all_nodes_leaves_nothing_held() {
+    let mut gateway = three().await;
+    let mut streams = Vec::new();
+    for (node, service) in (0..3).flat_map(|node| [(node, "typical"), (node, "ceiling")]) {
+        spend(&gateway, service, node, 2).await;
+        streams.push(stream(&gateway, service, node).await);
+    }
+    // The streams end during the stop, when there may be no quorum.
+    join_all(gateway.nodes.iter().map(|node| node.process().send("TERM"))).await;
+    gateway.openai.release(streams.len());
+    for exit in join_all(gateway.nodes.iter_mut().map(|node| node.process.take().unwrap().ended())).await {
+        assert_eq!(exit.code, Some(0), "{exit:?}");
+    }
+    restart(&mut gateway).await;
+    for service in ["typical", "ceiling"] {
+        assert_eq!(settled(&gateway, service, 9).await.micro_dollars, 9 * COST);
+    }
+    assert_ceiling_is_free(&gateway).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_drained_and_removed_leaves_its_usage_and_no_share() {
+    let gateway = three().await;
+    spend(&gateway, "typical", 2, 5).await;
+    let running = stream(&gateway, "ceiling", 2).await;
+    let membership: Value = serde_json::from_str(&gateway.nodes[2].read("data/cluster/membership.json")).unwrap();
+    let id = membership["nodeId"].as_str().unwrap().to_owned();
+    gateway.api.control().set_node_drained(SetNodeDrainedRequest { id: id.clone(), is_drained: true }).await.unwrap();
+    gateway.openai.release(1);
+    assert!(running.finish().await.is_whole);
+    until("the removal", async || gateway.api.control().remove_node(RemoveNodeRequest { id: id.clone() }).await.ok())
+        .await;
+    for (service, calls) in [("typical", 5), ("ceiling", 1)] {
+        assert_eq!(settled(&gateway, service, calls).await.micro_dollars, calls * COST);
+    }
+    assert_ceiling_is_free(&gateway).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_is_allowed_without_a_majority_is_charged_later() {
+    let mut gateway = three().await;
+    for node in &mut gateway.nodes[1..] {
+        node.process.take().unwrap().kill().await;
+    }
+    join_all((0..3).map(|_| spend(&gateway, "allow", 0, 1))).await;
+    restart(&mut gateway).await;
+    assert_eq!(settled(&gateway, "allow", 3).await.micro_dollars, 3 * COST);
+}
+
+#[tokio::test]
+async fn expired_spending_stays_expired_when_the_leader_restarts() {
+    let window = |name, limit, seconds| {
+        budget(name, json!({ "limit": limit, "scope": "OUTPUT", "window": { "days": null, "seconds": seconds } }))
+    };
+    // An idle leader records its time every few seconds. The longer window makes the test wait for that.
+    let mut gateway = Gateway::serving(json!({ "plugins": [window("short", 50, 6), window("long", 5000, 12)] })).await;
+    let ask = chat("gpt-ok").max(50);
+    assert_eq!(gateway.ask(&ask).await.status, 200);
+    until("the charge", async || (account(&gateway, "short").await.0 == 50).then_some(())).await;
+    until("the windows to pass", async || {
+        // This kind of list adds no entry to the log, which would advance its time.
+        let request = ListRateLimitsRequest { only_budgets: true, ..Default::default() };
+        (gateway.api.control().list_rate_limits(request).await.unwrap().into_inner().total == 0).then_some(())
+    })
+    .await;
+    gateway.nodes[0].process.take().unwrap().kill().await;
+    restart(&mut gateway).await;
+    let answer = gateway.ask(&ask).await;
+    assert_eq!(answer.status, 200, "{}", answer.text());
+}
+
+#[tokio::test]
+async fn a_journal_that_is_copied_back_charges_nothing_twice() {
+    let mut gateway = with_services(Gateway::start().await).await;
+    let running = stream(&gateway, "ceiling", 0).await;
+    spend(&gateway, "ceiling", 0, 5).await;
+    let early = journals(&gateway);
+    gateway.openai.release(1);
+    running.finish().await;
+    settled(&gateway, "ceiling", 6).await;
+    spend(&gateway, "ceiling", 0, 5).await;
+    crash(&mut gateway, 0).await;
+    let last = journals(&gateway);
+    for (calls, copy) in (12..).zip([&last, &last, &early]) {
+        copy.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+        restart(&mut gateway).await;
+        until("the replay", async || copy.iter().all(|(path, _)| !path.exists()).then_some(())).await;
+        spend(&gateway, "ceiling", 0, 1).await;
+        assert_eq!(settled(&gateway, "ceiling", calls).await.micro_dollars, calls * COST);
+        crash(&mut gateway, 0).await;
+    }
+}
+
+/// `damage` gets a journal at the crash and an earlier copy of it, and returns what remains.
+async fn assert_survives(damage: fn(Vec<u8>, &[u8]) -> Option<Vec<u8>>) {
+    let mut gateway = with_services(Gateway::start().await).await;
+    spend(&gateway, "ceiling", 0, 5).await;
+    let (_, early) = journals(&gateway).remove(0);
+    settled(&gateway, "ceiling", 5).await;
+    let _streams = join_all((0..3).map(|_| stream(&gateway, "ceiling", 0))).await;
+    spend(&gateway, "typical", 0, 5).await;
+    crash(&mut gateway, 0).await;
+    let damaged = journals(&gateway);
+    for (path, bytes) in &damaged {
+        damage(bytes.clone(), &early).map_or_else(|| fs::remove_file(path), |bytes| fs::write(path, bytes)).unwrap();
+    }
+    restart(&mut gateway).await;
+    until("the replay", async || damaged.iter().all(|(path, _)| !path.exists()).then_some(())).await;
+
+    spend(&gateway, "typical", 0, 1).await;
+    let (typical, ceiling) = (usage(&gateway, "typical").await, usage(&gateway, "ceiling").await);
+    assert!((1..=6).contains(&typical.requests) && ceiling.requests <= 8, "{typical:?}, {ceiling:?}");
+    assert_eq!(ceiling.micro_dollars - ceiling.estimated_micro_dollars, 5 * COST);
+    assert_eq!(account(&gateway, "typical").await.0, typical.micro_dollars);
+
+    // Nobody knows what became of the ceiling's share.
+    let (used, held) = account(&gateway, "ceiling").await;
+    assert!(used + held >= 3 * 10 * OUTPUT_MAX, "{used} used, {held} held");
+    gateway.api.control().release_rate_limits(ReleaseRateLimitsRequest { selector: None, all: true }).await.unwrap();
+    assert_eq!(account(&gateway, "ceiling").await, (ceiling.micro_dollars, 0));
+    assert_ceiling_is_free(&gateway).await;
+}
+
+#[tokio::test]
+async fn a_torn_journal_keeps_a_ceilings_share_until_it_is_released() {
+    assert_survives(|bytes, _| Some(bytes[..bytes.len() - 3].to_vec())).await;
+}
+
+#[tokio::test]
+async fn a_garbled_journal_keeps_a_ceilings_share_until_it_is_released() {
+    assert_survives(|mut bytes, _| {
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 0x55;
+        Some(bytes)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_deleted_journal_keeps_a_ceilings_share_until_it_is_released() {
+    assert_survives(|_, _| None).await;
+}
+
+#[tokio::test]
+async fn an_outdated_journal_keeps_a_ceilings_share_until_it_is_released() {
+    assert_survives(|_, early| Some(early.to_vec())).await;
+}

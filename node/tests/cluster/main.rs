@@ -1,0 +1,141 @@
+//! Features whose tests need several nodes, kills, wrong clocks, full disks, long timers, much load or a costly set-up.
+//! `cargo test-gate` runs them.
+#![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
+#![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
+
+mod approvals;
+mod balancing;
+mod bodies;
+mod bootstrap;
+mod cache {
+    mod isolation;
+    mod purge;
+    mod shares;
+    mod stale;
+    mod waiting;
+}
+mod certificates;
+mod client_certificates {
+    mod connections;
+}
+mod console;
+mod doors;
+mod events;
+mod examples;
+#[cfg(feature = "ext-proc")]
+mod ext_proc;
+mod gossip;
+mod health;
+mod history;
+mod hostnames;
+mod issuers {
+    mod keys;
+    mod withdrawal;
+}
+mod keys;
+mod listeners;
+mod lists;
+mod llm {
+    mod bad_providers;
+    mod bad_requests;
+    mod batches;
+    mod budget_resources;
+    mod budgets;
+    mod buffers;
+    mod content;
+    mod full_disk;
+    mod jobs;
+    mod manifests;
+    mod nodes;
+    mod owned {
+        mod keys;
+    }
+    mod prefixes;
+    mod prices;
+    mod queues;
+    mod restarts;
+    mod settlement;
+    mod stopping;
+    mod streams;
+    mod translated;
+    mod translated_conversations;
+}
+mod lockout;
+#[cfg(feature = "lua")]
+mod lua {
+    mod limits;
+}
+mod mcp {
+    mod access;
+    mod bad_servers;
+    mod federation;
+    mod generations;
+    mod many_servers;
+    mod sessions;
+}
+mod moving;
+mod nodes;
+mod operating;
+mod people {
+    mod accounts;
+    mod command_line;
+    mod connections;
+    mod factors;
+    mod identity_token;
+    mod isolation;
+    mod leaving;
+    pub mod oauth_clients;
+    mod parsers;
+    mod portal;
+    mod providers;
+    pub mod scim;
+    mod sessions;
+}
+mod policy_test;
+mod process;
+mod quickstart_ai;
+mod regions;
+mod replay {
+    mod people_and_models;
+    mod spending_and_agents;
+    mod support;
+}
+mod rescue;
+mod revocation;
+mod rolling;
+mod rotation;
+mod shadow;
+mod status;
+mod teams {
+    mod apis;
+    mod command_line;
+    mod confinement;
+    mod isolation;
+    mod money;
+    mod rights;
+    mod rules;
+}
+mod telemetry {
+    mod commands;
+    mod failures;
+    mod figures;
+    mod visibility;
+}
+mod timeouts;
+mod tunnels {
+    mod bad_clients;
+    mod clock;
+    mod drain;
+    mod nodes;
+    mod private;
+    mod protocol;
+    mod proxy;
+    pub mod raw;
+    mod reaching;
+    mod serving;
+}
+mod weights;
+#[cfg(all(feature = "lua", feature = "opa"))]
+mod why;
+
+use octelium_testkit::{self as support, fixtures, ports};

@@ -1,0 +1,37 @@
+//! A node with software that is costly to install: earlier releases, the Collector, Envoy, llama.cpp, Podman and schemathesis.
+//! The scripts in `.ci/tools` install it, and `cargo test-full` runs the tests.
+#![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
+#![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
+
+mod docker;
+mod examples;
+#[cfg(feature = "ext-proc")]
+mod ext_proc {
+    mod envoy;
+}
+mod history {
+    mod nodes;
+}
+mod llm {
+    mod usage;
+}
+mod mcp {
+    mod bridge {
+        mod people;
+    }
+    mod federation;
+}
+mod model;
+mod nodes {
+    mod budgets;
+    mod levels;
+    mod mcp;
+}
+mod openapi;
+mod operating {
+    mod surroundings;
+}
+mod published;
+mod telemetry;
+
+use octelium_testkit::{self as support, fixtures, ports};
