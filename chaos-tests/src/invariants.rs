@@ -1,33 +1,33 @@
 //! What must hold in every run: each promise in a file of its own, each shown by a test to catch a bug. Those that
 //! `real/history.rs` names judge real nodes by what their callers saw, the others see into simulated ones.
 
-pub(crate) mod answered;
-pub(crate) mod answered_budget;
-pub(crate) mod answered_window;
-pub(crate) mod approved_once;
+pub mod answered;
+pub mod answered_budget;
+pub mod answered_window;
+pub mod approved_once;
 pub(crate) mod budget;
-pub(crate) mod certified;
-pub(crate) mod charged_once;
-pub(crate) mod concurrent;
-pub(crate) mod confined;
+pub mod certified;
+pub mod charged_once;
+pub mod concurrent;
+pub mod confined;
 mod credited_once;
 pub(crate) mod equal_states;
-pub(crate) mod happened;
-pub(crate) mod held_back;
-pub(crate) mod kept;
+pub mod happened;
+pub mod held_back;
+pub mod kept;
 mod load_admitted;
-pub(crate) mod log_time;
-pub(crate) mod logged_in_once;
-pub(crate) mod one_effect;
-pub(crate) mod one_leadership;
-pub(crate) mod queued;
-pub(crate) mod register;
-pub(crate) mod replaced;
-pub(crate) mod revoked;
-pub(crate) mod rotated;
+pub mod log_time;
+pub mod logged_in_once;
+pub mod one_effect;
+pub mod one_leadership;
+pub mod queued;
+pub mod register;
+pub mod replaced;
+pub mod revoked;
+pub mod rotated;
 mod sequential_client;
 mod spent_of_granted;
-pub(crate) mod tool_calls;
+pub mod tool_calls;
 mod window;
 
 use octelium_consensus::{
@@ -52,7 +52,7 @@ pub struct Admitted {
 
 /// Sentences about what was broken; after the first few of a sort nothing new comes.
 #[derive(Debug, Default)]
-pub(crate) struct Broken(pub(crate) Vec<String>);
+pub struct Broken(pub Vec<String>);
 
 impl Broken {
     fn add(&mut self, sentence: impl FnOnce() -> String) {

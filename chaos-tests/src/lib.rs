@@ -6,7 +6,8 @@
 
 pub mod bench;
 pub mod digest;
-mod invariants;
+#[allow(missing_docs, reason = "it is public only for `tests/sim`")]
+pub mod invariants;
 pub mod raft;
 pub mod real;
 pub mod sim;

@@ -33,19 +33,3 @@ impl Deeds {
         idle.map(|(name, deed)| format!("happened: {} {name}, and none in the second half", deed.count)).collect()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_workload_that_never_works_or_stops_early_is_seen() {
-        let mut deeds = Deeds::default();
-        deeds.expect(&["log-ins"], 100);
-        assert_eq!(deeds.broken(200).len(), 1);
-        deeds.add("log-ins", 149);
-        assert_eq!(deeds.broken(200).len(), 1);
-        deeds.add("log-ins", 150);
-        assert!(deeds.broken(200).is_empty());
-    }
-}

@@ -1,5 +1,6 @@
 //! The simulations. They are one binary, so that they are linked once and run side by side.
 
 mod budgets;
+mod invariants;
 mod limits;
 mod raft;

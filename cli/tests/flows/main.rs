@@ -13,14 +13,13 @@ mod config_file;
 mod edit;
 mod export;
 mod import;
+mod imported;
 mod ingress;
 mod input;
 mod kubectl;
 mod prune;
 mod rate_limit;
 mod server;
-#[path = "../../../.ci/skip.rs"]
-mod skip;
 mod tables;
 #[cfg(unix)]
 mod text;
@@ -32,7 +31,7 @@ use std::{fs, path::Path};
 use octelium_api::{Kind, core, meta};
 use serde_json::{Value, json};
 
-use crate::server::{DOMAIN, Server, TOKEN};
+use crate::server::{DOMAIN, Server, TOKEN, log_in};
 
 const SERVICE: &str = "\
 kind: Service
@@ -51,11 +50,6 @@ fn manifest(server: &Server, name: &str, text: &str) -> String {
     let path = server.home().join(name);
     fs::write(&path, text).unwrap();
     path.display().to_string()
-}
-
-fn log_in(server: &Server) {
-    let run = server.run(&["login", "--auth-token", TOKEN]);
-    assert_eq!((run.code, run.out.as_str()), (0, "Logged in to test.example as root\n"), "{}", run.err);
 }
 
 #[test]

@@ -444,3 +444,8 @@ impl AsyncWrite for Io {
         Pin::new(&mut self.0).poll_shutdown(cx)
     }
 }
+
+pub fn log_in(server: &Server) {
+    let run = server.run(&["login", "--auth-token", TOKEN]);
+    assert_eq!((run.code, run.out.as_str()), (0, "Logged in to test.example as root\n"), "{}", run.err);
+}

@@ -132,6 +132,7 @@ fn read_cases(path: &Path, cases: &mut Vec<Case>) {
 }
 
 #[test]
+#[ignore = "it needs .ci/tools/opa: `cargo test-opa` runs it"]
 fn official_cases_pass_or_are_listed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let Some(folder) = skip::tool("opa/cases") else { return };

@@ -3,9 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
 mod cases;
-mod conformance;
-#[cfg(feature = "opa")]
-mod dialects;
 mod errors;
 mod examples;
 mod expressions;
@@ -16,8 +13,5 @@ mod plans;
 mod reads;
 #[cfg(feature = "opa")]
 mod rego;
-#[path = "../../../.ci/skip.rs"]
-mod skip;
 mod support;
-mod textproto;
 mod values;

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use octelium_openapi::{Document, Part, Position, Schema, resolve, walk};
 use serde_json::Value;
 
-use crate::{admit, skip};
+use crate::{gateway::admit, skip};
 
 /// Uses all of a document. Returns the operations that have no valid example, or aren't tools although their bodies aren't multipart.
 fn exercise(document: &Document, checks_schemas: impl Fn(usize) -> bool) -> Vec<String> {

@@ -1,12 +1,15 @@
 //! `import openapi`.
 
-use std::{fs, path::Path, process::Command};
+use std::fs;
 
-use octelium_api::{Kind, manifest};
-use octelium_openapi::Document;
+use octelium_api::Kind;
 use serde_json::{Value, json};
 
-use crate::{log_in, server::Server, skip};
+use crate::{
+    imported::{Imported, import_in},
+    log_in,
+    server::Server,
+};
 
 const ORDERS: &str = "\
 # Our orders.
@@ -17,40 +20,6 @@ servers: [{url: 'https://orders.example.com/v1'}]
 paths:
   /orders: {get: {operationId: list}}
 ";
-
-#[derive(Debug)]
-struct Imported {
-    out: String,
-    err: String,
-    /// The Config's.
-    text: String,
-    service: Value,
-}
-
-impl Imported {
-    fn document(&self) -> Value {
-        octelium_openapi::parse(&self.text).unwrap()
-    }
-}
-
-/// The error is stderr.
-fn import_in(directory: &Path, arguments: &[&str]) -> Result<Imported, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_octeliumctl"));
-    command.args(["import", "openapi"]).args(arguments).current_dir(directory).env_clear();
-    if !arguments.contains(&"--name") {
-        command.args(["--name", "orders"]);
-    }
-    let output = command.output().unwrap();
-    let (out, err) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
-    if !output.status.success() {
-        assert_eq!(out, "", "`apply` gets nothing");
-        return Err(err);
-    }
-    let documents = manifest::parse("stdout", &out, &manifest::Limits::default()).unwrap();
-    let [config, service] = [0, 1].map(|index| manifest::to_json(&documents[index].object));
-    assert_eq!(service["spec"]["config"]["http"]["openapi"]["fromConfig"], config["metadata"]["name"]);
-    Ok(Imported { out, err, text: config["data"]["value"].as_str().unwrap().to_owned(), service })
-}
 
 /// Imports the first of the files, in the folder `work`.
 fn import<T: AsRef<[u8]>>(files: &[(&str, T)], arguments: &[&str]) -> Result<Imported, String> {
@@ -306,34 +275,4 @@ fn a_large_document_loses_only_what_it_must() {
     let error = import(&[("a.json", document(json!({"name": "a", "in": "path", "schema": {"enum": [large]}})))], &[])
         .unwrap_err();
     assert!(error.contains("split it into several Services"), "{error}");
-}
-
-#[test]
-fn readmes_examples_of_swagger_2_are_imported() {
-    let Some(root) = skip::tool("openapi/node_modules/@readme/oas-examples/2.0") else { return };
-    let files: Vec<_> = ["json", "yaml"].iter().flat_map(|folder| fs::read_dir(root.join(folder)).unwrap()).collect();
-    assert!(files.len() >= 7);
-    for path in files.into_iter().map(|entry| entry.unwrap().path().display().to_string()) {
-        let imported = import_in(&root, &[&path, "--upstream", "http://127.0.0.1:9"]).unwrap();
-        let document = Document::read(&imported.text).unwrap();
-        assert!(document.warnings().is_empty() && !document.operations().is_empty(), "{path}: {}", imported.err);
-        (0..document.operations().len())
-            .for_each(|index| assert!(document.reference(index).is_example_valid, "{path}: {index}"));
-    }
-}
-
-#[test]
-fn githubs_description_fits_a_config_and_applies() {
-    let Some(root) = skip::tool("openapi/node_modules/@octokit/openapi/generated") else { return };
-    let imported = import_in(&root, &["api.github.com.json"]).unwrap();
-    assert!(
-        imported.err.contains("a Config holds 3 MiB") && !imported.err.contains("descriptions"),
-        "{}",
-        imported.err
-    );
-    assert_eq!(Document::read(&imported.text).unwrap().operations().len(), 1234);
-    let server = Server::start();
-    log_in(&server);
-    let run = server.run_with(&["apply", "-"], &[], imported.out.as_bytes());
-    assert_eq!(run.code, 0, "{}", run.err);
 }

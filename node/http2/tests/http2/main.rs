@@ -8,13 +8,10 @@ mod exchanges;
 mod far;
 mod floods;
 mod flow;
-mod h2spec;
 mod lifetime;
 mod malformed;
 mod random;
 mod responses;
 mod silence;
-#[path = "../../../../.ci/skip.rs"]
-mod skip;
 mod support;
 mod upstream;
