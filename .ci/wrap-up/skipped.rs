@@ -1,4 +1,5 @@
-//! Ends `cargo test --workspace` with the number of tests that were skipped, which libtest counts as passed.
+//! Ends `cargo test --workspace` with the number of tests that were skipped, which libtest counts as passed, and
+//! says that there are more.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,6 +11,12 @@ use std::{
 mod skip;
 
 fn main() -> io::Result<()> {
+    report_skipped()?;
+    println!("These were the quick tests. `.ci/run` also runs those of clusters, the manual and outside programs.");
+    Ok(())
+}
+
+fn report_skipped() -> io::Result<()> {
     let text = match fs::read_to_string(skip::log()) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         read => read?,
@@ -19,6 +26,5 @@ fn main() -> io::Result<()> {
     for reason in tests.values().collect::<BTreeSet<_>>() {
         println!("{:5}  {reason}", tests.values().filter(|other| *other == reason).count());
     }
-    println!("To install all of their programs and run them, use `.ci/run tests` as root on Debian.\n");
     fs::remove_file(skip::log())
 }

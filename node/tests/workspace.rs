@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 
+mod workspace {
+    mod tiers;
+}
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
