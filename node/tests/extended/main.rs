@@ -26,6 +26,7 @@ mod nodes {
     mod budgets;
     mod levels;
     mod mcp;
+    mod upgrade;
 }
 mod openapi;
 mod operating {
@@ -35,3 +36,8 @@ mod published;
 mod telemetry;
 
 use octelium_testkit::{self as support, fixtures, ports};
+
+/// The node of 0.4.0.
+const LAST_RELEASE: &str = "release/c7e6744f/octelium-node";
+/// For tests of what a member with a lower level holds back.
+const RELEASE_0_3: &str = "release/8f10f096/octelium-node";

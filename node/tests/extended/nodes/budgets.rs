@@ -3,8 +3,9 @@
 use serde_json::json;
 use tonic::Code;
 
-use super::levels::{RELEASE, empty, start_old};
+use super::levels::{empty, start_old};
 use crate::{
+    RELEASE_0_3,
     fixtures::nodes::{
         Member,
         budgets::{Caller, DOLLAR, counted, release, remove, rotate},
@@ -15,7 +16,7 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_count_of_the_last_release_survives_the_upgrade_and_every_change() {
-    let Some(program) = tool(RELEASE) else { return };
+    let Some(program) = tool(RELEASE_0_3) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let mut old = empty();
     // One of two nodes must keep its address, since there is no majority to record another.

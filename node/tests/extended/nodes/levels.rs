@@ -11,6 +11,7 @@ use tokio::process::Command;
 use tonic::Code;
 
 use crate::{
+    RELEASE_0_3,
     fixtures::{
         nodes::{Member, arguments, everywhere, nodes, voters},
         teams::{open_service, team},
@@ -29,8 +30,6 @@ use crate::{
         upstream::Upstream,
     },
 };
-
-pub const RELEASE: &str = "release/8f10f096/octelium-node";
 
 pub fn empty() -> Member {
     Member { directory: tempfile::tempdir().unwrap(), process: None }
@@ -64,7 +63,7 @@ async fn record_usage(api: &Api, requests: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_field_waits_for_the_last_old_member_and_then_keeps_old_nodes_out() {
-    let Some(release) = tool(RELEASE) else { return };
+    let Some(release) = tool(RELEASE_0_3) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let provider = Provider::start(Vendor::Own).await;
     // Each version admits the other.
@@ -148,7 +147,7 @@ async fn a_new_field_waits_for_the_last_old_member_and_then_keeps_old_nodes_out(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn teams_wait_for_the_last_old_member_and_then_span_the_nodes() {
-    let Some(release) = tool(RELEASE) else { return };
+    let Some(release) = tool(RELEASE_0_3) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let (founder, mut other, upstream) = (Member::start(&[]).await, empty(), Upstream::ok().await);
     start_old(&release, &mut other, &["--join", &founder.invitation("10m").await]).await.unwrap();

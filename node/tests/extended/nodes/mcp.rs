@@ -3,8 +3,9 @@
 use octelium_api::control::ApplyRequest;
 use serde_json::json;
 
-use super::levels::{RELEASE, empty, start_old};
+use super::levels::{empty, start_old};
 use crate::{
+    RELEASE_0_3,
     fixtures::nodes::{Member, everywhere},
     support::{
         manifest,
@@ -19,7 +20,7 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_and_new_nodes_continue_each_others_mcp_sessions() {
-    let Some(release) = tool(RELEASE) else { return };
+    let Some(release) = tool(RELEASE_0_3) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let (mut old, m0) = (empty(), Server::start("m0", LEGACY).await);
     m0.state().tools = vec![server::tool("session", true)];

@@ -6,6 +6,7 @@ use serde_json::json;
 use tokio::process::Command;
 
 use crate::{
+    LAST_RELEASE, RELEASE_0_3,
     fixtures::mcp::bridge::{people::note, start},
     support::{
         mcp::{Client, LEGACY, MODERN, config, service},
@@ -16,7 +17,16 @@ use crate::{
 
 #[tokio::test]
 async fn people_stay_apart_behind_a_node_of_the_last_release() {
-    let Some(release) = tool("release/8f10f096/octelium-node") else { return };
+    assert_people_stay_apart(LAST_RELEASE).await;
+}
+
+#[tokio::test]
+async fn people_stay_apart_behind_a_node_of_release_0_3() {
+    assert_people_stay_apart(RELEASE_0_3).await;
+}
+
+async fn assert_people_stay_apart(release: &str) {
+    let Some(release) = tool(release) else { return };
     let Some(bridge) = start(&[]).await else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let (directory, mut command) = (tempfile::tempdir().unwrap(), Command::new(release));

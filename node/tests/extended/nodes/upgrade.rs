@@ -1,0 +1,113 @@
+//! A cluster with real nodes of the last release, 0.4.0.
+
+use std::fs;
+
+use octelium_api::level::Level;
+use serde_json::json;
+
+use super::levels::{empty, start_old};
+use crate::{
+    LAST_RELEASE,
+    fixtures::nodes::{
+        Member,
+        budgets::{Caller, counted},
+        everywhere, voters,
+    },
+    ports::free,
+    support::{
+        api::Api,
+        cluster::DOMAIN,
+        http::{Connection, get},
+        manifest::{resource, service},
+        mcp::{
+            self, Client, LEGACY,
+            server::{self, Server},
+        },
+        tool, until,
+        upstream::Upstream,
+    },
+};
+
+/// The last release's level. This program's may be higher.
+const LEVEL: Level = Level::NOTIFIERS;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Version {
+    Old,
+    New,
+}
+
+fn api_at(member: &Member) -> Api {
+    Api::anonymous(member.process().https, &member.process().ca_file(), &format!("octelium-api.{DOMAIN}"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade() {
+    let Some(release) = tool(LAST_RELEASE) else { return };
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let addresses = [free(), free(), free()].map(|address| address.to_string());
+    let start = async |member: &mut Member, index: usize, version: Version, more: &[&str]| {
+        let arguments = [&["--cluster-listen", addresses[index].as_str()], more].concat();
+        match version {
+            Version::Old => start_old(&release, member, &arguments).await.unwrap(),
+            Version::New => member.restart(&arguments).await,
+        }
+    };
+
+    // Each version admits the other.
+    let mut versions = [Version::Old, Version::New, Version::Old];
+    let mut members = [empty(), empty(), empty()];
+    start(&mut members[0], 0, versions[0], &[]).await;
+    let api = members[0].process().api().await;
+    for index in [1, 2] {
+        let invitation = members[index - 1].invitation("10m").await;
+        start(&mut members[index], index, versions[index], &["--join", &invitation]).await;
+    }
+    voters(&api, 3).await;
+    let root_token = fs::read_to_string(members[0].data().join("root.token")).unwrap();
+    let root = api_at(&members[0]).try_log_in(&root_token, &[]).await.unwrap().access_token;
+
+    let (upstream, tools) = (Upstream::ok().await, Server::start("m0", LEGACY).await);
+    tools.state().tools = vec![server::tool("session", true)];
+    let configs = ["a", "b"].map(|name| mcp::config(name, &tools.url()));
+    // This raises the cluster to the release's level, so that nodes use the newest forms that both versions know.
+    let notifier =
+        resource("Notifier", "ops", json!({ "webhook": { "url": upstream.url() }, "events": ["BUDGET_SPENT"] }));
+    api.apply(&[notifier, mcp::service(&configs, json!({}))]).await;
+    let token = api.caller("bob").await;
+    let caller = Caller::new(&api, 30).await;
+    let client = Client::connect(members[0].process().http, LEGACY, Some(&token)).await;
+    let session = client.text("a_session", json!({})).await;
+
+    // The rollback comes first, because the level may rise once no old member is left.
+    let steps = [(1, Version::Old), (2, Version::New), (0, Version::New), (1, Version::New)];
+    let mut dollars = 0;
+    for (step, (index, version)) in steps.into_iter().enumerate() {
+        let exit = members[index].process.take().unwrap().signal("TERM").await;
+        assert_eq!(exit.code, Some(0), "{exit:?}");
+        start(&mut members[index], index, version, &[]).await;
+        versions[index] = version;
+        let api = api_at(&members[index]).with(&root);
+        voters(&api, 3).await;
+
+        let name = format!("step-{step}");
+        let document = service(&name, &upstream.url(), json!({})).to_string();
+        everywhere(&api, &until("a leader", async || api.try_apply(&document).await.ok()).await).await;
+        for member in &members {
+            let (address, request) = (member.process().http, get(&name, "/").token(&token));
+            until("the new Service", async || {
+                (Connection::plain(address).await.call(&request).await.status == 200).then_some(())
+            })
+            .await;
+            assert_eq!(client.at(address).text("a_session", json!({})).await, session, "{versions:?}");
+            assert_eq!(caller.status(member).await, 200, "{versions:?}");
+            dollars += 1;
+        }
+        let what = format!("a count of {dollars} dollars with {versions:?}");
+        until(&what, async || (counted(&api).await == [(dollars, 0)]).then_some(())).await;
+
+        let cluster = voters(&api, 3).await;
+        let highest = if versions.contains(&Version::Old) { LEVEL } else { Level::CURRENT };
+        assert!((LEVEL..=highest).contains(&Level(cluster.level)), "{versions:?}: {cluster:?}");
+    }
+}
