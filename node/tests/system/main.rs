@@ -19,15 +19,7 @@ mod forward_proxy;
 mod grpc;
 mod health;
 #[cfg(feature = "kubernetes")]
-mod kubernetes {
-    mod containers;
-    mod endpoints;
-    mod gitops;
-    mod members;
-    mod routes;
-    mod server;
-    mod service_accounts;
-}
+mod kubernetes;
 mod llm;
 mod mcp;
 mod mcp_peers;
