@@ -9,6 +9,8 @@ mod check;
 mod choosing;
 mod costs;
 mod counts;
+#[cfg(all(feature = "ext-proc", feature = "lua"))]
+mod entrances;
 mod expressions;
 mod fallback;
 mod further;

@@ -1,0 +1,102 @@
+//! The rows: turns an entry of `controls.yaml` into resources.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::mocks::Mocks;
+use crate::support::{
+    llm::{Gateway, model, with},
+    manifest::{inline, resource, rule},
+    mcp,
+};
+
+/// That of a control's Budget or named configuration.
+pub const NAME: &str = "control";
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Control {
+    /// Beside a rule that allows everything.
+    rule: Option<Value>,
+    /// One of the plugins that every mode has.
+    plugin: Option<Value>,
+    /// Laid over `llm`.
+    llm: Option<Value>,
+    /// The `llm` of a configuration that a rule chooses for the marked prompt's model.
+    chosen: Option<Value>,
+    /// The spec of a Budget.
+    pub budget: Option<Value>,
+    /// What shows at the provider that it has edited a request.
+    pub mark: Option<String>,
+    /// Whether it acts only on a prompt that is sent again.
+    pub is_repeated: bool,
+    pub needs_raw_id: bool,
+    pub trace: Option<Trace>,
+}
+
+/// Where a control shows that changes nothing for the caller or the provider.
+#[derive(Deserialize)]
+pub enum Trace {
+    Shadow,
+    Content,
+}
+
+impl Control {
+    pub fn all(mocks: &Mocks) -> BTreeMap<String, Self> {
+        let text = super::read("node/tests/it/llm/entrances/controls.yaml");
+        serde_saphyr::from_str(&text.replace("$PROCESSOR", &mocks.processor.address)).unwrap()
+    }
+
+    /// Two Services with this control: `ai` has models, and `api` has them beside the operations that tools call.
+    pub fn resources(&self, gateway: &Gateway, mocks: &Mocks) -> Vec<Value> {
+        let upstream = json!({ "url": mocks.provider.url() });
+        let models =
+            ["small", "large"].map(|name| model(name, &[&format!("oai/gpt-{name}"), &format!("ant/claude-{name}")]));
+        let llm = self.llm.iter().cloned().fold(json!({ "models": models }), with);
+        let plugins = self.plugin.as_ref().map_or(json!({}), |plugin| json!({ "plugins": [plugin] }));
+        let rules: Vec<_> = [rule("ALLOW", "true")].into_iter().chain(self.rule.clone()).collect();
+
+        let mut configs = gateway.configs()[..2].to_vec();
+        configs.iter_mut().for_each(|config| config["upstream"] = upstream.clone());
+        configs.push(json!({ "name": "judge", "upstream": { "url": mocks.judge.url() } }));
+        configs.extend(self.chosen.iter().map(|llm| json!({ "name": NAME, "parent": "default", "llm": llm })));
+        let choice = json!({ "condition": { "match": "ctx.request.llm.model == 'large'" }, "configName": NAME });
+        let service = |name, mode: &str, config: Value, configs: Vec<Value>| {
+            let dynamic = json!({ "configs": configs, "rules": self.chosen.as_ref().map(|_| [&choice]) });
+            let spec = json!({ "mode": mode, "isPublic": true, "authorization": inline(&rules), "config": config });
+            resource("Service", name, with(spec, json!({ "dynamicConfig": dynamic })))
+        };
+
+        let http = with(json!({ "llm": llm, "openapi": { "fromConfig": "operations" } }), plugins.clone());
+        let llm = with(with(llm, plugins), json!({ "passThrough": ["BATCHES"] }));
+        let long_configs = configs.iter().cloned().map(long_form).collect();
+        let mut all = vec![
+            service("ai", "LLM", json!({ "llm": llm }), configs),
+            service("api", "HTTP", json!({ "upstream": upstream, "http": http }), long_configs),
+        ];
+        all.extend(self.budget.clone().map(|spec| resource("Budget", NAME, spec)));
+        all
+    }
+}
+
+/// A named configuration as mode HTTP takes it.
+fn long_form(config: Value) -> Value {
+    let http = config.get("llm").map(|llm| json!({ "llm": with(llm.clone(), json!({ "auth": null })) }));
+    with(config, json!({ "llm": null, "http": http }))
+}
+
+/// The document of `api`, and the Service that has its operations as the tools `api_note` and `api_chat`.
+pub fn tools() -> Vec<Value> {
+    let operation = |id: &str| {
+        let body = json!({ "required": true, "content": { "application/json": { "schema": { "type": "object" } } } });
+        json!({ "post": { "operationId": id, "requestBody": body, "responses": { "200": { "description": "OK" } } } })
+    };
+    let paths = json!({ "/notes": operation("note"), "/v1/chat/completions": operation("chat") });
+    let document = json!({ "openapi": "3.1.0", "info": { "title": "Notes", "version": "1" }, "paths": paths });
+    vec![
+        with(resource("Config", "operations", json!({})), json!({ "data": { "value": document.to_string() } })),
+        mcp::service(&[], json!({ "servers": [{ "service": "api" }] })),
+    ]
+}
