@@ -3,9 +3,13 @@
 mod assertion;
 mod person;
 
-use std::time::{Duration, SystemTime};
+use std::{
+    cell::Cell,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::{Context, bail};
+use futures_util::future::LocalBoxFuture;
 use octelium_api::{
     auth::{
         AuthenticateWithAuthenticationTokenRequest, AuthenticateWithRefreshTokenRequest, LogoutRequest, SessionToken,
@@ -52,6 +56,8 @@ pub type User = UserClient<Authenticated>;
 pub type Auth = AuthClient<Authenticated>;
 /// A channel whose requests carry the caller's token.
 pub type Authenticated = InterceptedService<Channel, Caller>;
+/// A call that keeps its response to itself, so that the code that repeats it isn't compiled again for each caller.
+type DynCall<'a> = dyn Fn(Authenticated) -> LocalBoxFuture<'a, Result<(), Status>> + 'a;
 
 /// The metadata for the refresh token, in calls about the Session itself.
 const REFRESH_TOKEN: &str = "x-octelium-refresh-token";
@@ -351,20 +357,26 @@ impl Cluster {
         channel: Channel,
         call: impl AsyncFn(Authenticated) -> Result<Response<T>, Status>,
     ) -> anyhow::Result<T> {
-        match self.call_once(&channel, &call).await {
+        let response = Cell::new(None);
+        let keep = async |channel| {
+            response.set(Some(call(channel).await?.into_inner()));
+            Ok(())
+        };
+        self.call_dyn(&channel, &|channel| Box::pin(keep(channel))).await?;
+        Ok(response.take().expect("a call that succeeded has a response"))
+    }
+
+    async fn call_dyn(&mut self, channel: &Channel, call: &DynCall<'_>) -> anyhow::Result<()> {
+        match self.call_once(channel, call).await {
             Err(error) if !self.allows_lockout && lockout::is_intended(&error, self.forced)? => {
                 self.allows_lockout = true;
-                self.call_once(&channel, &call).await
+                self.call_once(channel, call).await
             }
             answer => answer,
         }
     }
 
-    async fn call_once<T>(
-        &mut self,
-        channel: &Channel,
-        call: &impl AsyncFn(Authenticated) -> Result<Response<T>, Status>,
-    ) -> anyhow::Result<T> {
+    async fn call_once(&mut self, channel: &Channel, call: &DynCall<'_>) -> anyhow::Result<()> {
         let allows_lockout = self.allows_lockout;
         let access = self.access(None).await?;
         match attempt(channel, &access, allows_lockout, call).await {
@@ -374,9 +386,9 @@ impl Cluster {
                 let access = self.access(access.token.as_deref()).await?;
                 let again = attempt(channel, &access, allows_lockout, call).await;
                 let again = if is_repeated(&status) { again.map_err(repeated) } else { again };
-                Ok(again.map_err(rpc::Error::from)?.into_inner())
+                Ok(again.map_err(rpc::Error::from)?)
             }
-            other => Ok(other.map_err(rpc::Error::from)?.into_inner()),
+            other => Ok(other.map_err(rpc::Error::from)?),
         }
     }
 
@@ -590,12 +602,7 @@ fn refused_login(status: Status) -> anyhow::Error {
 }
 
 /// Makes a call with this access token.
-async fn attempt<T>(
-    channel: &Channel,
-    access: &Access,
-    allows_lockout: bool,
-    call: impl AsyncFn(Authenticated) -> Result<Response<T>, Status>,
-) -> Result<Response<T>, Status> {
+async fn attempt(channel: &Channel, access: &Access, allows_lockout: bool, call: &DynCall<'_>) -> Result<(), Status> {
     let caller = match &access.token {
         Some(token) => Caller::by_access_token(token)?,
         None => Caller::default(),
@@ -680,8 +687,6 @@ async fn retrying<T>(call: impl AsyncFn() -> Result<T, Status>) -> Result<T, Sta
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
