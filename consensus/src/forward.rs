@@ -1,8 +1,10 @@
 //! Proposing and reading from any node: what the leader alone can do is asked of it.
+//!
+//! Futures that many crates await are boxed, so that they are compiled, and proved to be `Send`, only here.
 
 use std::time::Duration;
 
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use octelium_api::level::Level;
 use openraft::{
     BasicNode, ReadPolicy,
@@ -46,37 +48,39 @@ impl Replica {
     /// # Errors
     /// [`Error::Invalid`], [`Error::Full`] and [`Error::NotLeader`] changed nothing. After the others the outcome is unknown; a command with a
     /// request id can be proposed again.
-    pub async fn propose(&self, mut command: Command) -> Result<Outcome, Error> {
-        if self.inner.peers.is_some() && command.request_id.is_empty() && !command.writes.is_empty() {
-            // So that it can be tried again when a leader is lost while it is under way.
-            command.request_id = machine::request_id();
-        }
-        let proposal = Proposal::new(command)?;
-        let _permit = self.inner.permits.acquire().await.map_err(|_| Error::Closed)?;
-        let has_id = !proposal.command.request_id.is_empty();
-        let proposed = Instant::now();
-        let deadline = proposed + LEADER_WITHIN;
-        let mut may_have_written = false;
-        loop {
-            let result = match self.propose_somewhere(&proposal, deadline).await {
-                // Of this try that is so, and of an earlier one nobody knows.
-                Err(Error::NotLeader | Error::Full { .. }) if may_have_written => Err(Error::Unknown),
-                result => result,
-            };
-            may_have_written |= matches!(result, Err(Error::Unknown));
-            if result.is_ok() {
-                self.inner.metrics.observe(Timed::Commit, proposed.elapsed());
+    pub fn propose(&self, mut command: Command) -> BoxFuture<'_, Result<Outcome, Error>> {
+        Box::pin(async move {
+            if self.inner.peers.is_some() && command.request_id.is_empty() && !command.writes.is_empty() {
+                // So that it can be tried again when a leader is lost while it is under way.
+                command.request_id = machine::request_id();
             }
-            let is_worth_another = match &result {
-                Err(Error::NotLeader) => true,
-                Err(Error::Unknown) => has_id,
-                _ => false,
-            };
-            if !is_worth_another || self.inner.peers.is_none() || Instant::now() + AGAIN_AFTER >= deadline {
-                return result;
+            let proposal = Proposal::new(command)?;
+            let _permit = self.inner.permits.acquire().await.map_err(|_| Error::Closed)?;
+            let has_id = !proposal.command.request_id.is_empty();
+            let proposed = Instant::now();
+            let deadline = proposed + LEADER_WITHIN;
+            let mut may_have_written = false;
+            loop {
+                let result = match self.propose_somewhere(&proposal, deadline).await {
+                    // Of this try that is so, and of an earlier one nobody knows.
+                    Err(Error::NotLeader | Error::Full { .. }) if may_have_written => Err(Error::Unknown),
+                    result => result,
+                };
+                may_have_written |= matches!(result, Err(Error::Unknown));
+                if result.is_ok() {
+                    self.inner.metrics.observe(Timed::Commit, proposed.elapsed());
+                }
+                let is_worth_another = match &result {
+                    Err(Error::NotLeader) => true,
+                    Err(Error::Unknown) => has_id,
+                    _ => false,
+                };
+                if !is_worth_another || self.inner.peers.is_none() || Instant::now() + AGAIN_AFTER >= deadline {
+                    return result;
+                }
+                sleep(AGAIN_AFTER).await;
             }
-            sleep(AGAIN_AFTER).await;
-        }
+        })
     }
 
     async fn propose_somewhere(&self, proposal: &Proposal, deadline: Instant) -> Result<Outcome, Error> {
@@ -271,17 +275,19 @@ impl Replica {
     ///
     /// # Errors
     /// [`Error::NotLeader`], also when no quorum answers; [`Error::Behind`]; or the replica stopped.
-    pub async fn confirm(&self) -> Result<u64, Error> {
-        let deadline = Instant::now() + LEADER_WITHIN;
-        loop {
-            let result = self.confirm_once(deadline).await;
-            // A connection that broke is found broken only by who uses it, and a leader is lost only for a while.
-            let is_worth_another = matches!(result, Err(Error::NotLeader)) && self.inner.peers.is_some();
-            if !is_worth_another || Instant::now() + AGAIN_AFTER >= deadline {
-                return result;
+    pub fn confirm(&self) -> BoxFuture<'_, Result<u64, Error>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + LEADER_WITHIN;
+            loop {
+                let result = self.confirm_once(deadline).await;
+                // A connection that broke is found broken only by who uses it, and a leader is lost only for a while.
+                let is_worth_another = matches!(result, Err(Error::NotLeader)) && self.inner.peers.is_some();
+                if !is_worth_another || Instant::now() + AGAIN_AFTER >= deadline {
+                    return result;
+                }
+                sleep(AGAIN_AFTER).await;
             }
-            sleep(AGAIN_AFTER).await;
-        }
+        })
     }
 
     /// As [`Self::confirm`], and asks once.
@@ -333,16 +339,18 @@ impl Replica {
     }
 
     /// `None`: there is nobody to ask.
-    pub(crate) async fn send(
+    pub(crate) fn send(
         &self,
         target: Target,
         method: Method,
         request: Vec<u8>,
         deadline: Instant,
-    ) -> Option<Result<bytes::Bytes, LinkError>> {
-        let (peers, (node, at)) = (self.inner.peers.as_ref()?, target?);
-        let within = deadline.saturating_duration_since(Instant::now());
-        Some(peers.link.call(node, &at.addr, method, whole(request), within).await)
+    ) -> BoxFuture<'_, Option<Result<bytes::Bytes, LinkError>>> {
+        Box::pin(async move {
+            let (peers, (node, at)) = (self.inner.peers.as_ref()?, target?);
+            let within = deadline.saturating_duration_since(Instant::now());
+            Some(peers.link.call(node, &at.addr, method, whole(request), within).await)
+        })
     }
 
     /// The same for a request that can be repeated. It is given up once another node leads: one that hangs keeps its

@@ -19,7 +19,7 @@ use crate::{
     error::Error,
     form,
     machine::boot_time_ns,
-    replica::{Inner, Replica},
+    replica::{Erased, Inner, Replica},
     state::keyspace,
     transport::{LinkError, Method, wire},
     voters,
@@ -613,7 +613,7 @@ impl Replica {
 }
 
 /// As long as the replica lives: gives votes to those who can use them while this node leads.
-pub async fn keep(inner: Weak<Inner>) {
+pub async fn keep(inner: Weak<Erased<Inner>>) {
     let mut leads_since: Option<Instant> = None;
     loop {
         sleep(LOOK_EVERY).await;

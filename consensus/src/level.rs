@@ -2,7 +2,7 @@
 //!
 //! An older node can't read the entry that records it, so it never applies what follows.
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use octelium_api::level::Level;
 
 use crate::{
@@ -19,12 +19,14 @@ impl Replica {
     ///
     /// # Errors
     /// [`Error::Members`] if a member isn't known to have it, or [`Error::NotLeader`].
-    pub async fn require(&self, level: Level) -> Result<(), Error> {
-        self.check_level(level).await?;
-        if level >= Level::RECORDED && level > self.state().level() {
-            self.change(wire::Wanted::Level(level.0)).boxed().await?;
-        }
-        Ok(())
+    pub fn require(&self, level: Level) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            self.check_level(level).await?;
+            if level >= Level::RECORDED && level > self.state().level() {
+                self.change(wire::Wanted::Level(level.0)).boxed().await?;
+            }
+            Ok(())
+        })
     }
 
     /// As [`Self::require`], for what also works at a lower level. It asks nobody while a member is known to lack this one.

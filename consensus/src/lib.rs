@@ -52,6 +52,6 @@ pub use metrics::{GroupStatus, Metrics, Timed};
 pub use octelium_api::level::Level;
 pub use raft::LeaderId;
 pub use recover::{Recovered, recover};
-pub use replica::{Options, Peers, Replica, Start};
+pub use replica::{Erased, Options, Peers, Replica, Start};
 pub use seal::SealingKey;
 pub use state::{Change, State, Stored};

@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     fs::File,
+    ops::Deref,
     panic::AssertUnwindSafe,
     path::{Path, PathBuf},
     sync::{
@@ -109,8 +110,11 @@ impl Options {
 /// This node's copy of the replicated state. Clones are handles to the same one.
 #[derive(Clone)]
 pub struct Replica {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: Arc<Erased<Inner>>,
 }
+
+/// Hides a large type from the compiler, which would go through all its fields again for each future that holds it and must be `Send`.
+pub type Erased<T> = dyn Deref<Target = T> + Send + Sync;
 
 /// Answers a question.
 pub(crate) type InspectHandler = Box<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
@@ -219,7 +223,7 @@ impl Replica {
         };
         known.set(raft.clone()).ok(); // nobody else sets it
         Ok(Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(Box::new(Inner {
                 raft,
                 node_id,
                 peers: options.peers,
@@ -247,7 +251,7 @@ impl Replica {
                 disk,
                 writer: Mutex::new(Some(log.thread)),
                 lock,
-            }),
+            })),
         })
     }
 
