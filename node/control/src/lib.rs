@@ -18,11 +18,14 @@ mod reports;
 mod resources;
 mod rpc;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    ops::Deref,
+    sync::{Arc, OnceLock},
+};
 
 use octelium_actors::{Views, rehearsal::Reader};
 use octelium_api::meta::ObjectReference;
-use octelium_consensus::{Replica, SealingKey, state::TOKEN_KEY_PREFIX};
+use octelium_consensus::{Erased, Replica, SealingKey, state::TOKEN_KEY_PREFIX};
 use octelium_http::client::HttpClient;
 use octelium_tokens::{KeyError, TokenKeys, seal};
 use parking_lot::Mutex;
@@ -122,7 +125,17 @@ pub struct Control {
 }
 
 /// What all layers share. A layer uses only the fields whose types are its own or a lower layer's.
-pub(crate) struct Inner {
+pub(crate) struct Inner(Box<Erased<Parts>>);
+
+impl Deref for Inner {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.0
+    }
+}
+
+pub(crate) struct Parts {
     store: Store,
     hooks: Hooks,
     /// Where the cluster is reached from outside, e.g. `https://octelium.localhost:8443`.
@@ -213,7 +226,7 @@ impl Control {
         let store = Store::new(replica, views, sealing, domain, clock, runtime, namespaces);
         let public_url = public_url.trim_end_matches('/').to_owned();
         Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(Inner(Box::new(Box::new(Parts {
                 store,
                 hooks,
                 public_url,
@@ -236,7 +249,7 @@ impl Control {
                 explanations: Arc::new(Semaphore::new(why::TURNS)),
                 rotation,
                 events: events::Memory::default(),
-            }),
+            })))),
         }
     }
 

@@ -1,10 +1,13 @@
 //! The one way by which anything changes: read the newest state, plan, propose, wait until requests see it.
+//!
+//! What every change awaits is boxed, so that the compiler proves only once that it is `Send`.
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use octelium_actors::Views;
 use octelium_api::{Object, status};
-use octelium_consensus::{Command, Outcome, Replica, SealingKey, State, Write, state::keyspace};
+use octelium_consensus::{Command, Erased, Outcome, Replica, SealingKey, State, Write, state::keyspace};
 use tokio::{sync::Mutex, time::timeout};
 use tonic::Code;
 use tracing::{Instrument, field::Empty, info_span};
@@ -25,7 +28,7 @@ const VIEWS_WITHIN: Duration = Duration::from_secs(5);
 
 pub struct Store {
     pub replica: Replica,
-    pub views: Views,
+    pub views: Box<Erased<Views>>,
     pub sealing: Arc<SealingKey>,
     pub domain: Arc<str>,
     pub counted: Counted,
@@ -84,7 +87,7 @@ impl Store {
         Self {
             counted: Counted::new(clock, &replica.state(), &sealing),
             replica,
-            views,
+            views: Box::new(Box::new(views)),
             sealing,
             domain: domain.into(),
             container_runtime,
@@ -113,12 +116,14 @@ impl Store {
     ///
     /// # Errors
     /// As there.
-    pub async fn catch_up_views(&self) -> Result<(), Rejection> {
-        self.catch_up().await?;
-        let index = self.state().index();
-        timeout(VIEWS_WITHIN, self.views.reached(index))
-            .await
-            .map_err(|_| Rejection::new(Code::Unavailable, "the views don't follow the replicated state"))
+    pub fn catch_up_views(&self) -> BoxFuture<'_, Result<(), Rejection>> {
+        Box::pin(async move {
+            self.catch_up().await?;
+            let index = self.state().index();
+            timeout(VIEWS_WITHIN, self.views.reached(index))
+                .await
+                .map_err(|_| Rejection::new(Code::Unavailable, "the views don't follow the replicated state"))
+        })
     }
 
     /// An empty plan over the state that this node has.
@@ -131,18 +136,30 @@ impl Store {
     ///
     /// # Errors
     /// Those of `build`, everything that is wrong with the plan, or that it can't be committed now.
-    pub async fn change<T, E: From<Rejection>>(
+    pub async fn change<T: Send, E: From<Rejection>>(
         &self,
         actor: &Actor,
-        mut build: impl FnMut(&mut Plan) -> Result<T, E>,
+        mut build: impl FnMut(&mut Plan) -> Result<T, E> + Send,
     ) -> Result<Done<T>, E> {
+        let mut value = None;
+        let Done { index, revision, proposal, .. } =
+            self.change_dyn(actor, &mut |plan| build(plan).map(|built| value = Some(built))).await?;
+        Ok(Done { value: value.expect("a change that is done was built"), index, revision, proposal })
+    }
+
+    /// Takes `dyn`, so that it isn't compiled again for each caller.
+    async fn change_dyn<E: From<Rejection>>(
+        &self,
+        actor: &Actor,
+        build: &mut (dyn FnMut(&mut Plan) -> Result<(), E> + Send),
+    ) -> Result<Done<()>, E> {
         let mut alone = self.one_by_one.lock().await;
         let mut is_newest = false;
         for _ in 0..ATTEMPTS {
             let mut plan = self.plan(actor);
             let (now, known) = (plan.now(), plan.state().index());
-            let planned = build(&mut plan).and_then(|value| Ok((value, plan.into_proposal(&self.sealing)?)));
-            let is_change = planned.as_ref().is_ok_and(|(_, proposal)| !proposal.writes.is_empty());
+            let planned = build(&mut plan).and_then(|()| Ok(plan.into_proposal(&self.sealing)?));
+            let is_change = planned.as_ref().is_ok_and(|proposal| !proposal.writes.is_empty());
             if !is_change && !is_newest {
                 // This node may lag. Before it answers that nothing changes, or that the change is refused, it catches
                 // up with the leader; other changes don't wait for that.
@@ -154,12 +171,12 @@ impl Store {
                     continue;
                 }
             }
-            let (value, proposal) = planned?;
+            let proposal = planned?;
             match self.propose(&proposal, now, String::new()).await? {
                 (Outcome::Applied { index }, revision) => {
                     drop(alone);
                     self.visible(index).await;
-                    return Ok(Done { value, index, revision, proposal });
+                    return Ok(Done { value: (), index, revision, proposal });
                 }
                 (Outcome::Conflict { kind, name, reason }, _) => {
                     tracing::info!(%kind, name, reason, "a change met another one and is planned anew");
@@ -254,24 +271,31 @@ impl Store {
     }
 
     /// Commits the writes together with their revision, whose id it returns too.
-    async fn propose(&self, proposal: &Proposal, now: Now, request_id: String) -> Result<(Outcome, String), Rejection> {
-        if proposal.writes.is_empty() {
-            return Ok((Outcome::Applied { index: 0 }, String::new()));
-        }
-        proposal.writes.iter().try_for_each(check_listed)?;
-        upgrade::require_for(&self.replica, &proposal.writes).await?;
-        let (kept, id) = describe(proposal)
-            .map(|mut revision| {
-                (rings::keep(&self.state(), &self.sealing, &mut revision, proposal.ring.as_deref()), revision.id)
-            })
-            .unwrap_or_default();
-        let mut writes = [proposal.writes.as_slice(), &kept].concat();
-        if !proposal.carries.is_empty() && upgrade::allow_carrying(&self.replica).await? {
-            writes.push(Write::CarryBudgets { carries: proposal.carries.clone() });
-        }
-        let command =
-            Command { request_id, requires: proposal.requires.clone(), ..Command::new(now.unix_nanos(), writes) };
-        Ok((self.commit(command).await?, id))
+    fn propose<'a>(
+        &'a self,
+        proposal: &'a Proposal,
+        now: Now,
+        request_id: String,
+    ) -> BoxFuture<'a, Result<(Outcome, String), Rejection>> {
+        Box::pin(async move {
+            if proposal.writes.is_empty() {
+                return Ok((Outcome::Applied { index: 0 }, String::new()));
+            }
+            proposal.writes.iter().try_for_each(check_listed)?;
+            upgrade::require_for(&self.replica, &proposal.writes).await?;
+            let (kept, id) = describe(proposal)
+                .map(|mut revision| {
+                    (rings::keep(&self.state(), &self.sealing, &mut revision, proposal.ring.as_deref()), revision.id)
+                })
+                .unwrap_or_default();
+            let mut writes = [proposal.writes.as_slice(), &kept].concat();
+            if !proposal.carries.is_empty() && upgrade::allow_carrying(&self.replica).await? {
+                writes.push(Write::CarryBudgets { carries: proposal.carries.clone() });
+            }
+            let command =
+                Command { request_id, requires: proposal.requires.clone(), ..Command::new(now.unix_nanos(), writes) };
+            Ok((self.commit(command).await?, id))
+        })
     }
 
     async fn commit(&self, command: Command) -> Result<Outcome, Rejection> {
@@ -300,11 +324,16 @@ impl Store {
     }
 
     /// Waits until requests are decided by the state at `index`.
-    async fn visible(&self, index: u64) {
-        if index > 0
-            && timeout(VIEWS_WITHIN, self.views.reached(index)).instrument(info_span!("reconcile views")).await.is_err()
-        {
-            tracing::warn!(index, "the views don't follow the replicated state; the change is done nevertheless");
-        }
+    fn visible(&self, index: u64) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if index > 0
+                && timeout(VIEWS_WITHIN, self.views.reached(index))
+                    .instrument(info_span!("reconcile views"))
+                    .await
+                    .is_err()
+            {
+                tracing::warn!(index, "the views don't follow the replicated state; the change is done nevertheless");
+            }
+        })
     }
 }

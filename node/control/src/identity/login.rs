@@ -165,9 +165,9 @@ impl Logins {
     }
 
     /// Makes a change. Many tabs at many nodes may all write one User, so it is tried more often than others.
-    pub(crate) async fn change<T>(
+    pub(crate) async fn change<T: Send>(
         &self,
-        mut build: impl FnMut(&mut Plan) -> Result<T, Refusal>,
+        mut build: impl FnMut(&mut Plan) -> Result<T, Refusal> + Send,
     ) -> Result<Done<T>, Refusal> {
         let actor = Actor { operation: operation::LOGIN.to_owned(), ..Actor::default() };
         let mut rounds = 1..4;

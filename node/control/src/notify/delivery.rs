@@ -119,14 +119,19 @@ fn versions(state: &State, uid: &str) -> Vec<String> {
 }
 
 /// Tries until it succeeds, since the message would be sent again otherwise.
-async fn remove(inner: &Inner, uid: &str, key: &str, edit: impl Fn(Head) -> Head) {
+async fn remove(inner: &Inner, uid: &str, key: &str, edit: impl Fn(Head) -> Head + Sync) {
     while update(inner, uid, Some(key), &edit).await.is_err() {
         sleep(COMMIT_PAUSE).await;
     }
 }
 
 /// Changes the head, and deletes the message with the key `done`.
-async fn update(inner: &Inner, uid: &str, done: Option<&str>, edit: impl Fn(Head) -> Head) -> Result<(), Rejection> {
+async fn update(
+    inner: &Inner,
+    uid: &str,
+    done: Option<&str>,
+    edit: impl Fn(Head) -> Head + Sync,
+) -> Result<(), Rejection> {
     let (store, actor) = (&inner.store, actor());
     let changing = store.change(&actor, |plan| {
         let state = plan.state().clone();

@@ -28,7 +28,10 @@ const PAUSE_MILLISECONDS_MAX: u64 = 32;
 
 impl Directory {
     /// Tries for as long as other changes come first; the call's deadline ends that.
-    pub(super) async fn change<T>(&self, mut build: impl FnMut(&mut Plan) -> Result<T, Fault>) -> Result<T, Fault> {
+    pub(super) async fn change<T: Send>(
+        &self,
+        mut build: impl FnMut(&mut Plan) -> Result<T, Fault> + Send,
+    ) -> Result<T, Fault> {
         let (store, author) = (&self.inner.store, Author::new(Source::Scim, self.name()));
         let actor = Actor { operation: operation::LOGIN.to_owned(), author, ..Actor::default() };
         if store.state().key_names(TURN_PREFIX).next().is_none() {

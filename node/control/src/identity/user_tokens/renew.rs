@@ -126,7 +126,7 @@ impl Control {
     }
 }
 
-async fn change<T>(inner: &Inner, mut build: impl FnMut(&mut Plan) -> T) -> Result<T, String> {
+async fn change<T: Send>(inner: &Inner, mut build: impl FnMut(&mut Plan) -> T + Send) -> Result<T, String> {
     let actor = Actor { operation: "renew connection".to_owned(), ..Actor::default() };
     let done = inner.store.change(&actor, |plan| Ok::<_, Rejection>(build(plan))).await;
     done.map(|done| done.value).map_err(|rejection| format!("the connection can't be changed now: {rejection}"))
