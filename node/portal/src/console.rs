@@ -82,7 +82,8 @@ impl Console {
     ) -> Result<A, Failure> {
         let answer =
             self.api.send_with(self.caller, method.path, request.encode_to_vec(), Need::Answer, metadata).await?;
-        A::decode(answer).map_err(|error| Failure::new(Code::Internal, error))
+        // `api` has already compiled the decoders for slices.
+        A::decode(&*answer).map_err(|error| Failure::new(Code::Internal, error))
     }
 
     /// A call for one panel. `None` if the Session may not make it, or if it fails, which the page then says.
@@ -102,7 +103,7 @@ impl Console {
         need: Need,
     ) -> Result<A, Failure> {
         let answer = self.api.send(self.caller, method.path, request.encode_to_vec(), need).await?;
-        A::decode(answer).map_err(|error| Failure::new(Code::Internal, error))
+        A::decode(&*answer).map_err(|error| Failure::new(Code::Internal, error))
     }
 
     fn warn(&self, text: String) {
