@@ -19,7 +19,7 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 30] = [
+const ROOMS: [(&str, &[&str]); 32] = [
     (".ci/wrap-up", &[]),
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "openapi", "plugins", "policy"]),
     ("api", &["catalog"]),
@@ -27,8 +27,9 @@ const ROOMS: [(&str, &[&str]); 30] = [
     ("api/files", &["api"]),
     ("api/guard", &["llm"]),
     ("api/http", &[]),
-    ("api/llm", &["catalog"]),
-    ("api/mcp", &["llm"]),
+    ("api/json", &[]),
+    ("api/llm", &["catalog", "json"]),
+    ("api/mcp", &["json"]),
     ("api/openapi", &[]),
     ("api/routes", &["api"]),
     ("api/translate", &["llm"]),
@@ -84,6 +85,7 @@ const ROOMS: [(&str, &[&str]); 30] = [
             "portal",
             "proxy",
             "telemetry",
+            "testkit",
             "tokens",
             "tunnel",
         ],
@@ -103,6 +105,7 @@ const ROOMS: [(&str, &[&str]); 30] = [
             "http",
             "http1",
             "http2",
+            "json",
             "llm",
             "mcp",
             "openapi",
@@ -115,8 +118,9 @@ const ROOMS: [(&str, &[&str]); 30] = [
         ],
     ),
     ("node/telemetry", &[]),
+    ("node/testkit", &["api", "control", "node", "tokens", "tunnel"]),
     ("node/tokens", &["api", "consensus"]),
-    ("plugins", &["api", "http", "openapi", "policy"]),
+    ("plugins", &["api", "http", "json", "openapi", "policy"]),
     ("policy", &["api"]),
 ];
 
@@ -139,8 +143,9 @@ fn packages() -> Vec<Value> {
     let metadata: Value =
         serde_json::from_str(&cargo(&["metadata", "--format-version=1", "--no-deps"])).expect("cargo writes JSON");
     let packages = metadata["packages"].as_array().expect("there are packages");
-    // These two have the names of the crates that they replace.
-    packages.iter().filter(|package| package["name"] != "base2histogram" && package["name"] != "lru").cloned().collect()
+    // These replace dependencies.
+    let patches = ["base2histogram", "chrono-tz", "lru", "no-proofs-macros", "vstd"];
+    packages.iter().filter(|package| patches.iter().all(|name| package["name"] != *name)).cloned().collect()
 }
 
 /// Each package that Cargo would compile, with its features.
