@@ -6,7 +6,7 @@ pub mod clocks;
 use std::{fs, sync::Arc};
 
 use octelium_api::{
-    control::ApplyRequest,
+    control::{ApplyRequest, RemoveNodeRequest},
     status::{self, ErrorInfo},
 };
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
@@ -390,4 +390,23 @@ async fn a_change_that_was_overtaken_says_so_to_programs() {
     .await;
     assert_eq!(status::details::<ErrorInfo>(&overtaken)[0].reason, "CONFLICT");
     assert!(overtaken.message().contains("try again with another request id"), "released clients match this");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_was_removed_while_it_was_down_is_told_so() {
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let mut members = three(&[]).await;
+    let api = members[0].api(&members[0]).await;
+    voters(&api, 3).await;
+    let (id, data) = (members[2].id(), members[2].data());
+    members[2].process.take().unwrap().kill().await;
+    until("the removal", async || api.control().remove_node(RemoveNodeRequest { id: id.clone() }).await.ok()).await;
+    let told = until("the advice", async || {
+        let status = run(&["status", "--data-dir", data.to_str().unwrap()]).await;
+        (status.out + &status.errors).contains("empty its data directory and let it join again").then_some(())
+    });
+    tokio::select! {
+        () = members[2].restart(&[]) => panic!("a removed node serves"),
+        () = told => {}
+    }
 }

@@ -91,7 +91,7 @@ async fn a_workflow_logs_in_as_the_manual_says() {
     assert!(parts.iter().all(|part| checked.contains(part)) && !checked.contains("Redirect"), "{checked}");
     site.apply(&[site.provider("ci", json!({ "tls": null }))]).await;
     let failed = shell.run(&["check", "identityprovider", "ci"]).await;
-    assert!(failed.code == 1 && failed.out.contains("trustedCAs"), "{failed:?}");
+    assert!(failed.code == 1 && failed.out.contains("takes a private CA"), "{failed:?}");
 }
 
 #[tokio::test]

@@ -52,7 +52,7 @@ async fn a_check_finds_a_wrong_secret_issuer_or_clock() {
     office.configure(json!({ "oidc": { "issuerURL": format!("{}/typo", office.provider.url) } })).await;
     says(&root.run(&CHECK).await, 1, &["discovery failed", "404"]);
     office.configure(json!({ "tls": null })).await;
-    says(&root.run(&CHECK).await, 1, &["discovery failed", "trustedCAs"]);
+    says(&root.run(&CHECK).await, 1, &["discovery failed", "takes a private CA"]);
 
     office.configure(office.provider.as_github()).await;
     says(&root.run(&CHECK).await, 0, &["client secret ok"]);
