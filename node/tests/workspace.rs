@@ -280,7 +280,9 @@ fn imports(code: &str, depth: usize) -> BTreeSet<&str> {
 /// Beside lower layers, a file may name only the types that `lib.rs` defines. A re-export would hide its layer.
 fn assert_layered(top: &str, layers: &str) {
     let lib = read(&format!("{top}/lib.rs"));
-    let is_shared = |name: &str| ["struct", "enum"].iter().any(|item| lib.contains(&format!("{item} {name} ")));
+    let is_shared = |name: &str| {
+        ["struct ", "enum "].iter().flat_map(|item| lib.split(item).skip(1)).any(|rest| name_at(rest) == name)
+    };
     for (path, layer, code) in layered_files(top, layers) {
         for import in imports(&code, path.iter().count()) {
             let is_allowed = is_shared(import) || layers.split(' ').take(layer + 1).any(|lower| lower == import);
