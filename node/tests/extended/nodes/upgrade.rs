@@ -69,7 +69,7 @@ async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade(
 
     let (upstream, tools) = (Upstream::ok().await, Server::start("m0", LEGACY).await);
     tools.state().tools = vec![server::tool("session", true)];
-    let configs = ["a", "b"].map(|name| mcp::config(name, &tools.url()));
+    let configs = ["one", "two"].map(|name| mcp::config(name, &tools.url()));
     // This raises the cluster to the release's level, so that nodes use the newest forms that both versions know.
     let notifier =
         resource("Notifier", "ops", json!({ "webhook": { "url": upstream.url() }, "events": ["BUDGET_SPENT"] }));
@@ -77,7 +77,7 @@ async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade(
     let token = api.caller("bob").await;
     let caller = Caller::new(&api, 30).await;
     let client = Client::connect(members[0].process().http, LEGACY, Some(&token)).await;
-    let session = client.text("a_session", json!({})).await;
+    let session = client.text("one_session", json!({})).await;
 
     // The rollback comes first, because the level may rise once no old member is left.
     let steps = [(1, Version::Old), (2, Version::New), (0, Version::New), (1, Version::New)];
@@ -99,7 +99,7 @@ async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade(
                 (Connection::plain(address).await.call(&request).await.status == 200).then_some(())
             })
             .await;
-            assert_eq!(client.at(address).text("a_session", json!({})).await, session, "{versions:?}");
+            assert_eq!(client.at(address).text("one_session", json!({})).await, session, "{versions:?}");
             assert_eq!(caller.status(member).await, 200, "{versions:?}");
             dollars += 1;
         }
