@@ -1,4 +1,4 @@
-// A person approves an agent's call with a passkey. `it/approvals/portal.rs` runs this.
+// A person approves an agent's call with a passkey. `system/approvals/portal.rs` runs this.
 
 /* global document, innerWidth, PublicKeyCredential -- in functions that the page runs */
 

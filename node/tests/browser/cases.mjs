@@ -1,4 +1,4 @@
-// What people do in a real browser. `it/people/chromium.rs` runs this. By hand, after `.ci/tools/browser` and `.ci/tools/mcp`:
+// What people do in a real browser. `system/people/chromium.rs` runs this. By hand, after `.ci/tools/browser` and `.ci/tools/mcp`:
 //
 //   target/debug/octelium-node start --domain octelium.test --data-dir NEW --listen https://127.0.0.1:8443 &
 //   target/tools/browser/node/bin/node node/tests/browser/cases.mjs target/debug/octeliumctl NEW 127.0.0.1:8443

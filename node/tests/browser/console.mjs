@@ -1,4 +1,4 @@
-// An operator in the console. `it/console/chromium.rs` runs this, with ten refusals in the variable INPUT.
+// An operator in the console. `system/console/chromium.rs` runs this, with ten refusals in the variable INPUT.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,5 +1,5 @@
 // The day's work with only a browser, on the quickstart: as its administrator, a team's owner and a viewer.
-// `it/quickstart_ai.rs` runs this, with the printed invitation in the variable INPUT.
+// `system/quickstart_ai.rs` runs this, with the printed invitation in the variable INPUT.
 
 import assert from "node:assert/strict";
 import http from "node:http";

@@ -1,4 +1,4 @@
-// A team's owner in the console. `it/teams/reports.rs` runs this, with her link and the pages in the variable INPUT.
+// A team's owner in the console. `system/teams/reports.rs` runs this, with her link and the pages in the variable INPUT.
 
 import assert from "node:assert/strict";
 

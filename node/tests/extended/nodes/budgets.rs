@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_count_of_the_last_release_survives_the_upgrade_and_every_change() {
+async fn a_count_of_release_0_3_survives_the_upgrade_and_every_change() {
     let Some(program) = tool(RELEASE_0_3) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let mut old = empty();
