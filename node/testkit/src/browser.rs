@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
-use tokio::{process::Command, time::timeout};
+use tokio::{process::Command, sync::RwLock, time::timeout};
 
 use super::{
     process::{Process, client_program},
@@ -10,6 +10,9 @@ use super::{
 };
 
 const WITHIN: Duration = Duration::from_secs(360);
+
+/// Chromium aborts its requests whenever the machine's addresses change. Its tests share this lock, and one that changes them takes it alone.
+pub static ADDRESSES: RwLock<()> = RwLock::const_new(());
 
 /// Runs one against a node that has founded its cluster. `input` is its variable `INPUT`.
 pub async fn run_script(name: &str, node: &Process, input: &str) {
@@ -20,6 +23,7 @@ pub async fn run_script(name: &str, node: &Process, input: &str) {
 pub async fn run_script_at(name: &str, data: &Path, address: SocketAddr, variables: &[(&str, &str)]) {
     let Some(nodejs) = tool("browser/node/bin/node") else { return };
     let Some(octeliumctl) = client_program("octeliumctl") else { return };
+    let _steady = ADDRESSES.read().await;
     let mut script = Command::new(nodejs);
     script.arg(format!("{}/../tests/browser/{name}", env!("CARGO_MANIFEST_DIR"))).envs(variables.iter().copied());
     script.arg(octeliumctl).arg(data).arg(address.to_string()).kill_on_drop(true);

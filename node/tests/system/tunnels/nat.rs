@@ -10,6 +10,7 @@ use tokio::process::Command;
 use crate::{
     fixtures::tunnels::{of_clients, program::Machine},
     support::{
+        browser::ADDRESSES,
         cluster::DOMAIN,
         http::{Connection, get},
         process::Process,
@@ -94,6 +95,8 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
+        // With its namespace, the link would go only some time later.
+        run(&format!("ip link delete oc{}", std::process::id()));
         run(&format!("ip netns delete {}", self.host));
         run(&format!("ip netns delete {}", self.router));
         fs::remove_dir_all(self.files()).ok();
@@ -103,6 +106,7 @@ impl Drop for Network {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn example_02_is_served_from_behind_nat() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let _alone = ADDRESSES.write().await;
     let Some(network) = tool("network").and_then(|_| Network::new()) else { return };
     let directory = tempfile::tempdir().unwrap();
     let page = "from behind NAT\n".repeat(60_000);
