@@ -391,9 +391,9 @@ async fn an_outdated_crd_a_deleted_crd_and_an_outage_change_nothing() {
         json!({ "x-kubernetes-preserve-unknown-fields": null, "properties": { "authorization": null } }),
     );
     let install = async |spec: &Value| {
-        let mut crd = release.get("crd", CRD).await.unwrap();
-        crd["spec"] = spec["spec"].clone();
-        release.try_kubectl(&["replace", "--validate=false", "--filename=-"], &crd.to_string()).await.unwrap();
+        // Unlike a replacement, a patch can't conflict with a controller that writes the status.
+        let patch = json!([{ "op": "replace", "path": "/spec", "value": spec["spec"] }]).to_string();
+        release.try_kubectl(&["patch", "crd", CRD, "--type=json", "--patch-file=/dev/stdin"], &patch).await.unwrap();
     };
     install(&older).await;
     release.wait("oservice", "vault", |vault| vault["spec"]["authorization"].is_null()).await;
@@ -415,7 +415,8 @@ async fn an_outdated_crd_a_deleted_crd_and_an_outage_change_nothing() {
     assert_eq!(answers().await, (200, 403));
     // The new CRD's list is complete, but never had the others.
     server.install_as(&release.namespace, &release.name, json!({})).await;
-    release.kubectl(&["wait", "--for=condition=Established", "crd", CRD]).await;
+    // `kubectl wait` fails at once for a CRD without conditions, and discovery lags behind them.
+    eventually("the CRD is served", async || release.try_kubectl(&["get", CRD], "").await.ok()).await;
     gateway.apply(&[gateway.service("new", denied)]).await;
     gateway.ready("service/new").await;
     assert_eq!(answers().await, (200, 403));

@@ -110,7 +110,9 @@ async fn install_crds(release: &Release) {
     for kind in ["gatewayclasses", "gateways", "httproutes"] {
         let file = format!("--filename={CRDS}/gateway.networking.k8s.io_{kind}.yaml");
         release.kubectl(&["create", &file]).await;
-        release.kubectl(&["wait", "--for=condition=Established", "--timeout=2m", &file]).await;
+        // This fails at once while a CRD has no conditions.
+        let wait = ["wait", "--for=condition=Established", &file];
+        eventually("the CRDs are established", async || release.try_kubectl(&wait, "").await.ok()).await;
     }
     release.apply(object("GatewayClass", "octelium", json!({ "controllerName": "octelium.com/gateway" }))).await;
 }
