@@ -65,7 +65,7 @@ pub fn gates_then(
             }
             AccessDecision { is_allowed: true, .. }
                 if method.is_some_and(|method| is_administrative(method.package))
-                    && is_api_of_team_user(route, session) =>
+                    && is_api_closed_to_rules(route, session) =>
             {
                 AccessDecision { is_allowed: false, reason: Reason::NoPolicyMatch { failure: None } }
             }
@@ -88,9 +88,11 @@ pub fn is_administrative(package: &str) -> bool {
 }
 
 /// A team's User administers only what its role in that team allows. No rule gives it more, or its makers would have that too.
+/// A key without roles administers nothing.
 #[cold]
-fn is_api_of_team_user(route: &Route, session: Option<&SessionEntry>) -> bool {
-    route.reference.name == name::API_SERVICE && session.is_some_and(|session| session.user.team().is_some())
+fn is_api_closed_to_rules(route: &Route, session: Option<&SessionEntry>) -> bool {
+    route.reference.name == name::API_SERVICE
+        && session.is_some_and(|session| session.user.team().is_some() || !session.principal.has_roles())
 }
 
 /// The list of models needs no rule of its own, as it shows only what rules could allow. A DENY rule that doesn't

@@ -115,9 +115,10 @@ impl PolicyCache {
         Collected { policies, names_policies: !names.is_empty() }
     }
 
-    /// The policy that the cluster derives from a resource.
-    pub(crate) fn derived(&self, owner: &Object, policy: &InlinePolicy) -> Arc<Policy> {
-        self.inline(&owner.reference(), usize::MAX, policy, None)
+    /// A policy that the cluster derives from a resource. `number` tells those of one resource apart.
+    pub(crate) fn derived(&self, owner: &Object, number: usize, policy: impl FnOnce() -> InlinePolicy) -> Arc<Policy> {
+        let (owner, place) = (owner.reference(), usize::MAX - number);
+        self.cached(&owner, place, None).unwrap_or_else(|| self.inline(&owner, place, &policy(), None))
     }
 
     /// A policy that denies everything, whatever others allow. It stands in for one that can't be known.
@@ -150,12 +151,14 @@ impl PolicyCache {
         self.compiled.lock().retain(|uid, _| state.get(Kind::Policy, uid).is_some());
     }
 
+    fn cached(&self, owner: &ObjectReference, place: usize, team: Option<&str>) -> Option<Arc<Policy>> {
+        let inline = self.inline.lock();
+        let (version, policy) = inline.compiled.get(&(owner.uid.clone(), place))?;
+        policy.upgrade().filter(|policy| *version == owner.resource_version && policy.team().map(AsRef::as_ref) == team)
+    }
+
     fn inline(&self, owner: &ObjectReference, place: usize, policy: &InlinePolicy, team: Option<&str>) -> Arc<Policy> {
-        let key = (owner.uid.clone(), place);
-        if let Some((version, policy)) = self.inline.lock().compiled.get(&key)
-            && *version == owner.resource_version
-            && let Some(policy) = policy.upgrade().filter(|policy| policy.team().map(AsRef::as_ref) == team)
-        {
+        if let Some(policy) = self.cached(owner, place, team) {
             return policy;
         }
         // Compiled without the lock: each actor has its own kinds of owners, and neither should wait for the other.
@@ -167,7 +170,7 @@ impl PolicyCache {
                 Self::deny("an inline policy does not compile")
             }
         };
-        self.inline.lock().insert(key, owner.resource_version.clone(), &compiled);
+        self.inline.lock().insert((owner.uid.clone(), place), owner.resource_version.clone(), &compiled);
         compiled
     }
 

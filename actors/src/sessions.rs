@@ -6,6 +6,7 @@ pub mod entry;
 pub mod gate;
 pub mod key_uses;
 pub mod payer;
+pub mod principal;
 pub mod scope;
 pub mod table;
 
@@ -24,6 +25,7 @@ pub use entry::{SessionEntry, UserEntry};
 pub use gate::Gate;
 use key_uses::KeyUses;
 pub use payer::Payer;
+pub use principal::{Maker, Principal, Standing};
 use table::Table;
 
 use crate::{StateFeed, issuers::Issuers, policies::PolicyCache, view::Published};

@@ -246,7 +246,7 @@ async fn a_session_is_seen_at_once_and_goes_with_what_it_depends_on() {
     });
     cluster.put(disabled.clone()).await;
     let entry = cluster.views.sessions.get(number(&session)).expect("the Session is still seen");
-    assert!(entry.user.is_disabled, "the change of the User reaches the Session");
+    assert!(!entry.user.standing.is_good(), "the change of the User reaches the Session");
 
     let expected = Expected::Version(session.resource_version().to_owned());
     cluster.write(vec![Write::Delete { kind: Kind::Session, uid: session.uid().to_owned(), expected }]).await;

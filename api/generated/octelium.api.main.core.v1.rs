@@ -28,7 +28,7 @@ pub struct Namespace {
     /// What is wanted of the Namespace; `{}` is enough.
     #[prost(message, optional, tag = "4")]
     pub spec: ::core::option::Option<namespace::Spec>,
-    /// Nothing is derived from a Namespace.
+    /// What became of it.
     #[prost(message, optional, tag = "5")]
     pub status: ::core::option::Option<namespace::Status>,
 }
@@ -112,6 +112,9 @@ pub mod namespace {
             /// its other Users. Default: false. Since level 13.
             #[prost(bool, tag = "11")]
             pub allow_people: bool,
+            /// They reach `sharedServices`, and the team pays for their calls there. Owners are members too. Since level 14.
+            #[prost(message, optional, tag = "12")]
+            pub members: ::core::option::Option<team::Members>,
         }
         /// Nested message and enum types in `Team`.
         pub mod team {
@@ -158,7 +161,7 @@ pub mod namespace {
                     "/octelium.api.main.core.v1.Namespace.Spec.Team.LentSecret".into()
                 }
             }
-            /// A Service outside the Namespace that the team's Users may call.
+            /// A Service outside the Namespace that the team's Users, members and owners may call.
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct SharedService {
                 /// Name of the Service. Required.
@@ -167,6 +170,13 @@ pub mod namespace {
                 /// The models that they may ask for. A name may end with `*`. At most 32. Default: all.
                 #[prost(string, repeated, tag = "2")]
                 pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+                /// The tools that they may call, by the names that clients see. A name may end with `*`. At most 32. With it, they get
+                /// no prompts or resources. Default: all. Since level 14.
+                #[prost(string, repeated, tag = "3")]
+                pub tools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+                /// The operations of its OpenAPI document that they may call. A name may end with `*`. At most 32. Default: all. Since level 14.
+                #[prost(string, repeated, tag = "4")]
+                pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
             }
             impl ::prost::Name for SharedService {
                 const NAME: &'static str = "SharedService";
@@ -223,9 +233,13 @@ pub mod namespace {
             "/octelium.api.main.core.v1.Namespace.Spec".into()
         }
     }
-    /// Holds nothing.
+    /// What became of a Namespace.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Status {}
+    pub struct Status {
+        /// Its team is suspended. Since level 14.
+        #[prost(bool, tag = "10000")]
+        pub is_locked: bool,
+    }
     impl ::prost::Name for Status {
         const NAME: &'static str = "Status";
         const PACKAGE: &'static str = "octelium.api.main.core.v1";
@@ -10837,6 +10851,14 @@ pub mod credential {
         /// The Group that pays for requests to models, while the User is in it. Default: the User's payer. Since level 7.
         #[prost(string, tag = "10010")]
         pub payer: ::prost::alloc::string::String,
+        /// API_KEY only: the one team that the key works for, and that pays. The key reaches only that team's own and shared
+        /// Services, and only while its User is a member. Default: all of the User's teams. Since level 14.
+        #[prost(string, tag = "10011")]
+        pub team: ::prost::alloc::string::String,
+        /// API_KEY only: the key has none of its User's roles, so it administers neither a team nor the cluster. Default: false.
+        /// Since level 14.
+        #[prost(bool, tag = "10012")]
+        pub without_roles: bool,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -16518,6 +16540,9 @@ pub mod cluster_config {
             /// Policies written here, for nobody else. At most 100.
             #[prost(message, repeated, tag = "2")]
             pub inline_policies: ::prost::alloc::vec::Vec<super::super::InlinePolicy>,
+            /// Only ALLOW rules that name the control API let anybody administer. Default: false. Since level 14.
+            #[prost(bool, tag = "10000")]
+            pub explicit_administrators: bool,
         }
         impl ::prost::Name for Authorization {
             const NAME: &'static str = "Authorization";

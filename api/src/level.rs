@@ -35,8 +35,10 @@ impl Level {
     pub const ROUTES: Self = Self(12);
     /// The kind Notifier with its outbox, and recorded content. Release 0.4.0 has this level.
     pub const NOTIFIERS: Self = Self(13);
+    /// Teams' members and locks, keys for one team, usage by uid, and explicit administrators.
+    pub const MEMBERS: Self = Self(14);
     /// This program's level.
-    pub const CURRENT: Self = Self::NOTIFIERS;
+    pub const CURRENT: Self = Self::MEMBERS;
 }
 
 impl fmt::Display for Level {

@@ -5,7 +5,10 @@ pub mod fields;
 use crate::{
     Kind, Object,
     budget::Subject,
-    core::namespace::spec::{self, team::Members},
+    core::namespace::spec::{
+        self,
+        team::{Members, SharedService},
+    },
     name,
 };
 
@@ -23,11 +26,18 @@ pub const KINDS: [Kind; 8] = [
 /// What its Users get by logging in. It belongs to the team too.
 pub const KINDS_OF_USERS: [Kind; 3] = [Kind::Session, Kind::Device, Kind::Authenticator];
 
+/// The system label of a Credential or Session with the uids of the Users who have made its token, with spaces between them.
+pub const TOKEN_MAKER: &str = "token-maker";
+
 /// The settings of one team.
 #[derive(Debug, Clone, Copy)]
 pub struct Team<'a> {
     /// The name of its Namespace.
     pub name: &'a str,
+    /// That of its Namespace, which tells it from an earlier team of the same name.
+    pub uid: &'a str,
+    /// Whether it is suspended.
+    pub is_locked: bool,
     /// `spec.team`.
     pub spec: &'a spec::Team,
 }
@@ -55,7 +65,13 @@ impl<'a> Team<'a> {
     /// `None` unless this is a Namespace with `spec.team`.
     pub fn of(namespace: &'a Object) -> Option<Self> {
         let Object::Namespace(resource) = namespace else { return None };
-        Some(Self { name: namespace.name(), spec: resource.spec.as_ref()?.team.as_ref()? })
+        let is_locked = resource.status.as_ref().is_some_and(|status| status.is_locked);
+        Some(Self {
+            name: namespace.name(),
+            uid: namespace.uid(),
+            is_locked,
+            spec: resource.spec.as_ref()?.team.as_ref()?,
+        })
     }
 
     /// Whether a resource of this name is its own.
@@ -71,11 +87,37 @@ impl<'a> Team<'a> {
             .any(|pattern| pattern.strip_prefix('*').map_or(pattern == name, |end| name.ends_with(end)))
     }
 
-    /// Its lists of members.
-    pub fn members(self) -> impl Iterator<Item = (Role, &'a Members)> {
+    /// Who has which role.
+    pub fn roles(self) -> impl Iterator<Item = (Role, &'a Members)> {
         let lists = [(Role::Owner, &self.spec.owners), (Role::Viewer, &self.spec.viewers)];
         lists.into_iter().filter_map(|(role, members)| Some((role, members.as_ref()?)))
     }
+
+    /// Whether the User with this name and these Groups is among its members or owners.
+    pub fn has_member(self, user: &str, groups: &[String]) -> bool {
+        let mut lists = self.spec.members.iter().chain(&self.spec.owners);
+        lists.any(|list| list.users.iter().any(|it| it == user) || list.groups.iter().any(|it| groups.contains(it)))
+    }
+
+    /// Its entry of `sharedServices` for this Service.
+    pub fn share(self, service: &str) -> Option<&'a SharedService> {
+        self.spec
+            .shared_services
+            .iter()
+            .find(|shared| name::split_service(&shared.name) == name::split_service(service))
+    }
+}
+
+/// A team's lists of Users and Groups, each with the name of its field.
+pub fn lists(spec: &spec::Team) -> impl Iterator<Item = (&'static str, &Members)> {
+    let lists = [("owners", &spec.owners), ("viewers", &spec.viewers), ("members", &spec.members)];
+    lists.into_iter().filter_map(|(field, list)| Some((field, list.as_ref()?)))
+}
+
+/// Whether a share's list of models, tools or operations has this name. An empty one has all.
+pub fn covers(patterns: &[String], name: &str) -> bool {
+    let matches = |pattern: &String| pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start));
+    patterns.is_empty() || patterns.iter().any(matches)
 }
 
 /// The Namespace that a resource of this name would be in. A Policy's is one only if it is a team's.

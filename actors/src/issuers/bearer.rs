@@ -25,7 +25,7 @@ use uuid::Builder;
 use super::{Authority, Issuer, Issuers, Refused, UserKey, Vouched, Why, rules::text};
 use crate::{
     sessions::{
-        SessionEntry, Sessions,
+        Principal, SessionEntry, Sessions,
         entry::{CredentialState, LiveToken},
     },
     subject::Resource,
@@ -150,6 +150,7 @@ impl Issuers {
             policies: Vec::new(),
             reads: user.policies.iter().fold(Reads::default(), |reads, policy| reads | policy.reads()),
             names_policies: false,
+            principal: Principal::new(user.clone(), &CredentialState::default(), Box::default()),
             user,
         }))
     }

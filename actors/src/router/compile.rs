@@ -157,7 +157,7 @@ pub fn route(
     let access = match (spec.is_anonymous, authorization.enable_anonymous) {
         (false, _) => Access::Session,
         (true, false) if team.is_some() => {
-            collected.policies.push(policy_cache.derived(&stored.object, &users::anonymous_policy()));
+            collected.policies.push(policy_cache.derived(&stored.object, 0, users::anonymous_policy));
             Access::AnonymousWithPolicy
         }
         (true, false) => Access::Anonymous,

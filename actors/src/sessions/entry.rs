@@ -6,10 +6,11 @@ use octelium_api::{
     Object, Reference,
     core::{self, Scope, device, session, user},
 };
+use octelium_consensus::Stored;
 use octelium_policy::{Policy, Reads};
 
 use super::{
-    Connection,
+    Connection, Principal, Standing,
     key_uses::{Key, LastUse},
     table::EARLIER_MAX,
 };
@@ -24,10 +25,11 @@ pub struct UserEntry {
     pub reference: Reference,
     /// HUMAN or WORKLOAD.
     pub kind: user::spec::Type,
-    /// Suspended by the cluster.
-    pub is_locked: bool,
-    /// Switched off by an administrator.
-    pub is_disabled: bool,
+    /// Whether it has left.
+    pub standing: Standing,
+    /// The Namespace of the team that it belongs to, or else those of the teams that it is a member of, by name.
+    pub(crate) teams: Arc<[Arc<Stored>]>,
+    pub(crate) belongs_to_team: bool,
     /// `ctx.user`. Its `spec.groups` include those from identity providers.
     pub user: Resource,
     /// `ctx.groups`.
@@ -41,9 +43,9 @@ pub struct UserEntry {
 }
 
 impl UserEntry {
-    /// The team that it belongs to.
+    /// The team that has made it. [`Principal`] tells for which team a request is.
     pub fn team(&self) -> Option<&str> {
-        octelium_api::name::suffix(&self.reference.name)
+        self.teams.first().filter(|_| self.belongs_to_team).map(|namespace| namespace.object.name())
     }
 
     /// The names of its Groups.
@@ -90,6 +92,10 @@ pub struct CredentialState {
     pub counted_session: Option<u128>,
     /// The Group that it names to pay, or empty.
     pub payer: Box<str>,
+    /// The one team that it works for, or empty.
+    pub team: Box<str>,
+    /// Whether it may not administer.
+    pub is_without_roles: bool,
 }
 
 /// A Session and all that a decision about it needs.
@@ -100,6 +106,8 @@ pub struct SessionEntry {
     pub reference: Reference,
     /// Its User.
     pub user: Arc<UserEntry>,
+    /// Whom its requests belong to.
+    pub principal: Principal,
     /// ACTIVE, PENDING, REJECTED.
     pub state: session::spec::State,
     /// CLIENT or CLIENTLESS.

@@ -7,7 +7,7 @@ use octelium_api::core::{
 };
 use octelium_policy::Grpc;
 
-use super::{SessionEntry, scope};
+use super::{SessionEntry, Standing, scope};
 
 /// A gate that is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub enum Gate {
     SessionLocked,
     /// The User was suspended.
     UserLocked,
+    /// The User's team was suspended.
+    TeamLocked,
     /// The User was switched off.
     UserDeactivated,
     /// A second factor must be used first.
@@ -41,6 +43,7 @@ impl Gate {
             Self::SessionNotActive(_) => "SESSION_NOT_ACTIVE",
             Self::SessionLocked => "SESSION_LOCKED",
             Self::UserLocked => "USER_LOCKED",
+            Self::TeamLocked => "TEAM_LOCKED",
             Self::UserDeactivated => "USER_DEACTIVATED",
             Self::AuthenticationRequired => "AUTHENTICATOR_AUTHENTICATION_REQUIRED",
             Self::RegistrationRequired => "AUTHENTICATOR_REGISTRATION_REQUIRED",
@@ -101,8 +104,10 @@ fn closed(session: &SessionEntry, action: status::AuthenticatorAction) -> Option
     if session.is_locked {
         return Some(Gate::SessionLocked);
     }
-    if session.user.is_locked {
-        return Some(Gate::UserLocked);
+    match session.principal.standing() {
+        Standing::Locked => return Some(Gate::UserLocked),
+        Standing::TeamLocked => return Some(Gate::TeamLocked),
+        Standing::Good | Standing::Disabled | Standing::Deleted => {}
     }
     match action {
         Action::AuthenticationRequired => return Some(Gate::AuthenticationRequired),
@@ -114,7 +119,7 @@ fn closed(session: &SessionEntry, action: status::AuthenticatorAction) -> Option
         Some(device) if device.is_locked => return Some(Gate::DeviceLocked),
         _ => {}
     }
-    session.user.is_disabled.then_some(Gate::UserDeactivated)
+    (!session.principal.standing().is_good()).then_some(Gate::UserDeactivated)
 }
 
 /// Why a Session isn't valid any more, whichever token is used.
@@ -173,7 +178,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        sessions::{UserEntry, entry::CredentialState},
+        sessions::{Principal, UserEntry, entry::CredentialState},
         subject::{Resource, ResourceList},
     };
 
@@ -181,12 +186,13 @@ mod tests {
         Resource::new(Arc::new(Stored { object: object.into(), sealed: None, created_index: 1 }))
     }
 
-    fn user(is_locked: bool, is_disabled: bool) -> Arc<UserEntry> {
+    fn user(standing: Standing) -> Arc<UserEntry> {
         Arc::new(UserEntry {
             reference: Reference::default(),
             kind: user::spec::Type::Workload,
-            is_locked,
-            is_disabled,
+            standing,
+            teams: Arc::default(),
+            belongs_to_team: false,
             user: resource(core::User::default()),
             groups: ResourceList::new(Vec::new()),
             group_sizes: Box::default(),
@@ -195,11 +201,16 @@ mod tests {
         })
     }
 
+    fn principal(standing: Standing) -> Principal {
+        Principal::new(user(standing), &CredentialState::default(), Box::default())
+    }
+
     fn session() -> SessionEntry {
         SessionEntry {
             uid: 1,
             reference: Reference::default(),
-            user: user(false, false),
+            user: user(Standing::Good),
+            principal: principal(Standing::Good),
             state: State::Active,
             kind: status::Type::Clientless,
             expires_unix: i64::MAX,
@@ -231,7 +242,11 @@ mod tests {
             ("rejected", SessionEntry { state: State::Rejected, ..session() }, Some("SESSION_NOT_ACTIVE")),
             ("unknown", SessionEntry { state: State::Unknown, ..session() }, Some("SESSION_NOT_ACTIVE")),
             ("locked", SessionEntry { is_locked: true, ..session() }, Some("SESSION_LOCKED")),
-            ("its User locked", SessionEntry { user: user(true, false), ..session() }, Some("USER_LOCKED")),
+            (
+                "its User locked",
+                SessionEntry { principal: principal(Standing::Locked), ..session() },
+                Some("USER_LOCKED"),
+            ),
             (
                 "must authenticate",
                 action(Action::AuthenticationRequired),
@@ -240,15 +255,24 @@ mod tests {
             ("must register", action(Action::RegistrationRequired), Some("AUTHENTICATOR_REGISTRATION_REQUIRED")),
             ("might authenticate", action(Action::AuthenticationRecommended), None),
             ("might register", action(Action::RegistrationRecommended), None),
-            ("its User disabled", SessionEntry { user: user(false, true), ..session() }, Some("USER_DEACTIVATED")),
+            (
+                "its User disabled",
+                SessionEntry { principal: principal(Standing::Disabled), ..session() },
+                Some("USER_DEACTIVATED"),
+            ),
             (
                 "locked, of a disabled User",
-                SessionEntry { is_locked: true, user: user(false, true), ..session() },
+                SessionEntry { is_locked: true, principal: principal(Standing::Disabled), ..session() },
                 Some("SESSION_LOCKED"),
             ),
             (
                 "all of it",
-                SessionEntry { state: State::Pending, is_locked: true, user: user(true, true), ..session() },
+                SessionEntry {
+                    state: State::Pending,
+                    is_locked: true,
+                    principal: principal(Standing::Locked),
+                    ..session()
+                },
                 Some("SESSION_NOT_ACTIVE"),
             ),
         ];

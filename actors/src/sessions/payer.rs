@@ -49,7 +49,7 @@ impl SessionEntry {
     pub fn payer(&self, has_budget: impl Fn(&str) -> bool) -> Payer<'_> {
         let of_user = self.user.resource().and_then(|user| user.spec.as_ref()).map_or("", |spec| &spec.payer);
         let sizes = self.user.group_sizes.iter().map(|size| size.load(Relaxed));
-        Payer::choose(self.user.group_names().zip(sizes), [&self.credential.payer, of_user], has_budget)
+        Payer::choose(self.user.group_names().zip(sizes), [&self.principal.payer, of_user], has_budget)
     }
 }
 

@@ -10,14 +10,14 @@ use octelium_api::{
     core::{self, Scope, Session, credential, session, user},
     meta::Metadata,
     name,
-    team::Team,
+    team::{self, Team},
 };
 use octelium_consensus::{Change, State, Stored};
 use octelium_policy::Reads;
 use uuid::Uuid;
 
 use super::{
-    Connection,
+    Connection, Maker, Principal, Standing,
     entry::{CredentialState, DeviceEntry, LiveToken, SessionEntry, UserEntry},
     key_uses::{Key, LastUse, PERIOD_SECONDS},
     payer::GroupSizes,
@@ -127,6 +127,7 @@ impl Table {
         let mut groups = HashSet::new();
         let mut owners = HashSet::new();
         let mut teams = HashSet::new();
+        let mut changed_teams = Vec::new();
         let (mut policies_changed, mut providers_changed) = (false, false);
         for change in old.changes(new) {
             // This also stops a Session that was made while another node was ending its log-in.
@@ -150,12 +151,21 @@ impl Table {
                     Some(team) => drop(teams.insert(team.name)),
                     None => policies_changed = true,
                 },
-                Object::Namespace(_) => drop(teams.insert(any.object.name())),
+                Object::Namespace(_) => {
+                    teams.insert(any.object.name());
+                    changed_teams.extend(before.into_iter().chain(after).filter_map(|it| Team::of(&it.object)));
+                }
                 _ => {}
             }
         }
         let of_teams = teams.iter().flat_map(|team| new.in_namespace(Kind::User, team));
         users.extend(of_teams.map(|user| user.object.uid().to_owned()));
+        if !changed_teams.is_empty() {
+            let lists = || changed_teams.iter().flat_map(|team| team::lists(team.spec)).map(|(_, list)| list);
+            groups.extend(lists().flat_map(|list| &list.groups).cloned());
+            let listed = lists().flat_map(|list| &list.users).filter_map(|name| new.by_name(Kind::User, name));
+            users.extend(listed.map(|user| user.object.uid().to_owned()));
+        }
         if policies_changed || !groups.is_empty() {
             let touched = self
                 .users
@@ -177,6 +187,16 @@ impl Table {
         if policies_changed {
             let touched = self.sessions.values().filter(|entry| entry.names_policies);
             sessions.extend(touched.map(|entry| entry.reference.uid.clone()).collect::<Vec<_>>());
+        }
+        let has_new_standing =
+            |uid: &&String| self.users.get(*uid).is_some_and(|it| it.standing != Standing::of(new, uid));
+        let makers: HashSet<_> = users.iter().filter(has_new_standing).map(String::as_str).collect();
+        if !makers.is_empty() {
+            let made = self
+                .sessions
+                .values()
+                .filter(|entry| entry.principal.makers.iter().any(|it| makers.contains(&*it.uid)));
+            sessions.extend(made.map(|entry| entry.reference.uid.clone()));
         }
         for uid in &users {
             match new.get(Kind::User, uid) {
@@ -224,13 +244,14 @@ impl Table {
             &stored.object.reference(),
             team,
         );
-        collected.policies.extend(team.map(|team| {
-            let namespace = state.by_name(Kind::Namespace, team).map(|stored| &stored.object);
-            match namespace.zip(namespace.and_then(Team::of)) {
-                Some((namespace, team)) => self.policy_cache.derived(namespace, &users::policy(team)),
-                None => PolicyCache::deny("the User's team is missing"),
-            }
-        }));
+        let teams: Arc<[_]> = match team {
+            Some(team) => state.by_name(Kind::Namespace, team).into_iter().cloned().collect(),
+            None => state.memberships(stored.object.name(), &spec.groups).into_iter().cloned().collect(),
+        };
+        match team {
+            Some(_) => collected.policies.push(users::of_own(&self.policy_cache, teams.first())),
+            None => collected.policies.extend(teams.iter().filter_map(|it| users::of_member(&self.policy_cache, it))),
+        }
         // A Group that is named but missing could have denied: nothing is allowed until it is back.
         if groups.len() < spec.groups.len() {
             collected.policies.push(PolicyCache::deny("a Group of the User is missing"));
@@ -258,8 +279,9 @@ impl Table {
         let entry = UserEntry {
             reference: stored.object.reference().into(),
             kind: spec.r#type(),
-            is_locked: user.status.as_ref().is_some_and(|status| status.is_locked),
-            is_disabled: spec.is_disabled || octelium_api::login::is_deactivated(user),
+            standing: Standing::of(state, stored.object.uid()),
+            teams,
+            belongs_to_team: team.is_some(),
             user: Resource::new(stored.clone()),
             groups,
             group_sizes,
@@ -294,6 +316,15 @@ impl Table {
             let (named, inline) = (object.attached_policies(), object.inline_policies());
             collected.extend(self.policy_cache.collect(state, named, inline, &object.reference(), user.team()));
         }
+        // A missing Credential was used up. (Deleting one by hand ends its Sessions in the same change.)
+        let made_by = credential_uid(Some(status)).and_then(|uid| state.get(Kind::Credential, uid));
+        let credential = made_by.map(state_of).unwrap_or_default();
+        if !credential.team.is_empty() {
+            let chosen = user.teams.iter().find(|team| team.object.name() == &*credential.team);
+            collected.policies.push(users::of_own(&self.policy_cache, chosen));
+        }
+
+        let makers = [stored].into_iter().chain(made_by).find_map(|it| Maker::all_of(state, &it.object));
         let is_person = user.kind == user::spec::Type::Human && key_of(status).is_none();
         let idle_seconds = login::idle_seconds(state).filter(|_| is_person);
         let used_unix = login::last_used_unix(status);
@@ -313,7 +344,8 @@ impl Table {
             authenticator_action: status.authenticator_action(),
             scopes: status.scopes.clone(),
             tokens: live_tokens(status),
-            credential: credential_state(state, status),
+            principal: Principal::new(user.clone(), &credential, makers.unwrap_or_default()),
+            credential,
             key: key_of(status).and_then(|uid| Uuid::parse_str(uid).ok()).map(|uid| Key::new(uid.as_u128())),
             last_use: use_period.map(|period| LastUse::new(used_unix, period)),
             is_provider_off: login::is_provider_off(state, status),
@@ -369,12 +401,6 @@ pub fn key_of(status: &session::Status) -> Option<&str> {
     credential_uid(Some(status)).filter(|_| credential_type(info) == Some(credential::spec::Type::ApiKey))
 }
 
-fn credential_state(state: &State, status: &session::Status) -> CredentialState {
-    // A missing Credential was used up. (Deleting one by hand ends its Sessions in the same change.)
-    let stored = credential_uid(Some(status)).and_then(|uid| state.get(Kind::Credential, uid));
-    stored.map(state_of).unwrap_or_default()
-}
-
 /// What a Credential says about the Sessions that it made.
 fn state_of(stored: &Arc<Stored>) -> CredentialState {
     let Object::Credential(credential) = &stored.object else { return CredentialState::default() };
@@ -385,6 +411,8 @@ fn state_of(stored: &Arc<Stored>) -> CredentialState {
         expires_unix: spec.expires_at.map(|at| at.seconds),
         counted_session: counted.map(|uid| uid.as_u128()),
         payer: spec.payer.into(),
+        team: spec.team.into(),
+        is_without_roles: spec.without_roles,
     }
 }
 

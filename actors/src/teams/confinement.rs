@@ -27,6 +27,8 @@ use crate::router::compile;
 /// A team's permissions, compiled.
 pub struct Confinement {
     name: Box<str>,
+    uid: Box<str>,
+    is_locked: bool,
     spec: namespace::spec::Team,
     /// What may be dialled for it.
     pub destinations: Arc<Destinations>,
@@ -45,12 +47,18 @@ impl Confinement {
             message: "expected a name, `*.domain`, an address, a network or `*`; a loopback or link-local address needs its port"
                 .to_owned(),
         })?;
-        Ok(Self { name: team.name.into(), spec: team.spec.clone(), destinations: Arc::new(destinations) })
+        Ok(Self {
+            name: team.name.into(),
+            uid: team.uid.into(),
+            is_locked: team.is_locked,
+            spec: team.spec.clone(),
+            destinations: Arc::new(destinations),
+        })
     }
 
     /// The team.
     pub fn team(&self) -> Team<'_> {
-        Team { name: &self.name, spec: &self.spec }
+        Team { name: &self.name, uid: &self.uid, is_locked: self.is_locked, spec: &self.spec }
     }
 
     /// All that the team may not have in this resource.
@@ -176,7 +184,9 @@ impl Check<'_> {
             };
             if reference.path.ends_with(".approval.group") {
                 // Or a team could put its requests before anybody.
-                if !self.team.members().any(|(_, members)| members.groups.contains(&reference.name)) {
+                if !octelium_api::team::lists(self.team.spec)
+                    .any(|(_, members)| members.groups.contains(&reference.name))
+                {
                     self.not_permitted(&reference.path, &format!("to ask the Group `{}`", reference.name), "viewers");
                 }
             } else if !is_lent && !is_of_controller && reference.kind != Kind::Namespace {

@@ -1,10 +1,13 @@
 //! A team makes its Users itself, so neither their policies nor what they say of themselves may open anything outside the team.
+//!
+//! Shares become rules of the cluster, so that `why` explains them and a request pays nothing for them.
 
 use std::sync::Arc;
 
 use octelium_api::{
     core::{
         Condition, InlinePolicy, condition,
+        namespace::spec::team::SharedService,
         policy::{
             Spec,
             spec::{Rule, rule::Effect},
@@ -14,41 +17,73 @@ use octelium_api::{
     team::Team,
 };
 use octelium_consensus::Stored;
+use octelium_mcp::Method;
+use octelium_policy::Policy;
 use serde_json::json;
+
+use crate::policies::PolicyCache;
 
 const STRONGEST: i32 = -4;
 const WEAKEST: i32 = 4;
 
-/// The cluster's rules for all of a team's Users. They are rules so that `why` explains them, and a request pays nothing for them.
-pub fn policy(team: Team<'_>) -> InlinePolicy {
-    let is_service =
-        |service: &str| cel(format!("ctx.service.metadata.name == {}", json!(name::canonical_service(service))));
-    let shared: Vec<_> = team.spec.shared_services.iter().map(|shared| is_service(&shared.name)).collect();
-    // What they may call of the control API is up to `access::gates_then`.
-    let is_at_home = cel(format!("ctx.namespace.metadata.name in {}", json!([team.name, API_NAMESPACE])));
-    let mut rules = vec![rule("not-shared", Effect::Deny, STRONGEST, none([&[is_at_home][..], &shared].concat()))];
-    for shared in team.spec.shared_services.iter().filter(|shared| !shared.models.is_empty()) {
-        let is_model = |model: &String| match model.strip_suffix('*') {
-            Some(start) => cel(format!("ctx.request.llm.model.startsWith({})", json!(start))),
-            None => cel(format!("ctx.request.llm.model == {}", json!(model))),
+/// For a team's own Users, and keys for one team: they reach its shares, and nothing else outside it.
+pub fn of_own(cache: &PolicyCache, namespace: Option<&Arc<Stored>>) -> Arc<Policy> {
+    let Some((namespace, team)) = namespace.and_then(|it| Some((&it.object, Team::of(&it.object)?))) else {
+        return PolicyCache::deny("the User isn't in the team that it calls for");
+    };
+    cache.derived(namespace, 0, || {
+        let shares = &team.spec.shared_services;
+        let shared: Vec<_> = shares.iter().map(is_service).collect();
+        // What they may call of the control API is up to `access::gates_then`.
+        let is_at_home = cel(format!("ctx.namespace.metadata.name in {}", json!([team.name, API_NAMESPACE])));
+        let mut rules = vec![rule("not-shared", Effect::Deny, STRONGEST, none([&[is_at_home][..], &shared].concat()))];
+        for share in shares {
+            let Some((what, is_listed)) = listed(share) else { continue };
+            let exceeds = all(vec![is_service(share), none(is_listed)]);
+            rules.push(rule(&format!("{what}-not-shared"), Effect::Deny, STRONGEST, exceeds));
+        }
+        rules.extend((!shared.is_empty()).then(|| rule("shared", Effect::Allow, WEAKEST, any(shared))));
+        inline("team", rules)
+    })
+}
+
+/// For its members, who reach its shares besides what they reach anyway.
+pub fn of_member(cache: &PolicyCache, namespace: &Stored) -> Option<Arc<Policy>> {
+    let team = Team::of(&namespace.object).filter(|team| !team.is_locked && !team.spec.shared_services.is_empty())?;
+    let allow = |share| {
+        let condition = match listed(share) {
+            Some((_, is_listed)) => all(vec![is_service(share), any(is_listed)]),
+            None => is_service(share),
         };
-        let of = vec![is_service(&shared.name), none(shared.models.iter().map(is_model).collect())];
-        rules.push(rule(
-            "model-not-shared",
-            Effect::Deny,
-            STRONGEST,
-            of_type(condition::Type::All(condition::All { of })),
-        ));
+        rule("shared", Effect::Allow, WEAKEST, condition)
+    };
+    Some(cache.derived(&namespace.object, 1, || inline("team", team.spec.shared_services.iter().map(allow).collect())))
+}
+
+fn is_service(share: &SharedService) -> Condition {
+    cel(format!("ctx.service.metadata.name == {}", json!(name::canonical_service(&share.name))))
+}
+
+/// What a share lists, and conditions of which one holds for each request within it. `None` if it has the whole Service.
+fn listed(share: &SharedService) -> Option<(&'static str, Vec<Condition>)> {
+    let is_among = |field: &str, patterns: &[String]| -> Vec<Condition> {
+        let is = |pattern: &String| match pattern.strip_suffix('*') {
+            Some(start) => cel(format!("ctx.request.{field}.startsWith({})", json!(start))),
+            None => cel(format!("ctx.request.{field} == {}", json!(pattern))),
+        };
+        patterns.iter().map(is).collect()
+    };
+    if !share.models.is_empty() {
+        Some(("model", is_among("llm.model", &share.models)))
+    } else if !share.tools.is_empty() {
+        let is_call = cel("ctx.request.mcp.method == 'tools/call'".to_owned());
+        // A message without a method is a response, or opens or ends a session.
+        let handshake: Vec<_> = Method::handshake_names().chain([""]).collect();
+        let is_handshake = cel(format!("ctx.request.mcp.method in {}", json!(handshake)));
+        Some(("tool", vec![all(vec![is_call, any(is_among("mcp.name", &share.tools))]), is_handshake]))
+    } else {
+        (!share.operations.is_empty()).then(|| ("operation", is_among("openapi.operation", &share.operations)))
     }
-    if !shared.is_empty() {
-        rules.push(rule(
-            "shared",
-            Effect::Allow,
-            WEAKEST,
-            of_type(condition::Type::Any(condition::Any { of: shared })),
-        ));
-    }
-    inline("team", rules)
 }
 
 /// What `isAnonymous` means in a team: anybody is let in, unless a DENY rule says otherwise.
@@ -89,4 +124,12 @@ fn cel(expression: String) -> Condition {
 
 fn none(of: Vec<Condition>) -> Condition {
     of_type(condition::Type::None(condition::None { of }))
+}
+
+fn any(of: Vec<Condition>) -> Condition {
+    of_type(condition::Type::Any(condition::Any { of }))
+}
+
+fn all(of: Vec<Condition>) -> Condition {
+    of_type(condition::Type::All(condition::All { of }))
 }

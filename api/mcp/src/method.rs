@@ -28,6 +28,11 @@ macro_rules! methods {
                     Self::Other => "",
                 }
             }
+
+            /// The names of the methods for which [`Self::is_handshake`] holds.
+            pub fn handshake_names() -> impl Iterator<Item = &'static str> {
+                [$(Self::$method),*].into_iter().filter(|method| method.is_handshake()).map(Self::name)
+            }
         }
     };
 }

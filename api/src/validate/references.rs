@@ -82,9 +82,9 @@ pub fn references(object: &Object) -> Vec<Reference> {
             _ => {}
         },
         Object::Namespace(_) if let Some(team) = Team::of(object) => {
-            for (role, members) in team.members() {
+            for (field, members) in crate::team::lists(team.spec) {
                 for (index, group) in members.groups.iter().enumerate() {
-                    add(&mut list, &format!("spec.team.{}.groups[{index}]", role.field()), Kind::Group, group);
+                    add(&mut list, &format!("spec.team.{field}.groups[{index}]"), Kind::Group, group);
                 }
             }
             for (index, lent) in team.spec.lent_secrets.iter().enumerate() {

@@ -8,8 +8,7 @@ use super::{Report, budget::patterns, hostnames};
 use crate::{
     Kind,
     core::namespace::spec::{self, team::LentSecret},
-    name,
-    team::Team,
+    name, team,
 };
 
 const ENTRIES_MAX: usize = 100;
@@ -19,11 +18,11 @@ const ORIGINS_MAX: usize = 16;
 const SHARED_MAX: usize = 32;
 
 pub(super) fn check(namespace: &str, spec: &spec::Team, report: &mut Report) {
-    for (role, members) in (Team { name: namespace, spec }).members() {
-        each(&format!("{}.groups", role.field()), &members.groups, ENTRIES_MAX, report, |path, group, report| {
+    for (field, members) in team::lists(spec) {
+        each(&format!("{field}.groups"), &members.groups, ENTRIES_MAX, report, |path, group, report| {
             report.plain_name(path, group);
         });
-        each(&format!("{}.users", role.field()), &members.users, ENTRIES_MAX, report, |path, user, report| {
+        each(&format!("{field}.users"), &members.users, ENTRIES_MAX, report, |path, user, report| {
             report.owned_name(path, user);
             if name::suffix(user).is_some_and(|team| team != namespace) {
                 report.add(path, "belongs to another team, whose owners could then act for this one");
@@ -66,9 +65,19 @@ pub(super) fn check(namespace: &str, spec: &spec::Team, report: &mut Report) {
         if let Some(violation) = violation {
             report.add(&format!("{path}.name"), violation);
         }
-        let path = format!("{path}.models");
-        if report.count(&path, shared.models.len(), SHARED_MAX) {
-            patterns(&path, &shared.models, "a model", report);
+        let lists = [
+            ("models", &shared.models, "a model"),
+            ("tools", &shared.tools, "a tool"),
+            ("operations", &shared.operations, "an operation"),
+        ];
+        if lists.iter().filter(|(_, list, _)| !list.is_empty()).count() > 1 {
+            report.add(path, "a Service has either `models`, `tools` or `operations`: keep one of these lists");
+        }
+        for (field, list, what) in lists {
+            let path = format!("{path}.{field}");
+            if report.count(&path, list.len(), SHARED_MAX) {
+                patterns(&path, list, what, report);
+            }
         }
     });
     if report.count("spec.team.images", spec.images.len(), ENTRIES_MAX) {

@@ -1,6 +1,6 @@
 //! Looks up teams and their resources, at a cost that doesn't grow with other teams.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use octelium_api::{
     Kind, Object,
@@ -23,6 +23,14 @@ impl State {
     /// The teams that have this term.
     pub fn teams_with<'a>(&'a self, term: Term<'_>) -> impl Iterator<Item = Team<'a>> + use<'a> {
         self.table(Kind::Namespace).indexed_by(&term.text(), 0).filter_map(|stored| Team::of(&stored.object))
+    }
+
+    /// The Namespaces of the teams that have the User with this name and these Groups as a member, by name.
+    pub fn memberships(&self, user: &str, groups: &[String]) -> Vec<&Arc<Stored>> {
+        let terms = groups.iter().map(|group| Term::TeamGroup(group)).chain([Term::TeamUser(user)]);
+        let teams = terms.flat_map(|term| self.teams_with(term)).filter(|team| team.has_member(user, groups));
+        let names: BTreeSet<_> = teams.map(|team| team.name).collect();
+        names.into_iter().filter_map(|name| self.by_name(Kind::Namespace, name)).collect()
     }
 
     /// The resources of a kind in a Namespace, in the order of their creation.

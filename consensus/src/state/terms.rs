@@ -26,7 +26,7 @@ pub enum Term<'a> {
     Member(&'a str),
     /// The [Namespace](team::namespace_of) of a resource of any kind.
     Namespace(&'a str),
-    /// A Group among the members of a Namespace's team.
+    /// A Group among the owners, viewers or members of a Namespace's team.
     TeamGroup(&'a str),
     /// A User among them.
     TeamUser(&'a str),
@@ -69,7 +69,7 @@ pub(super) fn of(object: &Object) -> Vec<String> {
         terms.extend(team::limited_by(object).map(Term::BudgetFor));
     }
     if let Some(team) = Team::of(object) {
-        for (_, members) in team.members() {
+        for (_, members) in team::lists(team.spec) {
             terms.extend(members.groups.iter().map(|name| Term::TeamGroup(name)));
             terms.extend(members.users.iter().map(|name| Term::TeamUser(name)));
         }

@@ -119,8 +119,11 @@ impl Rights {
             reads_api = policies_of(route, Some(session)).iter().any(|policy| policy.reads().api);
             let (user, groups) = (&session.user.reference.name, BTreeSet::from_iter(session.user.group_names()));
             let terms = groups.iter().map(|group| Term::TeamGroup(group)).chain([Term::TeamUser(user)]);
-            for team in terms.flat_map(|term| state.teams_with(term)) {
-                let own = team.members().filter(|(_, members)| {
+            for team in terms
+                .flat_map(|term| state.teams_with(term))
+                .filter(|team| !team.is_locked && session.principal.has_roles())
+            {
+                let own = team.roles().filter(|(_, members)| {
                     members.users.contains(user) || members.groups.iter().any(|group| groups.contains(group.as_str()))
                 });
                 roles.extend(own.map(|(role, _)| role).max().map(|role| (team.name.to_owned(), role)));

@@ -28,7 +28,7 @@ async fn a_locked_user_session_or_credential_admits_nobody() {
     let tokens = cluster.refresh(&tokens.refresh_token).await.unwrap();
 
     set(&cluster, Kind::User, "alice", true).await.unwrap();
-    assert!(cluster.session_of(&tokens.access_token).unwrap().user.is_locked);
+    assert!(!cluster.session_of(&tokens.access_token).unwrap().user.standing.is_good());
     assert_eq!(code(cluster.log_in(&token).await), Code::PermissionDenied);
     set(&cluster, Kind::User, "alice", false).await.unwrap();
 

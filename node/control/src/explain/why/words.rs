@@ -12,13 +12,18 @@ use super::{
 };
 
 /// Each gate's reason, what it means, and what opens it. `USER` and `SESSION` stand for names.
-const GATES: [(&str, &str, &str); 10] = [
+const GATES: [(&str, &str, &str); 11] = [
     (
         "SESSION_NOT_ACTIVE",
         "The Session waits for approval, or was rejected.",
         "Set its `spec.state` to `ACTIVE`: `octeliumctl edit session SESSION`.",
     ),
     ("SESSION_LOCKED", "The Session is locked.", "Lift the lock with `octeliumctl unlock session SESSION`."),
+    (
+        "TEAM_LOCKED",
+        "The caller's team is suspended.",
+        "An administrator can lift the lock with `octeliumctl unlock namespace`.",
+    ),
     ("USER_LOCKED", "The User is locked.", "Lift the lock with `octeliumctl unlock user USER`."),
     (
         "USER_DEACTIVATED",
@@ -117,7 +122,7 @@ pub(super) fn advise_team(all: &mut Explanation, foreign_rule: Option<&Explained
 /// Whether the cluster has derived it from a team's `sharedServices`. No manifest has such a rule.
 fn is_of_sharing(rule: &ExplainedRule) -> bool {
     rule.policy.starts_with("the inline policy `team` of Namespace")
-        && matches!(rule.name.as_str(), "shared" | "not-shared" | "model-not-shared")
+        && (rule.name == "shared" || rule.name.ends_with("not-shared"))
 }
 
 /// "The rule `x` of Policy `y`", or as much of that as may be told.
@@ -153,7 +158,7 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
             format!("See which rule or role is missing: `octeliumctl auth can-i VERB KIND NAME --as {}`.", all.user),
         ),
         ("POLICY_MATCH", Some(rule)) if is_of_sharing(rule) => {
-            let (team, what) = (&rule.resource, if rule.name == "not-shared" { "Service" } else { "model" });
+            let (team, what) = (&rule.resource, rule.name.strip_suffix("-not-shared").unwrap_or("Service"));
             (
                 format!("The caller belongs to team `{team}`, with which this {what} isn't shared."),
                 format!("An administrator can add it to `spec.team.sharedServices` of Namespace `{team}`."),

@@ -89,7 +89,7 @@ fn is_in(session: &SessionEntry, group: &str) -> bool {
 fn is_own(state: &State, record: &Record, session: &SessionEntry) -> bool {
     let (Asker { user, maker, .. }, person) = (&record.asker, &session.user.reference);
     let team = name::suffix(&record.approval.user).filter(|_| maker.is_empty()).and_then(|team| state.team(team));
-    let mut owners = team.into_iter().flat_map(|team| team.members()).filter(|(role, _)| *role == Role::Owner);
+    let mut owners = team.into_iter().flat_map(|team| team.roles()).filter(|(role, _)| *role == Role::Owner);
     person.uid == *user
         || person.uid == *maker
         || owners.any(|(_, it)| it.users.contains(&person.name) || it.groups.iter().any(|group| is_in(session, group)))

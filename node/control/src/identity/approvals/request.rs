@@ -6,7 +6,8 @@ use octelium_actors::approval::Wanted;
 use octelium_api::{
     Kind,
     core::user::spec::Type,
-    duration, kubernetes, team,
+    duration, kubernetes,
+    team::{self, TOKEN_MAKER},
     user::{
         Approval,
         approval::{State as Stage, Step},
@@ -27,7 +28,7 @@ use super::{
 use crate::{
     Control, Inner,
     change::{clock::Now, lockout::of_policy, random, rejection::Rejection},
-    identity::{auth::generate::TOKEN_MAKER, login::Logins},
+    identity::login::Logins,
 };
 
 const LIFE_DEFAULT_SECONDS: i64 = 15 * 60;

@@ -12,6 +12,7 @@ use octelium_api::{
     },
     meta::ObjectReference,
     name,
+    team::TOKEN_MAKER,
 };
 use octelium_tokens::{Token, TokenKeys, TokenKind};
 use prost_types::Timestamp;
@@ -33,8 +34,6 @@ use crate::{
 const REPLACED_MAX: usize = 8;
 /// How long a Session that repeats its call with `if-rotations` gets the same token.
 const REPEAT_WITHIN_SECONDS: i64 = 120;
-/// The system label of a team's Credential with the uid of the User who has made its token. They don't approve its requests.
-pub const TOKEN_MAKER: &str = "token-maker";
 
 /// What the call's metadata asks for.
 #[derive(Clone, Copy)]

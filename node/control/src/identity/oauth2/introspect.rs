@@ -100,8 +100,7 @@ fn is_usable(entry: &SessionEntry, now: Now) -> bool {
             entry.authenticator_action,
             AuthenticatorAction::AuthenticationRequired | AuthenticatorAction::RegistrationRequired
         )
-        && !entry.user.is_locked
-        && !entry.user.is_disabled
+        && entry.principal.standing().is_good()
         && gate::ended(entry, now.unix()).is_none()
 }
 

@@ -1,0 +1,151 @@
+//! Whom a Session's requests belong to. It is worked out with the Session's entry, and everything that records, counts or limits asks it.
+
+use std::sync::Arc;
+
+use octelium_api::{
+    Kind, Object, Reference, kubernetes, login,
+    team::{self, TOKEN_MAKER, Team},
+};
+use octelium_consensus::{State, Stored};
+
+use super::{SessionEntry, UserEntry, entry::CredentialState};
+use crate::router::Route;
+
+/// Whether a User may still act. This is the one definition of having left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// It may.
+    Good,
+    /// By `isDisabled`, or by its directory.
+    Disabled,
+    /// By `octeliumctl lock`.
+    Locked,
+    /// It belongs to a team whose Namespace is locked.
+    TeamLocked,
+    /// A User of the same name is someone else.
+    Deleted,
+}
+
+impl Standing {
+    /// That of the User with this uid.
+    pub fn of(state: &State, uid: &str) -> Self {
+        let Some(object @ Object::User(user)) = state.get(Kind::User, uid).map(|stored| &stored.object) else {
+            return Self::Deleted;
+        };
+        if user.status.as_ref().is_some_and(|status| status.is_locked) {
+            Self::Locked
+        } else if user.spec.as_ref().is_some_and(|spec| spec.is_disabled) || login::is_deactivated(user) {
+            Self::Disabled
+        } else if state.team_of(object).is_some_and(|team| team.is_locked) {
+            Self::TeamLocked
+        } else {
+            Self::Good
+        }
+    }
+
+    /// Whether it may still act.
+    pub fn is_good(self) -> bool {
+        self == Self::Good
+    }
+}
+
+/// Someone who has made a token for another User, and so may hold it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Maker {
+    /// Their User's uid.
+    pub uid: Box<str>,
+    /// Whether they have left.
+    pub standing: Standing,
+}
+
+impl Maker {
+    /// Those that a Session or Credential records; `None` if it has no such record.
+    pub fn all_of(state: &State, object: &Object) -> Option<Box<[Self]>> {
+        let uids = kubernetes::system_label(object, TOKEN_MAKER)?.split_whitespace();
+        Some(uids.map(|uid| Self { uid: uid.into(), standing: Standing::of(state, uid) }).collect())
+    }
+}
+
+/// See the module.
+#[derive(Clone)]
+pub struct Principal {
+    user: Arc<UserEntry>,
+    /// The Namespaces of the User's teams, or only the one that its key has chosen.
+    teams: Arc<[Arc<Stored>]>,
+    /// Whether all that it does is one team's work, as for a team's User or a key with `spec.team`.
+    is_confined: bool,
+    is_without_roles: bool,
+    standing: Standing,
+    /// The Group that its key names to pay, or empty.
+    pub(super) payer: Box<str>,
+    /// Who has made its token, if that is known.
+    pub makers: Box<[Maker]>,
+}
+
+impl Principal {
+    pub(crate) fn new(user: Arc<UserEntry>, credential: &CredentialState, makers: Box<[Maker]>) -> Self {
+        let teams = match &*credential.team {
+            "" => user.teams.clone(),
+            chosen => user.teams.iter().filter(|team| team.object.name() == chosen).cloned().collect(),
+        };
+        let is_confined = user.belongs_to_team || !credential.team.is_empty();
+        let is_suspended = is_confined && teams.iter().filter_map(|it| Team::of(&it.object)).any(|team| team.is_locked);
+        Self {
+            standing: if is_suspended && user.standing.is_good() { Standing::TeamLocked } else { user.standing },
+            teams,
+            is_confined,
+            is_without_roles: credential.is_without_roles,
+            payer: credential.payer.clone(),
+            makers,
+            user,
+        }
+    }
+
+    /// The name and uid of its User.
+    pub fn user(&self) -> &Reference {
+        &self.user.reference
+    }
+
+    /// Whether its User has left, or the one team that it works for is suspended.
+    #[inline]
+    pub fn standing(&self) -> Standing {
+        self.standing
+    }
+
+    /// Whether it may administer as its User. A key goes on serving when a maker leaves, but no longer administers.
+    pub fn has_roles(&self) -> bool {
+        !self.is_without_roles && self.makers.iter().all(|maker| maker.standing.is_good())
+    }
+
+    /// The teams that it can work for, by name.
+    pub fn teams(&self) -> impl Iterator<Item = Team<'_>> {
+        self.teams.iter().filter_map(|namespace| Team::of(&namespace.object))
+    }
+
+    /// The team for which it does all that it does.
+    #[inline]
+    pub fn only_team(&self) -> Option<Team<'_>> {
+        if self.is_confined { self.teams().next() } else { None }
+    }
+
+    /// The team for which it works in a request. A member does so only at the team's Services and within its shares.
+    #[inline]
+    pub fn team_at(&self, route: &Route, model: Option<&str>) -> Option<Team<'_>> {
+        if self.teams.is_empty() { None } else { self.only_team().or_else(|| self.choose_team(route, model)) }
+    }
+
+    fn choose_team(&self, route: &Route, model: Option<&str>) -> Option<Team<'_>> {
+        let is_shared = |team: &Team<'_>| {
+            let share = team.share(&route.reference.name);
+            share.is_some_and(|share| model.is_none_or(|model| team::covers(&share.models, model)))
+        };
+        let owner = self.teams().find(|team| route.team() == Some(team.name));
+        owner.or_else(|| self.teams().filter(is_shared).min_by_key(|team| team.is_locked))
+    }
+}
+
+/// The one team that pays for a call to a model: the caller's, or else the Service's.
+pub fn paying_team<'a>(session: Option<&'a SessionEntry>, route: &'a Route, model: &str) -> Option<Team<'a>> {
+    let of_caller = session.and_then(|session| session.principal.team_at(route, Some(model)));
+    of_caller.or_else(|| Some(route.confinement.as_ref()?.team()))
+}
