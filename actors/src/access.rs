@@ -6,8 +6,8 @@ use octelium_api::name;
 use octelium_mcp::Method;
 use octelium_openapi::Operation;
 use octelium_policy::{
-    Context, Decision, Effect, EvalError, LlmField, McpField, OpenApiField, Origin, OwnedRequest, Policy, Prospect,
-    Request, RuleId, Unknown, Value,
+    Context, Decision, Effect, EvalError, Grpc, LlmField, McpField, OpenApiField, Origin, OwnedRequest, Policy,
+    Prospect, Request, RuleId, Unknown, Value,
 };
 
 use crate::{
@@ -15,6 +15,11 @@ use crate::{
     router::{Access, Route, openapi},
     sessions::{Gate, SessionEntry, gate},
 };
+
+/// The User of the first administrator.
+pub const ROOT: &str = "root";
+/// The name of a built-in Policy, and of the inline one in the Credentials that the cluster makes for `root`.
+pub const ALLOW_ALL: &str = "allow-all";
 
 /// The decision for a Service or an endpoint that anybody may use.
 pub const ANONYMOUS: AccessDecision = AccessDecision { is_allowed: true, reason: Reason::Anonymous };
@@ -84,15 +89,31 @@ fn is_passed_by_tool(gate: Gate, context: &Context<'_>) -> bool {
 
 /// Whether this package of the control API has the methods of administrators.
 pub fn is_administrative(package: &str) -> bool {
-    matches!(package, "octelium.api.main.core.v1" | "octelium.control.v1")
+    Grpc::ADMINISTRATIVE.contains(&package)
+}
+
+/// Whether it is a Session of `root` with `allow-all`, as the first start and a rescue make. That is no accident, so it needs no rule
+/// that names the control API.
+#[cold]
+pub fn is_root(session: &SessionEntry) -> bool {
+    session.user.reference.name == ROOT && has_allow_all(&session.policies)
+}
+
+/// Whether one of them has the name [`ALLOW_ALL`].
+pub fn has_allow_all(policies: &[Arc<Policy>]) -> bool {
+    policies.iter().any(|policy| match &**policy.origin() {
+        Origin::Inline { name, .. } => name == ALLOW_ALL,
+        Origin::Named(policy) => policy.name == ALLOW_ALL,
+        Origin::BuiltIn(_) => false,
+    })
 }
 
 /// A team's User administers only what its role in that team allows. No rule gives it more, or its makers would have that too.
-/// A key without roles administers nothing.
+/// The same holds for a key for one team, and a key without roles administers nothing.
 #[cold]
-fn is_api_closed_to_rules(route: &Route, session: Option<&SessionEntry>) -> bool {
+pub fn is_api_closed_to_rules(route: &Route, session: Option<&SessionEntry>) -> bool {
     route.reference.name == name::API_SERVICE
-        && session.is_some_and(|session| session.user.team().is_some() || !session.principal.has_roles())
+        && session.is_some_and(|session| session.principal.only_team().is_some() || !session.principal.has_roles())
 }
 
 /// The list of models needs no rule of its own, as it shows only what rules could allow. A DENY rule that doesn't

@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use octelium_api::budget::readable_key;
 use octelium_consensus::{
     boot_time_ns,
     state::budgets::{Name, Need, Posting, account_id},
@@ -295,12 +296,13 @@ impl Budgets {
 fn terms(budget: &Budget, claim: &Claim<'_>, owner: Owner) -> (Key, Terms) {
     let span = budget.period.span(claim.unix_nanos);
     let key = key(budget, claim, span);
+    let holders_bytes = claim.key.len() - readable_key(claim.key).len();
     let name = Name {
         id: key.id.to_vec(),
         service_uid: claim.service_uid.to_string(),
         plugin: budget.plugin.to_string(),
         shared_as: budget.shared_as.as_deref().unwrap_or_default().to_owned(),
-        key: claim.key[..claim.key.floor_char_boundary(CounterName::KEY_BYTES_MAX)].to_owned(),
+        key: claim.key[..claim.key.floor_char_boundary(holders_bytes + CounterName::KEY_BYTES_MAX)].to_owned(),
         unit: budget.unit.into(),
         period: span.name(),
         window: span.window_ns(),

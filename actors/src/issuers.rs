@@ -139,6 +139,11 @@ impl Issuers {
         self.by_name.values().filter(|issuer| !issuer.is_for_certificates())
     }
 
+    /// The User of this name.
+    pub fn user(&self, name: &str) -> Option<&Arc<UserEntry>> {
+        self.users.get(&UserKey::Name(name.to_owned()))
+    }
+
     /// How many Users have an identity at the provider of this name.
     pub fn count_identities(&self, provider: &str) -> usize {
         self.users.keys().filter(|key| matches!(key, UserKey::Identity(at, _) if at == provider)).count()

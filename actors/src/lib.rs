@@ -14,6 +14,7 @@ pub mod membership;
 pub mod plans;
 pub mod policies;
 pub mod rate_limiter;
+pub mod reach;
 pub mod rehearsal;
 pub mod router;
 pub mod sessions;
@@ -46,6 +47,8 @@ pub struct Views {
     pub routes: Arc<view::View<router::Routes>>,
     /// Sessions and their Users.
     pub sessions: Arc<sessions::Sessions>,
+    /// The policies that both have compiled. Only for the replicated state, never for a planned one.
+    pub policies: Arc<policies::PolicyCache>,
     /// Tokens of strict rate limits. No view of the log: what is spent here was granted before.
     pub limiter: rate_limiter::Limiter,
     /// This node's shares of budgets.
@@ -77,6 +80,7 @@ impl Views {
         Self {
             routes: Arc::new(view::View::new(router::Routes::empty(domain))),
             sessions: Arc::new(sessions::Sessions::default()),
+            policies: Arc::default(),
             limiter: rate_limiter::Limiter::default(),
             usage: budgets.usage(),
             budgets,

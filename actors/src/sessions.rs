@@ -5,6 +5,7 @@ pub mod connections;
 pub mod entry;
 pub mod gate;
 pub mod key_uses;
+pub mod makers;
 pub mod payer;
 pub mod principal;
 pub mod scope;
@@ -24,8 +25,9 @@ pub use connections::{Connection, ConnectionId, Connections, Listener, Serving};
 pub use entry::{SessionEntry, UserEntry};
 pub use gate::Gate;
 use key_uses::KeyUses;
+pub use makers::Maker;
 pub use payer::Payer;
-pub use principal::{Maker, Principal, Standing};
+pub use principal::{Principal, Standing};
 use table::Table;
 
 use crate::{StateFeed, issuers::Issuers, policies::PolicyCache, view::Published};

@@ -7,6 +7,7 @@ mod pending;
 
 use std::{cmp::Reverse, sync::Arc};
 
+use octelium_api::Kind;
 use octelium_consensus::{
     Accounting, Command, Level, Outcome, Replica, SealingKey, State, Write,
     seal::{bound, head},
@@ -18,8 +19,9 @@ use tokio::runtime::Handle;
 
 pub use self::pending::{Claim, Part, Pending};
 
-/// The most bytes of [`Record`]s, and again of [`Pending`] ones: for one owner, and for all.
+/// The most bytes of [`Record`]s, and again of [`Pending`] ones: for one owner, for a team's Users, and for all.
 const OWN_BYTES_MAX: usize = 2 << 20;
+const TEAM_BYTES_MAX: usize = 16 << 20;
 const BYTES_MAX: usize = 64 << 20;
 
 /// What a record is of.
@@ -107,6 +109,9 @@ pub enum Error {
     /// The owner's records have reached their bound.
     #[error("you have too many files and batches; delete some files, or wait for batches to end")]
     OwnerFull,
+    /// Those of all Users of the owner's team have.
+    #[error("your team has too many files and batches; delete some files, or wait for batches to end")]
+    TeamFull,
     /// All records have reached theirs.
     #[error("the gateway keeps track of too many files and batches; tell the administrator")]
     Full,
@@ -120,7 +125,7 @@ pub enum Error {
 
 impl From<Error> for Rejection {
     fn from(error: Error) -> Self {
-        let is_full = matches!(error, Error::OwnerFull | Error::Full);
+        let is_full = matches!(error, Error::OwnerFull | Error::TeamFull | Error::Full);
         Self::new(if is_full { Code::StoredLimit } else { Code::ControlUnavailable }, error.to_string())
     }
 }
@@ -139,11 +144,16 @@ pub fn replace(state: &State, sealing: &SealingKey, name: String, record: &impl 
 /// Refuses a further record below `prefix`. Concurrent writes may each find the last room.
 ///
 /// # Errors
-/// If the owner's records, or all, have reached their bound.
+/// If the owner's records, its team's, or all, have reached their bound.
 pub fn check_bounds(state: &State, prefix: &str, owner: &str) -> Result<(), Error> {
     let bytes = |prefix: &str| state.keys_with(prefix).map(|(name, sealed)| name.len() + sealed.len()).sum::<usize>();
+    let bytes_of = |owner: &str| bytes(&[prefix, owner, "/"].concat());
+    let team = state.get(Kind::User, owner).and_then(|user| state.team_of(&user.object));
+    let users = team.into_iter().flat_map(|team| state.in_namespace(Kind::User, team.name));
+    let of_team: usize = users.map(|user| bytes_of(user.object.uid())).sum();
     match () {
-        () if bytes(&[prefix, owner, "/"].concat()) >= OWN_BYTES_MAX => Err(Error::OwnerFull),
+        () if bytes_of(owner) >= OWN_BYTES_MAX => Err(Error::OwnerFull),
+        () if of_team >= TEAM_BYTES_MAX => Err(Error::TeamFull),
         () if bytes(prefix) >= BYTES_MAX => Err(Error::Full),
         () => Ok(()),
     }

@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
+use octelium_api::{Kind, team};
 use octelium_consensus::Stored;
 use octelium_policy::{Context, Request, Subject, Value};
 
-use crate::{router::Route, sessions::SessionEntry};
+use crate::{access, router::Route, sessions::SessionEntry};
 
 static NO_CLAIMS: LazyLock<Value> = LazyLock::new(|| Value::Map(Arc::default()));
 
@@ -23,6 +24,8 @@ pub fn context_of<'a>(
         prospect: None,
         unknown: None,
         with_shadows: false,
+        team: route.team(),
+        needs_explicit_rules: route.needs_explicit_rules && !session.is_some_and(access::is_root),
         session: session.map(|session| subject(&session.session)),
         user: session.map(|session| subject(&session.user.user)),
         groups: session.map(|session| subject(&session.user.groups)),
@@ -40,6 +43,8 @@ pub fn context_of<'a>(
 pub struct Resource {
     stored: Arc<Stored>,
     value: OnceLock<Value>,
+    /// What other teams see of it. Few ever need that, so it is boxed.
+    abridged: OnceLock<Box<Value>>,
     /// The [digests](crate::versions) of the route or the Session's entry that holds it.
     pub(crate) digests: OnceLock<[u32; 3]>,
 }
@@ -47,7 +52,7 @@ pub struct Resource {
 impl Resource {
     /// Nothing is converted yet.
     pub fn new(stored: Arc<Stored>) -> Self {
-        Self { stored, value: OnceLock::new(), digests: OnceLock::new() }
+        Self { stored, value: OnceLock::new(), abridged: OnceLock::new(), digests: OnceLock::new() }
     }
 
     /// The resource itself.
@@ -60,18 +65,28 @@ impl Subject for Resource {
     fn value(&self) -> &Value {
         self.value.get_or_init(|| Value::from_object(&self.stored.object))
     }
+
+    fn value_for(&self, team: &str) -> &Value {
+        let object = &self.stored.object;
+        // Only policies meet the Services of others, and they abridge those themselves.
+        if matches!(object.kind(), Kind::Service | Kind::Namespace) || team::namespace_of(object) == Some(team) {
+            return self.value();
+        }
+        self.abridged.get_or_init(|| Box::new(self.value().abridged())).as_ref()
+    }
 }
 
 /// A list of resources, e.g. the Groups of a User.
 pub struct ResourceList {
     stored: Vec<Arc<Stored>>,
     value: OnceLock<Value>,
+    abridged: OnceLock<Box<Value>>,
 }
 
 impl ResourceList {
     /// Nothing is converted yet.
     pub fn new(stored: Vec<Arc<Stored>>) -> Self {
-        Self { stored, value: OnceLock::new() }
+        Self { stored, value: OnceLock::new(), abridged: OnceLock::new() }
     }
 
     /// The resources themselves.
@@ -89,6 +104,11 @@ impl Subject for ResourceList {
     fn value(&self) -> &Value {
         self.value
             .get_or_init(|| Value::list(self.stored.iter().map(|stored| Value::from_object(&stored.object)).collect()))
+    }
+
+    /// No team owns a Group.
+    fn value_for(&self, _: &str) -> &Value {
+        self.abridged.get_or_init(|| Box::new(self.value().abridged())).as_ref()
     }
 }
 

@@ -27,7 +27,6 @@ use crate::{
     accounting::{self, AccountingActor},
     cache::{self, CacheActor},
     membership::{self, MembershipActor},
-    policies::PolicyCache,
     rate_limiter::actor::{self as rate_limiter, RateLimiterActor},
     router::{self, RouterActor},
     sessions::{self, SessionsActor},
@@ -87,7 +86,7 @@ impl Supervisor {
         let restarts = Restarts::default();
         let feed = replica.watch();
         let (sender, gave_up) = watch::channel(None);
-        let policy_cache = Arc::new(PolicyCache::default());
+        let policy_cache = views.policies.clone();
         let accounting =
             accounting::Args { replica: replica.clone(), budgets: views.budgets, directory: views.journal_directory };
         let args = Args {

@@ -150,6 +150,7 @@ pub(crate) fn route() -> Route {
         access: router::Access::AnonymousWithPolicy,
         policies: vec![rule_for_all(rule::Effect::Allow)],
         names_policies: false,
+        needs_explicit_rules: false,
         reads: Reads::default(),
         body: router::Body { buffer: false, json: false, bytes_max: 0 },
         pre_auth: Box::default(),

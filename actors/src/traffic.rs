@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use prost::Message;
 
 pub use self::{
-    step::{Cause, OTHER, Row, Step, Table},
+    step::{Cause, OTHER, Row, Source, Step, Table},
     tally::{Ending, Latency, Tally},
 };
 

@@ -57,6 +57,12 @@ pub struct Names<'a> {
     pub provider: &'a str,
     /// On whose behalf the caller asks, or empty.
     pub end_user: &'a str,
+    /// See [`Labels::user_uid`].
+    pub user_uid: &'a str,
+    /// See [`Labels::team_uid`].
+    pub team_uid: &'a str,
+    /// See [`Labels::service_team_uid`].
+    pub service_team_uid: &'a str,
 }
 
 /// What hasn't been collected yet.
@@ -262,8 +268,21 @@ impl Drop for Call {
 }
 
 impl<'a> Names<'a> {
-    fn of(Labels { day, user, service, groups, key, model, payer, provider, end_user, .. }: &'a Labels) -> Self {
-        Self { unix: i64::from(*day) * 86_400, user, service, groups, key, model, payer, provider, end_user }
+    fn of(labels: &'a Labels) -> Self {
+        Self {
+            unix: i64::from(labels.day) * 86_400,
+            groups: &labels.groups,
+            user: &labels.user,
+            service: &labels.service,
+            key: &labels.key,
+            model: &labels.model,
+            payer: &labels.payer,
+            provider: &labels.provider,
+            end_user: &labels.end_user,
+            user_uid: &labels.user_uid,
+            team_uid: &labels.team_uid,
+            service_team_uid: &labels.service_team_uid,
+        }
     }
 
     fn day(self) -> u32 {
@@ -272,9 +291,19 @@ impl<'a> Names<'a> {
 
     /// Its row.
     pub fn to_labels(self) -> Labels {
-        let [user, service, key, model, payer, provider, end_user] =
-            [self.user, self.service, self.key, self.model, self.payer, self.provider, self.end_user]
-                .map(str::to_owned);
-        Labels { day: self.day(), user, service, groups: self.groups.to_vec(), key, model, payer, provider, end_user }
+        Labels {
+            day: self.day(),
+            groups: self.groups.to_vec(),
+            user: self.user.to_owned(),
+            service: self.service.to_owned(),
+            key: self.key.to_owned(),
+            model: self.model.to_owned(),
+            payer: self.payer.to_owned(),
+            provider: self.provider.to_owned(),
+            end_user: self.end_user.to_owned(),
+            user_uid: self.user_uid.to_owned(),
+            team_uid: self.team_uid.to_owned(),
+            service_team_uid: self.service_team_uid.to_owned(),
+        }
     }
 }

@@ -20,7 +20,7 @@ const PARTS: [&str; 4] = [
 pub fn of(route: &Route, session: Option<&SessionEntry>) -> u128 {
     let [of_route, service, _] = *route.service.digests.get_or_init(|| {
         let resources = [Some(&route.service), route.namespace_subject.as_ref()].into_iter().flatten();
-        [rules(&route.policies), versions(resources.map(Resource::stored)), 0]
+        [rules(&route.policies) ^ u32::from(route.needs_explicit_rules), versions(resources.map(Resource::stored)), 0]
     });
     let [of_caller, user, session] = session.map_or([0; 3], |entry| {
         *entry.session.digests.get_or_init(|| {

@@ -10852,7 +10852,8 @@ pub mod credential {
         #[prost(string, tag = "10010")]
         pub payer: ::prost::alloc::string::String,
         /// API_KEY only: the one team that the key works for, and that pays. The key reaches only that team's own and shared
-        /// Services, and only while its User is a member. Default: all of the User's teams. Since level 14.
+        /// Services, and only while its User is a member. It administers at most that team. Default: all of the User's teams.
+        /// Since level 14.
         #[prost(string, tag = "10011")]
         pub team: ::prost::alloc::string::String,
         /// API_KEY only: the key has none of its User's roles, so it administers neither a team nor the cluster. Default: false.
@@ -20980,6 +20981,10 @@ pub mod event {
         ApprovalPending = 10,
         /// An MCP server's tool differs from its pin.
         ToolChanged = 11,
+        /// Somebody may administer by a rule that doesn't name the control API. Since level 14.
+        AccidentalAdministrator = 12,
+        /// A token still works whose maker has left. Since level 14.
+        KeyMakerLeft = 13,
     }
     impl Type {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -21000,6 +21005,8 @@ pub mod event {
                 Self::ExportFailing => "EXPORT_FAILING",
                 Self::ApprovalPending => "APPROVAL_PENDING",
                 Self::ToolChanged => "TOOL_CHANGED",
+                Self::AccidentalAdministrator => "ACCIDENTAL_ADMINISTRATOR",
+                Self::KeyMakerLeft => "KEY_MAKER_LEFT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -21017,6 +21024,8 @@ pub mod event {
                 "EXPORT_FAILING" => Some(Self::ExportFailing),
                 "APPROVAL_PENDING" => Some(Self::ApprovalPending),
                 "TOOL_CHANGED" => Some(Self::ToolChanged),
+                "ACCIDENTAL_ADMINISTRATOR" => Some(Self::AccidentalAdministrator),
+                "KEY_MAKER_LEFT" => Some(Self::KeyMakerLeft),
                 _ => None,
             }
         }

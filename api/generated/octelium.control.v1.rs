@@ -159,6 +159,179 @@ impl ::prost::Name for ContentPart {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTeamMembersRequest {
+    /// The name of the team's Namespace.
+    #[prost(string, tag = "1")]
+    pub team: ::prost::alloc::string::String,
+    /// Only those whose names sort after this one.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// So many at most, up to 1 000; 0: 1 000.
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+}
+impl ::prost::Name for ListTeamMembersRequest {
+    const NAME: &'static str = "ListTeamMembersRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListTeamMembersRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListTeamMembersRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTeamMembersResponse {
+    /// By name. Viewers are among them.
+    #[prost(message, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<Membership>,
+    /// How many there are, including those that `limit` leaves out.
+    #[prost(uint32, tag = "2")]
+    pub total: u32,
+}
+impl ::prost::Name for ListTeamMembersResponse {
+    const NAME: &'static str = "ListTeamMembersResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListTeamMembersResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListTeamMembersResponse".into()
+    }
+}
+/// A User's place in a team.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Membership {
+    /// The name of the team.
+    #[prost(string, tag = "1")]
+    pub team: ::prost::alloc::string::String,
+    /// The name of the User.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// Any of `owner`, `viewer` and `member`.
+    #[prost(string, repeated, tag = "3")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of the team's Groups that the User is in. Empty if the team only names the User.
+    #[prost(string, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The User's: `active`, `disabled`, `locked` or `suspended`.
+    #[prost(string, tag = "5")]
+    pub standing: ::prost::alloc::string::String,
+}
+impl ::prost::Name for Membership {
+    const NAME: &'static str = "Membership";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Membership".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Membership".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOffboardingRequest {
+    /// The name of the User, which may be deleted.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+}
+impl ::prost::Name for GetOffboardingRequest {
+    const NAME: &'static str = "GetOffboardingRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.GetOffboardingRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.GetOffboardingRequest".into()
+    }
+}
+/// What a User has and has made. Each list has at most 1 000 entries.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Offboarding {
+    /// `active`, `disabled`, `locked`, `deleted`, or `suspended` with its team.
+    #[prost(string, tag = "1")]
+    pub standing: ::prost::alloc::string::String,
+    /// Its Groups, including those from identity providers.
+    #[prost(string, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Its teams and roles.
+    #[prost(message, repeated, tag = "3")]
+    pub teams: ::prost::alloc::vec::Vec<Membership>,
+    /// What ends with it.
+    #[prost(message, repeated, tag = "4")]
+    pub resources: ::prost::alloc::vec::Vec<offboarding::Resource>,
+    /// What it has made, itself or with a key of its making, and so may still hold.
+    #[prost(message, repeated, tag = "5")]
+    pub tokens: ::prost::alloc::vec::Vec<offboarding::Token>,
+    /// Whether a list has more entries.
+    #[prost(bool, tag = "6")]
+    pub is_truncated: bool,
+}
+/// Nested message and enum types in `Offboarding`.
+pub mod offboarding {
+    /// One of the User's own resources.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Resource {
+        /// `Credential`, `Session`, `Device` or `Authenticator`.
+        #[prost(string, tag = "1")]
+        pub kind: ::prost::alloc::string::String,
+        /// Its name.
+        #[prost(string, tag = "2")]
+        pub name: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Resource {
+        const NAME: &'static str = "Resource";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.Offboarding.Resource".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.Offboarding.Resource".into()
+        }
+    }
+    /// A token for another User that still works, or whose Sessions do.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Token {
+        /// The name of its Credential.
+        #[prost(string, tag = "1")]
+        pub credential: ::prost::alloc::string::String,
+        /// That Credential's `spec.type`, such as `API_KEY`. Empty if the Credential is gone.
+        #[prost(string, tag = "2")]
+        pub r#type: ::prost::alloc::string::String,
+        /// The User that it acts as.
+        #[prost(string, tag = "3")]
+        pub user: ::prost::alloc::string::String,
+        /// Whether it is the Credential's present token, and can still be used.
+        #[prost(bool, tag = "4")]
+        pub is_current: bool,
+        /// The names of up to 50 Sessions that it has begun.
+        #[prost(string, repeated, tag = "5")]
+        pub sessions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// Whether its maker is a deleted User of this name.
+        #[prost(bool, tag = "6")]
+        pub is_maker_deleted: bool,
+    }
+    impl ::prost::Name for Token {
+        const NAME: &'static str = "Token";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.Offboarding.Token".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.Offboarding.Token".into()
+        }
+    }
+}
+impl ::prost::Name for Offboarding {
+    const NAME: &'static str = "Offboarding";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Offboarding".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Offboarding".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExplainDecisionRequest {
     /// 32 hexadecimal digits, as in `X-Octelium-Decision`.
     #[prost(string, tag = "1")]
@@ -1455,6 +1628,244 @@ impl ::prost::Name for Impact {
         "/octelium.control.v1.Impact".into()
     }
 }
+/// What is empty doesn't select.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAccessRequest {
+    /// Only those who can call this Service. `default.octelium-api` stands for administering the cluster or a team.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Only the User with this name. For one who has left, it lists what they would have if they came back.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// Only this team's Services, shares and roles.
+    #[prost(string, tag = "3")]
+    pub team: ::prost::alloc::string::String,
+    /// The `nextPageToken` of the previous page.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+    /// The most holders of a page. Default: as many as fit into 2 MiB and two seconds.
+    #[prost(uint32, tag = "5")]
+    pub page_size: u32,
+}
+impl ::prost::Name for ListAccessRequest {
+    const NAME: &'static str = "ListAccessRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListAccessRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListAccessRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAccessResponse {
+    /// By name. A page may be empty although another follows.
+    #[prost(message, repeated, tag = "1")]
+    pub holders: ::prost::alloc::vec::Vec<AccessHolder>,
+    /// Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ListAccessResponse {
+    const NAME: &'static str = "ListAccessResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListAccessResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListAccessResponse".into()
+    }
+}
+/// A User, or callers who can't be named.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AccessHolder {
+    /// A User's name. Otherwise `(anyone)` at anonymous Services, `(anyone at PROVIDER)` for whom an IdentityProvider would create or put
+    /// into a Group, and in a team's own review `(others)` for all who are outside it.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The User's uid; empty for the others.
+    #[prost(string, tag = "2")]
+    pub uid: ::prost::alloc::string::String,
+    /// HUMAN or WORKLOAD.
+    #[prost(string, tag = "3")]
+    pub r#type: ::prost::alloc::string::String,
+    /// The name that people read. From here to `lastLoginAt`, only for a caller who may get the User.
+    #[prost(string, tag = "4")]
+    pub display_name: ::prost::alloc::string::String,
+    /// The User's address.
+    #[prost(string, tag = "5")]
+    pub email: ::prost::alloc::string::String,
+    /// Its Groups, with those from providers.
+    #[prost(string, repeated, tag = "6")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The IdentityProviders whose log-ins, tokens or certificates can stand for it.
+    #[prost(string, repeated, tag = "7")]
+    pub providers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The newest that its Sessions, Authenticators and links to providers still tell.
+    #[prost(message, optional, tag = "8")]
+    pub last_login_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// `disabled`, `locked` or `suspended` if it has left, and so reaches nothing. Otherwise empty.
+    #[prost(string, tag = "9")]
+    pub standing: ::prost::alloc::string::String,
+    /// Its keys and other Credentials that are neither off nor expired, as far as the caller may get them.
+    #[prost(message, repeated, tag = "10")]
+    pub keys: ::prost::alloc::vec::Vec<AccessKey>,
+    /// What it can reach.
+    #[prost(message, repeated, tag = "11")]
+    pub grants: ::prost::alloc::vec::Vec<AccessGrant>,
+}
+impl ::prost::Name for AccessHolder {
+    const NAME: &'static str = "AccessHolder";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.AccessHolder".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.AccessHolder".into()
+    }
+}
+/// A Credential in a review.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessKey {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The names of the other Users who have made one of its live tokens. One who has left is marked, as in `lea (locked)`.
+    #[prost(string, repeated, tag = "2")]
+    pub makers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When a request last showed it. Only for API keys.
+    #[prost(message, optional, tag = "3")]
+    pub last_used_at: ::core::option::Option<::prost_types::Timestamp>,
+}
+impl ::prost::Name for AccessKey {
+    const NAME: &'static str = "AccessKey";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.AccessKey".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.AccessKey".into()
+    }
+}
+/// Services that are reached for the same reason.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessGrant {
+    /// Their full names.
+    #[prost(string, repeated, tag = "1")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What the caller must have, such as `key ci`, `Device laptop` or `Group ops`. Empty for any Session of the User.
+    #[prost(string, tag = "2")]
+    pub through: ::prost::alloc::string::String,
+    /// The rules or the role that allow it, such as `Policy ai-users, rule models` or `owner of team payments`.
+    #[prost(string, tag = "3")]
+    pub rule: ::prost::alloc::string::String,
+    /// What else must be true. Empty if every request is allowed. A rule that the caller may not read is only named.
+    #[prost(string, tag = "4")]
+    pub condition: ::prost::alloc::string::String,
+}
+impl ::prost::Name for AccessGrant {
+    const NAME: &'static str = "AccessGrant";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.AccessGrant".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.AccessGrant".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareAccessResponse {
+    /// Gains, then losses, then other conditions. At most 100 of each.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<AccessChange>,
+    /// Why the list isn't whole, if it isn't.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for CompareAccessResponse {
+    const NAME: &'static str = "CompareAccessResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.CompareAccessResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.CompareAccessResponse".into()
+    }
+}
+/// What a change does to the access of some callers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessChange {
+    /// What becomes of their access.
+    #[prost(enumeration = "access_change::Effect", tag = "1")]
+    pub effect: i32,
+    /// The first 20 of them, named as in AccessHolder.
+    #[prost(string, repeated, tag = "2")]
+    pub holders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many they are.
+    #[prost(uint32, tag = "3")]
+    pub holder_count: u32,
+    /// As it will be, or with LOST as it was. It has the first 20 Services.
+    #[prost(message, optional, tag = "4")]
+    pub grant: ::core::option::Option<AccessGrant>,
+    /// How many Services they are.
+    #[prost(uint32, tag = "5")]
+    pub service_count: u32,
+}
+/// Nested message and enum types in `AccessChange`.
+pub mod access_change {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Effect {
+        /// They couldn't reach the Services in this way before.
+        Gained = 0,
+        /// They no longer can.
+        Lost = 1,
+        /// They still can, under another condition.
+        Changed = 2,
+    }
+    impl Effect {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Gained => "GAINED",
+                Self::Lost => "LOST",
+                Self::Changed => "CHANGED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "GAINED" => Some(Self::Gained),
+                "LOST" => Some(Self::Lost),
+                "CHANGED" => Some(Self::Changed),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for AccessChange {
+    const NAME: &'static str = "AccessChange";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.AccessChange".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.AccessChange".into()
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetLoginPageRequest {}
 impl ::prost::Name for GetLoginPageRequest {
@@ -2066,6 +2477,25 @@ impl ::prost::Name for ReplayAccessLogRequest {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.ReplayAccessLogRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareAccessRequest {
+    /// The planned changes, as in ApplyRequest. They aren't made.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<Change>,
+    /// Lets `changes` include resources that Kubernetes owns.
+    #[prost(bool, tag = "2")]
+    pub take_over: bool,
+}
+impl ::prost::Name for CompareAccessRequest {
+    const NAME: &'static str = "CompareAccessRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.CompareAccessRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.CompareAccessRequest".into()
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5000,7 +5430,7 @@ impl ::prost::Name for Permission {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLockRequest {
-    /// `User`, `Session`, `Credential`, `Device` or `IdentityProvider`.
+    /// `User`, `Session`, `Credential`, `Device`, `IdentityProvider`, or `Namespace` for a team.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// The resource, by name or uid.
@@ -5204,6 +5634,27 @@ pub mod control_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Who can call which Service or administer, and by which rule. The caller must also be allowed ListUser and ListService, or have a role
+        /// in a team.
+        async fn list_access(
+            &self,
+            request: tonic::Request<super::ListAccessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAccessResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Who would gain or lose access by a change. Not a read: the caller must also be allowed Apply and ListAccess.
+        async fn compare_access(
+            &self,
+            request: tonic::Request<super::CompareAccessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareAccessResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Waits until requests are decided by the state at a log index, on every node that can be reached, or some time has passed.
         async fn wait_for_index(
             &self,
@@ -5224,7 +5675,7 @@ pub mod control_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// Suspends a User, Session, Credential, Device or IdentityProvider, or ends that, whatever its spec says.
+        /// Suspends a User, Session, Credential, Device, IdentityProvider or team, or ends that, whatever its spec says.
         async fn set_lock(
             &self,
             request: tonic::Request<super::SetLockRequest>,
@@ -5232,6 +5683,23 @@ pub mod control_service_server {
             tonic::Response<super::SetLockResponse>,
             tonic::Status,
         > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// A team's owners, viewers and members, also those from Groups.
+        async fn list_team_members(
+            &self,
+            request: tonic::Request<super::ListTeamMembersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTeamMembersResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// What a User has, and the tokens that it has made for others. It has only what the caller could read with other methods.
+        async fn get_offboarding(
+            &self,
+            request: tonic::Request<super::GetOffboardingRequest>,
+        ) -> std::result::Result<tonic::Response<super::Offboarding>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// Whether the caller, or another User, may do things to resources. Every Session may ask about itself.
@@ -5829,6 +6297,96 @@ pub mod control_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/octelium.control.v1.ControlService/ListAccess" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAccessSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::ListAccessRequest>
+                    for ListAccessSvc<T> {
+                        type Response = super::ListAccessResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAccessRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::list_access(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAccessSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/CompareAccess" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareAccessSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::CompareAccessRequest>
+                    for CompareAccessSvc<T> {
+                        type Response = super::CompareAccessResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareAccessRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::compare_access(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareAccessSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/octelium.control.v1.ControlService/WaitForIndex" => {
                     #[allow(non_camel_case_types)]
                     struct WaitForIndexSvc<T: ControlService>(pub Arc<T>);
@@ -5950,6 +6508,98 @@ pub mod control_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetLockSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/ListTeamMembers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTeamMembersSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::ListTeamMembersRequest>
+                    for ListTeamMembersSvc<T> {
+                        type Response = super::ListTeamMembersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTeamMembersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::list_team_members(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTeamMembersSvc(inner);
+                        let codec = crate::strict::StrictCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/octelium.control.v1.ControlService/GetOffboarding" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetOffboardingSvc<T: ControlService>(pub Arc<T>);
+                    impl<
+                        T: ControlService,
+                    > tonic::server::UnaryService<super::GetOffboardingRequest>
+                    for GetOffboardingSvc<T> {
+                        type Response = super::Offboarding;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetOffboardingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControlService>::get_offboarding(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetOffboardingSvc(inner);
                         let codec = crate::strict::StrictCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,7 +1,10 @@
 //! What the fields of a Budget mean, and how its accounts are named.
 
+mod holders;
+
 use chrono::NaiveDate;
 
+pub use self::holders::{Holders, LEDGER_UID, ledger_uid, readable_key};
 use crate::core::budget::{Spec, spec::r#for::Type};
 
 /// A plugin's `sharedAs` has no slash, so it can't begin like this.
@@ -15,6 +18,11 @@ pub fn shared_as(name: &str) -> String {
 /// The inverse of [`shared_as`]; `None` for the account of a plugin.
 pub fn name_of(shared_as: &str) -> Option<&str> {
     shared_as.strip_prefix(SHARED_PREFIX)
+}
+
+/// The team whose spending the Budget with this name limits. A team's own Budget may be for a member, whose name doesn't tell.
+pub fn limited_team<'a>(name: &'a str, spec: &'a Spec) -> Option<&'a str> {
+    crate::name::suffix(name).or(Subject::of(spec).team())
 }
 
 /// Whose requests a Budget counts.

@@ -11,6 +11,7 @@ pub mod duration;
 #[cfg(feature = "explain")]
 pub mod explain;
 pub mod forward_headers;
+pub mod grants;
 pub mod guard;
 pub mod json;
 pub mod kind;
@@ -31,6 +32,7 @@ pub mod pb;
 pub mod portable;
 pub mod redacted;
 pub mod reference;
+pub mod review;
 pub mod revision;
 pub mod route;
 pub mod status;

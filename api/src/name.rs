@@ -2,6 +2,9 @@
 //!
 //! A plain name starts with a letter and has 2 to 40 lower-case letters, digits and single hyphens.
 
+mod derived;
+
+pub use self::derived::Derived;
 use crate::Kind;
 
 /// The error for a name that isn't plain.

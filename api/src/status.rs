@@ -8,6 +8,8 @@ use tonic::{Code, Status};
 
 /// The [`ErrorInfo`] reason of a change that another one overtook. It may be sent again, with a new request id.
 pub const CONFLICT: &str = "CONFLICT";
+/// The response metadata with a warning about a change that was made, for methods whose message has no place for one.
+pub const WARNING: &str = "octelium-warning";
 
 /// `google.rpc.Status`, as the trailer `grpc-status-details-bin` carries it.
 #[derive(Clone, PartialEq, Message)]

@@ -4,7 +4,7 @@ pub mod fields;
 
 use crate::{
     Kind, Object,
-    budget::Subject,
+    budget::{ledger_uid, limited_team},
     core::namespace::spec::{
         self,
         team::{Members, SharedService},
@@ -26,7 +26,7 @@ pub const KINDS: [Kind; 8] = [
 /// What its Users get by logging in. It belongs to the team too.
 pub const KINDS_OF_USERS: [Kind; 3] = [Kind::Session, Kind::Device, Kind::Authenticator];
 
-/// The system label of a Credential or Session with the uids of the Users who have made its token, with spaces between them.
+/// The system label of a team's Credential with the uid of its token's maker, as nodes below level 14 write and read it.
 pub const TOKEN_MAKER: &str = "token-maker";
 
 /// The settings of one team.
@@ -36,6 +36,8 @@ pub struct Team<'a> {
     pub name: &'a str,
     /// That of its Namespace, which tells it from an earlier team of the same name.
     pub uid: &'a str,
+    /// Its [`ledger_uid`].
+    pub ledger_uid: &'a str,
     /// Whether it is suspended.
     pub is_locked: bool,
     /// `spec.team`.
@@ -69,6 +71,7 @@ impl<'a> Team<'a> {
         Some(Self {
             name: namespace.name(),
             uid: namespace.uid(),
+            ledger_uid: ledger_uid(namespace),
             is_locked,
             spec: resource.spec.as_ref()?.team.as_ref()?,
         })
@@ -142,5 +145,5 @@ pub fn namespace_of(object: &Object) -> Option<&str> {
 /// The team whose spending this resource limits, if it is a Budget.
 pub fn limited_by(object: &Object) -> Option<&str> {
     let Object::Budget(budget) = object else { return None };
-    Subject::of(budget.spec.as_ref()?).team()
+    limited_team(object.name(), budget.spec.as_ref()?)
 }

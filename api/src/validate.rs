@@ -46,7 +46,7 @@ mod values;
 
 pub use headers::{host, is_reserved_in_routes};
 pub use identity::is_email;
-pub use references::{Reference, references};
+pub use references::{OnDelete, Reference, TextClass, names, references, text_class};
 pub use secret::{READABLE, holds_pem};
 pub use supported::{not_served, unsupported, value_not_served};
 

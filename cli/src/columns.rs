@@ -22,15 +22,15 @@ const HTTPS_PORT: u16 = 443;
 pub fn of(kind: Kind, wide: bool) -> Vec<&'static str> {
     let usual: &[&str] = match kind {
         Kind::Service => &["Name", "Mode", "Access", "URL", "Age", "Upstream"],
-        Kind::User => &["Name", "Groups", "Type", "Age", "Email", "Disabled", "Linked To"],
+        Kind::User => &["Name", "Groups", "Type", "Age", "Email", "Disabled", "Linked To", "Locked"],
         Kind::Session => {
-            &["Name", "User", "Type", "Expires In", "Age", "State", "Connected", "Provider", "AAL", "Device"]
+            &["Name", "User", "Type", "Expires In", "Age", "State", "Connected", "Provider", "AAL", "Device", "Locked"]
         }
         Kind::Credential => {
             &["Name", "User", "Age", "Type", "Expires In", "Token Ends In", "Old Key Ends In", "Last Used", "State"]
         }
         Kind::Policy => &["Name", "Rules", "Age", "Disabled"],
-        Kind::Device => &["Name", "User", "State", "Age", "OS Type", "Hostname"],
+        Kind::Device => &["Name", "User", "State", "Age", "OS Type", "Hostname", "Locked"],
         Kind::Authenticator => {
             &["Name", "User", "Type", "Age", "Registered", "State", "Uses", "Last Used", "Codes Left"]
         }
@@ -39,7 +39,8 @@ pub fn of(kind: Kind, wide: bool) -> Vec<&'static str> {
         Kind::Notifier => &["Name", "Receiver", "Events", "Waiting", "Last Delivery", "Age", "Problem"],
         Kind::Region => &["Name", "Ingress Addresses", "Age"],
         Kind::Gateway => &["Name", "Region", "Node", "Age"],
-        Kind::Namespace | Kind::Group | Kind::Secret | Kind::Config | Kind::ClusterConfig => &["Name", "Age"],
+        Kind::Namespace => &["Name", "Age", "Locked"],
+        Kind::Group | Kind::Secret | Kind::Config | Kind::ClusterConfig => &["Name", "Age"],
     };
     let more: &[&str] = match kind {
         _ if !wide => &[],
@@ -152,7 +153,9 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
                 links.iter().flat_map(|link| &link.groups).filter(|group| !groups.contains(group)).collect();
             groups.extend(given.into_iter().cloned());
             let providers: Vec<_> = links.iter().map(login::provider_of).collect();
-            vec![name, groups.join(","), r#type, age, spec.email, yes(spec.is_disabled), providers.join(",")]
+            let disabled = yes(spec.is_disabled || login::is_deactivated(user));
+            let locked = yes(user.status.as_ref().is_some_and(|status| status.is_locked));
+            vec![name, groups.join(","), r#type, age, spec.email, disabled, providers.join(","), locked]
         }
         Object::Session(session) => {
             let spec = session.spec.clone().unwrap_or_default();
@@ -175,6 +178,7 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
                 reference_name(status.proof.as_ref().and_then(|proof| proof.identity_provider_ref.as_ref())),
                 status.proof.as_ref().map(|proof| word(proof.aal().as_str_name(), "AAL_UNSET")).unwrap_or_default(),
                 reference_name(status.device_ref.as_ref()),
+                yes(status.is_locked),
             ]
         }
         Object::Credential(credential) => {
@@ -193,7 +197,7 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             let status = device.status.clone().unwrap_or_default();
             let os = word(status.os_type().as_str_name(), "OS_TYPE_UNKNOWN");
             let state = word(spec.state().as_str_name(), "STATE_UNKNOWN");
-            vec![name, reference_name(status.user_ref.as_ref()), state, age, os, status.hostname]
+            vec![name, reference_name(status.user_ref.as_ref()), state, age, os, status.hostname, yes(status.is_locked)]
         }
         Object::Authenticator(authenticator) => {
             let spec = authenticator.spec.clone().unwrap_or_default();
@@ -235,7 +239,8 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             let (region, node) = (reference_name(status.region_ref.as_ref()), reference_name(status.node_ref.as_ref()));
             vec![name, region, node, age]
         }
-        Object::Namespace(_) | Object::Group(_) | Object::Secret(_) | Object::Config(_) | Object::ClusterConfig(_) => {
+        Object::Namespace(namespace) => vec![name, age, yes(namespace.status.as_ref().is_some_and(|it| it.is_locked))],
+        Object::Group(_) | Object::Secret(_) | Object::Config(_) | Object::ClusterConfig(_) => {
             vec![name, age]
         }
     }

@@ -28,6 +28,7 @@ pub mod login;
 pub mod logout;
 mod logs;
 mod mcp;
+mod offboard;
 mod passphrase;
 mod price;
 mod rate_limit;
@@ -127,7 +128,7 @@ impl ClusterOptions {
 enum Command {
     /// Create or update resources from manifests, as one change
     Apply(apply::Arguments),
-    /// Show what `apply` would change
+    /// Show what `apply` would change, and who would gain or lose access
     Diff(diff::Arguments),
     /// Run PolicyTests against the cluster, with the manifests beside them planned but not applied
     Test(test::Arguments),
@@ -144,10 +145,12 @@ enum Command {
     /// Delete resources by name or from manifests
     #[command(visible_aliases = ["del", "rm"])]
     Delete(delete::Arguments),
-    /// Suspend a User, Session, Credential, Device or IdentityProvider immediately
+    /// Suspend a User, Session, Credential, Device, IdentityProvider or a team's Namespace immediately
     Lock(lock::Arguments),
     /// Lift a suspension
     Unlock(lock::Arguments),
+    /// Show all that a User has and has made for others, and rotate those keys
+    Offboard(offboard::Arguments),
     /// Show who changed what, and when
     History(history::Arguments),
     /// Undo a revision of the history, as one change
@@ -208,7 +211,7 @@ enum Command {
     Batch(batch::Arguments),
     /// Purge cached responses, or show cache statistics
     Cache(cache::Arguments),
-    /// Ask what you may do; manage your own Device and Authenticators
+    /// Ask who may do what; manage your own Device and Authenticators
     Auth(auth::Arguments),
     /// Manage the clusters in config.yaml
     Config(clusters::Arguments),
@@ -339,6 +342,7 @@ async fn command(
         Command::Delete(arguments) => Box::pin(delete::run(cluster, arguments)).await?,
         Command::Lock(arguments) => Box::pin(lock::run(cluster, arguments, true)).await?,
         Command::Unlock(arguments) => Box::pin(lock::run(cluster, arguments, false)).await?,
+        Command::Offboard(arguments) => Box::pin(offboard::run(cluster, arguments)).await?,
         Command::History(arguments) => Box::pin(history::run(cluster, arguments)).await?,
         Command::Rollback(arguments) => Box::pin(rollback::run(cluster, arguments)).await?,
         Command::Export(arguments) => Box::pin(export::run(cluster, arguments)).await?,

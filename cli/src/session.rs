@@ -22,12 +22,12 @@ use octelium_api::{
         },
         control::v1::control_service_client::ControlServiceClient,
     },
-    duration,
+    duration, status,
     user::GetStatusRequest,
 };
 use tonic::{
     Code, Request, Response, Status,
-    metadata::{Ascii, MetadataValue},
+    metadata::{Ascii, MetadataMap, MetadataValue},
     service::{Interceptor, interceptor::InterceptedService},
     transport::Channel,
 };
@@ -359,7 +359,9 @@ impl Cluster {
     ) -> anyhow::Result<T> {
         let response = Cell::new(None);
         let keep = async |channel| {
-            response.set(Some(call(channel).await?.into_inner()));
+            let (metadata, message, _) = call(channel).await?.into_parts();
+            print_warnings(&metadata);
+            response.set(Some(message));
             Ok(())
         };
         self.call_dyn(&channel, &|channel| Box::pin(keep(channel))).await?;
@@ -683,6 +685,10 @@ async fn retrying<T>(call: impl AsyncFn() -> Result<T, Status>) -> Result<T, Sta
         }
         tokio::time::sleep(pause).await;
     }
+}
+
+fn print_warnings(metadata: &MetadataMap) {
+    metadata.get_all(status::WARNING).iter().filter_map(|value| value.to_str().ok()).for_each(output::warning);
 }
 
 #[cfg(test)]

@@ -128,6 +128,9 @@ impl Replica {
     /// [`Error::Members`] if a member isn't known to read it, and nothing was written. Else as [`Self::request_leases`].
     pub async fn account(&self, mut accounting: Accounting) -> Result<Outcome, Error> {
         self.check_level(Level::ACCOUNTING).await?;
+        if matches!(&accounting, Accounting::Budgets(request) if request.node.is_some()) {
+            self.allow_ledger_uids().await?;
+        }
         if let Accounting::Budgets(request) = &mut accounting
             && request.node.is_some()
             && !self.try_require(Level::LEDGER).await?

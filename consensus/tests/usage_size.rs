@@ -25,7 +25,7 @@ fn row(day: u32, person: u32, model: u32, requests: u64) -> Row {
         model: format!("large-model-{model}"),
         payer,
         provider: format!("provider-{}", model % 3),
-        end_user: String::new(),
+        ..Labels::default()
     };
     let [input_tokens, output_tokens, cache_read_tokens, micro_dollars] =
         [50_000, 400, 40_000, 30_000].map(|each| each * requests);

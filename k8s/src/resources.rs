@@ -217,8 +217,8 @@ fn matters(change: Change<'_>, team: Option<&str>) -> bool {
 fn concerns(resource: &Object, team: &str) -> bool {
     match (resource.kind(), team::namespace_of(resource)) {
         (Kind::Namespace, _) => resource.name() == team,
-        // Certificates and prices.
-        (Kind::Secret | Kind::ClusterConfig, None) => true,
+        // Certificates, prices, and the rules on its owners.
+        (Kind::Secret | Kind::ClusterConfig | Kind::Group, None) | (Kind::Policy, _) => true,
         // Anybody may hold a host name that the team waits for.
         (_, namespace) => namespace == Some(team) || !resource.hostnames().is_empty(),
     }

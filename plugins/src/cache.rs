@@ -104,6 +104,8 @@ pub struct Environment<'a> {
     pub plugins: [&'a [Plugin]; 2],
     /// The headers that expressions of header rules made for the upstream, `Host` included.
     pub evaluated: Headers,
+    /// The uid of the team for which the caller works, unless the Service is that team's.
+    pub guest_team: Option<&'a str>,
     /// The caller's address.
     pub ip: &'a str,
     /// The same, if the upstream is told it.

@@ -17,6 +17,9 @@ pub trait Host {
     /// The name of the Service, for the log.
     fn service(&self) -> &str;
 
+    /// The uid of the Service's team.
+    fn team(&self) -> Option<&str>;
+
     /// Times the plugins; `None` if nobody wants to know.
     fn timer(&self) -> Option<&dyn Timer>;
 

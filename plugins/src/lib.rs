@@ -41,7 +41,7 @@ pub use compile::{Phase, Source, compile, response as fixed_response, warnings};
 pub use edits::{EditError, RequestEdits, is_protected};
 pub use host::{Asking, Caller, Host, RequestHead, Snapshot, Spent, Timer};
 pub use response::{Answer, CheckedHeaders, Origin, Responding, ResponseStep, ResponseSteps, final_status};
-pub use run::{Selected, run, select};
+pub use run::{Selected, rate_limits, run, select};
 use step::Step;
 
 /// A plugin of a configuration, compiled.
@@ -71,6 +71,16 @@ impl Plugin {
     /// What it reads of a request, its condition included.
     pub fn reads(&self) -> Reads {
         self.condition.reads() | self.step.reads()
+    }
+
+    /// The rate limit, if it is one.
+    pub fn rate_limit(&self) -> Option<&rate_limit::RateLimit> {
+        if let Step::RateLimit(limit) = &self.step { Some(limit) } else { None }
+    }
+
+    /// Whether it has `onError: ALLOW`.
+    pub fn allows_errors(&self) -> bool {
+        self.settings.allows_errors
     }
 
     /// Whether it may see headers, from which the gateway's credentials must be taken first.

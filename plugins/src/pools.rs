@@ -2,6 +2,8 @@
 //!
 //! A Service takes more of a pool only while it holds less than is free. So one Service gets half at most, and several that
 //! all want more get equal parts and leave one such part free.
+//!
+//! A team counts as one Service, and its own Services divide the team's room in the same way.
 
 use std::{
     cell::{Cell, RefCell},
@@ -45,7 +47,7 @@ impl Pool {
         self.capacity().saturating_sub(USED.with(|used| used[self as usize].get()))
     }
 
-    /// How many Services hold any of it.
+    /// How many teams, and Services outside teams, hold any of it.
     pub fn holders(self) -> usize {
         HOLDERS.with(|holders| holders[self as usize].get())
     }
@@ -60,9 +62,12 @@ thread_local! {
     static FETCH_ENDED: Rc<Notify> = Rc::default();
 }
 
-/// What one Service holds of this worker's pools.
+/// What one Service or team holds of this worker's pools.
 pub struct Account {
-    service: Rc<str>,
+    /// The Service's name, or the team's uid.
+    key: Rc<str>,
+    /// That of a Service's team, which holds all that this one does.
+    team: Option<Rc<Self>>,
     held: Counts,
     /// The Service's fetches wait here in order, so that a free slot wakes only one of them.
     fetch_queue: Mutex<()>,
@@ -70,29 +75,37 @@ pub struct Account {
 }
 
 impl Account {
-    /// The account of the Service with this name.
-    pub fn of(service: &str) -> Rc<Self> {
+    /// The account of the Service with this name, in the team with this uid.
+    pub fn of(service: &str, team: Option<&str>) -> Rc<Self> {
+        let team = team.map(|team| Self::of(team, None));
+        let is_of_team = |account: &&Rc<Self>| account.team.as_ref().map(Rc::as_ptr) == team.as_ref().map(Rc::as_ptr);
         ACCOUNTS.with_borrow_mut(|accounts| {
-            if let Some(account) = accounts.get(service) {
+            if let Some(account) = accounts.get(service).filter(is_of_team) {
                 return account.clone();
             }
             if accounts.len() == accounts.capacity() {
                 accounts.retain(|_, account| Rc::strong_count(account) > 1);
             }
             let account = Rc::new(Self {
-                service: service.into(),
+                key: service.into(),
+                team: team.clone(),
                 held: Counts::default(),
                 fetch_queue: Mutex::default(),
                 fetch_ended: FETCH_ENDED.with(Rc::clone),
             });
-            accounts.insert(account.service.clone(), account.clone());
+            accounts.insert(account.key.clone(), account.clone());
             account
         })
     }
 
-    /// The name of the Service.
+    /// That of its team, or else itself.
+    pub fn holder(&self) -> &Self {
+        self.team.as_deref().unwrap_or(self)
+    }
+
+    /// What stands for the Service in pools of the whole node: its name, or its team's uid.
     pub fn service(&self) -> &str {
-        &self.service
+        &self.holder().key
     }
 
     /// How much it holds.
@@ -102,7 +115,8 @@ impl Account {
 
     /// How much more it may take.
     pub fn room(&self, pool: Pool) -> usize {
-        pool.free().saturating_sub(self.held(pool)).div_ceil(2)
+        let free = self.team.as_ref().map_or_else(|| pool.free(), |team| team.room(pool));
+        free.saturating_sub(self.held(pool)).div_ceil(2)
     }
 
     /// Takes `amount`, whether there is room or not.
@@ -150,7 +164,10 @@ impl Slot {
     /// Changes its size, whether there is room or not.
     pub fn resize(&mut self, amount: usize) {
         let (index, before) = (self.pool as usize, std::mem::replace(&mut self.amount, amount));
-        let held = &self.account.held[index];
+        if self.account.team.is_some() {
+            self.account.held[index].update(|held| held + amount - before);
+        }
+        let held = &self.account.holder().held[index];
         let was_holder = held.replace(held.get() + amount - before) > 0;
         USED.with(|used| used[index].update(|used| used + amount - before));
         HOLDERS.with(|all| all[index].update(|all| all + usize::from(held.get() > 0) - usize::from(was_holder)));
@@ -176,8 +193,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn all_services_of_a_team_get_what_one_service_would() {
+        let fill = |number: u8| {
+            let account = Account::of(&format!("{number}.red"), Some("red"));
+            std::iter::from_fn(|| account.try_take(Pool::Fetches)).collect::<Vec<_>>()
+        };
+        let held: Vec<_> = (0..20).map(fill).collect();
+        assert_eq!((held[0].len(), Pool::Fetches.free(), Pool::Fetches.holders()), (128, 256, 1));
+    }
+
+    #[test]
     fn a_service_over_its_share_waits_until_any_service_gives_back() {
-        let [a, b] = ["a", "b"].map(Account::of);
+        let [a, b] = ["a", "b"].map(|service| Account::of(service, None));
         let fill = |account: &Rc<Account>| std::iter::from_fn(|| account.try_take(Pool::Fetches)).collect::<Vec<_>>();
         let (of_a, of_b) = (fill(&a), fill(&b));
         assert_eq!((of_a.len(), of_b.len(), Pool::Fetches.holders()), (256, 128, 2));

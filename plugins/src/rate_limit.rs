@@ -48,7 +48,7 @@ pub struct RateLimit {
     /// Whether it only records what it would do.
     pub is_shadow: bool,
     /// Whether requests go on while nobody can say if the limit is reached.
-    allows_unavailable: bool,
+    pub allows_unavailable: bool,
     /// Its item of `RateLimit-Policy`.
     policy: HeaderValue,
     /// Why a request is refused, for its record.
@@ -232,7 +232,7 @@ impl PluginType for RateLimit {
             Spent::Unavailable => return Err(self.unavailable()),
             Spent::Exceeded { retry_after } => {
                 call.on_response(self.headers(0, retry_after));
-                return Err(self.exceeded().with_response(self.refusal.clone(), Some(retry_after)));
+                return Err(self.refuse(retry_after));
             }
         }
         Ok(Verdict::Pass)
@@ -243,6 +243,19 @@ impl RateLimit {
     /// Why a request is refused once the limit is reached.
     pub fn exceeded(&self) -> Rejection {
         Rejection::new(Code::RateLimited, &self.cause)
+    }
+
+    /// The same with the configured response.
+    pub fn refuse(&self, retry_after: Duration) -> Rejection {
+        self.exceeded().with_response(self.refusal.clone(), Some(retry_after))
+    }
+
+    /// The most requests that it admits at one moment.
+    pub fn capacity(&self) -> u64 {
+        match self.mode {
+            Mode::Strict | Mode::Local => self.limit,
+            Mode::Smooth(pace) => u64::from(pace.burst) + 1,
+        }
     }
 
     /// Why it is refused while that isn't known.

@@ -11,7 +11,7 @@ use octelium_policy::{Budget, Context};
 use crate::{
     Call, Caller, EditError, Host, Plugin, RequestEdits, RequestView, Verdict,
     path::split_target,
-    step::{InDoubt, Input},
+    step::{InDoubt, Input, Step},
 };
 
 /// The least time between two warnings of one worker about failures that `onError: ALLOW` excuses.
@@ -28,8 +28,12 @@ pub struct Selected {
 impl Selected {
     /// Whether it may refuse or edit a request for its content. `plugins` are those that it was selected from.
     pub fn inspects(&self, plugins: &[Plugin]) -> bool {
-        use crate::step::Step;
         !matches!(plugins[self.index].step, Step::Path(_) | Step::RateLimit(_) | Step::Cache(_))
+    }
+
+    /// Whether it only validates the body as the caller sent it.
+    pub fn only_validates(&self, plugins: &[Plugin]) -> bool {
+        matches!(plugins[self.index].step, Step::JsonSchema(_)) && (self.input.is_some() || self.index == 0)
     }
 }
 
@@ -57,6 +61,26 @@ pub fn select(
         }
     }
     Ok(selected)
+}
+
+/// The places of the rate limits that count a request as it came, each with the key that it counts by.
+///
+/// # Errors
+/// If a key can't be made.
+pub fn rate_limits(
+    plugins: &[Plugin],
+    service: &str,
+    context: &Context<'_>,
+    caller: Option<Caller<'_>>,
+) -> Result<Vec<(usize, String)>, Rejection> {
+    let mut view = RequestView { context, caller, budget: Budget::default() };
+    let mut found = Vec::new();
+    for (index, plugin) in plugins.iter().enumerate().filter(|(_, plugin)| plugin.rate_limit().is_some()) {
+        if let Some(Input::RateLimit(key)) = prepare(plugin, service, &mut view)? {
+            found.push((index, key));
+        }
+    }
+    Ok(found)
 }
 
 /// What a plugin takes of a request; `None` if it doesn't run.

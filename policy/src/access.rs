@@ -238,6 +238,11 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// Fails if the time is [unknown](crate::Unknown).
+    pub(crate) fn check_time(self) -> Result<(), EvalError> {
+        if self.ctx.unknown.is_some_and(|unknown| unknown.meets("time")) { Err(EvalError::Unknown) } else { Ok(()) }
+    }
+
     /// The result of `now()`.
     pub(crate) fn now_unix_nanos(self) -> i64 {
         if let Some(needs_request) = self.needs_request {
@@ -350,7 +355,7 @@ impl<'a> Input<'a> {
     /// The value, if it belongs to a resource and exists: a shortcut for [`Self::read`].
     pub(crate) fn value(self, access: &Access) -> Option<&'a Value> {
         let Access::Subject(which, path) = access else { return None };
-        let mut value = self.subject(*which).filter(|_| !self.is_unknown(access))?.value();
+        let mut value = self.ctx.value_of(self.subject(*which).filter(|_| !self.is_unknown(access))?);
         for name in path {
             let Value::Map(map) = value else { return None };
             value = map.get(name)?;
@@ -371,7 +376,7 @@ impl<'a> Input<'a> {
             Access::OpenApi(field) => Val::Own(self.request()?.openapi(*field)?),
             Access::Subject(which, path) => {
                 let subject = self.subject(*which).ok_or(EvalError::Missing)?;
-                Val::Ref(descend(subject.value(), path, budget)?)
+                Val::Ref(descend(self.ctx.value_of(subject), path, budget)?)
             }
             Access::Attrs(path) => Val::Ref(descend(self.attrs.ok_or(EvalError::Missing)?, path, budget)?),
             Access::Whole(node) => Val::Own(self.whole(*node, budget)?),
@@ -382,8 +387,10 @@ impl<'a> Input<'a> {
     /// The result of `has()`: whether the value exists and, for strings and lengths, isn't empty.
     pub(crate) fn has(self, access: &Access, budget: &mut Budget) -> Result<bool, EvalError> {
         // Whether a node exists doesn't depend on its members.
-        if !matches!(access, Access::Whole(_)) {
-            self.check_known(access)?;
+        match (access, self.ctx.unknown) {
+            (Access::Whole(node), Some(unknown)) if unknown.hides_presence(*node) => return Err(EvalError::Unknown),
+            (Access::Whole(_), _) => {}
+            _ => self.check_known(access)?,
         }
         Ok(match access {
             Access::Header(via, name) => self.http(*via)?.header(name).is_some(),
@@ -442,7 +449,7 @@ impl<'a> Input<'a> {
                     ("upstream", SubjectKind::Upstream),
                 ] {
                     if let Some(subject) = self.subject(which) {
-                        entries.push((name, subject.value().clone()));
+                        entries.push((name, self.ctx.value_of(subject).clone()));
                     }
                 }
             }

@@ -118,6 +118,11 @@ impl<'a> Prospect<'a> {
 pub trait Subject {
     /// The resource as a map, see [`Value::from_object`]; for [`Context::groups`] a list of them.
     fn value(&self) -> &Value;
+
+    /// The same as the team of this name sees it, see [`Value::abridged`].
+    fn value_for(&self, _team: &str) -> &Value {
+        self.value()
+    }
 }
 
 impl Subject for Value {
@@ -155,16 +160,26 @@ pub struct Context<'a> {
     pub upstream: Option<&'a dyn Subject>,
     /// `ctx.api`: what a call of the control API does to one resource.
     pub api: Option<&'a dyn Subject>,
+    /// The team that has written what is evaluated: that of the Service, or in a rule that of its policy.
+    pub team: Option<&'a str>,
     /// What `now()` answers: nanoseconds since 1970.
     pub now_unix_nanos: i64,
     /// Whether shadow rules count as real ones. Such a decision is only recorded. A [`Plan`](crate::Plan) ignores this.
     pub with_shadows: bool,
+    /// Set at the control API if no [implicit](crate::RuleId::is_implicit) rule may allow the methods of administrators.
+    pub needs_explicit_rules: bool,
 }
 
 impl<'a> Context<'a> {
     /// A context with nothing but the time.
     pub fn new(now_unix_nanos: i64) -> Self {
         Self { now_unix_nanos, ..Self::default() }
+    }
+
+    /// One of its subjects, as far as its `team` may see it. Whatever shows `ctx` to anybody reads it this way.
+    #[inline]
+    pub fn value_of<'s>(&self, subject: &'s dyn Subject) -> &'s Value {
+        self.team.map_or_else(|| subject.value(), |team| subject.value_for(team))
     }
 
     /// This context with each other reading of the request.

@@ -78,6 +78,9 @@ pub enum EvalError {
     /// A condition's expression isn't true or false.
     #[error("the condition is not a bool")]
     NotBool,
+    /// See [`Context::needs_explicit_rules`](crate::Context::needs_explicit_rules).
+    #[error("it doesn't name the control API, as `explicitAdministrators` requires")]
+    Implicit,
     /// The budget of the decision is spent. Nothing absorbs this error.
     #[error("the expression costs too much")]
     Budget,

@@ -251,6 +251,7 @@ impl<'a, 'b> Interpreter<'a, 'b> {
 
     fn call(&mut self, fun: Function, args: &'a [Expr]) -> Result<Val<'a>, EvalError> {
         if fun == Function::Now {
+            self.input.check_time()?;
             return Ok(Val::Own(Value::Timestamp(DateTime::from_timestamp_nanos(self.input.now_unix_nanos()))));
         }
         let value = match args {

@@ -1,5 +1,8 @@
 //! A policy: its rules in the order in which they decide.
 
+mod control_api;
+mod resource_rules;
+
 use std::{cell::Cell, ops::Range, sync::Arc};
 
 use octelium_api::{
@@ -9,7 +12,7 @@ use octelium_api::{
 use prost_reflect::prost::Message;
 
 use crate::{
-    Budget, Condition, Context, Effect, Error, EvalError, Reads, Value,
+    Budget, Condition, Context, Effect, Error, EvalError, Grpc, Reads, Request, Value,
     compile::{Compiler, Purpose},
     parse,
 };
@@ -50,6 +53,8 @@ pub struct RuleId {
     pub priority: i32,
     /// Whether it counts only [with shadows](Context::with_shadows).
     pub is_shadow: bool,
+    /// Whether it might allow a call of the control API without naming the API.
+    pub is_implicit: bool,
     /// Who must agree to what it allows.
     pub approval: Option<spec::rule::Approval>,
 }
@@ -149,9 +154,12 @@ impl Policy {
             .map(|(index, rule)| self::rule(&mut compiler, rule, &origin, &format!("{path}.rules[{index}]")))
             .collect();
         let enforcement = policy.enforcement_rules.iter().enumerate();
-        let enforcement = enforcement
+        let enforcement: Box<[_]> = enforcement
             .map(|(index, rule)| enforcement_rule(&mut compiler, rule, &format!("{path}.enforcementRules[{index}]")))
             .collect();
+        if control_api::is_enforced_explicitly(&enforcement) {
+            rules.iter_mut().filter_map(|rule| Arc::get_mut(&mut rule.id)).for_each(|id| id.is_implicit = false);
+        }
         if !compiler.errors.is_empty() {
             return Err(compiler.errors);
         }
@@ -234,6 +242,11 @@ impl Policy {
         self.disabled
     }
 
+    /// Whether one of its rules [is implicit](RuleId::is_implicit).
+    pub fn has_implicit_rules(&self) -> bool {
+        !self.disabled && self.rules.iter().any(|rule| rule.id.is_implicit)
+    }
+
     /// Where it comes from.
     pub fn origin(&self) -> &Arc<Origin> {
         &self.origin
@@ -273,7 +286,23 @@ impl Policy {
     }
 
     pub(crate) fn matches(&self, rule: &Rule, ctx: &Context<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+        if ctx.needs_explicit_rules && rule.id.is_implicit {
+            return self.matches_implicit(rule, ctx, budget);
+        }
         self.holds(&rule.condition, ctx, budget)
+    }
+
+    /// Where an implicit rule would make an administrator, it fails. So it doesn't match, and the record and `why` name it.
+    #[cold]
+    fn matches_implicit(&self, rule: &Rule, ctx: &Context<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+        if ctx.request.and_then(Request::grpc).is_some_and(|call| !Grpc::ADMINISTRATIVE.contains(&call.package)) {
+            return self.holds(&rule.condition, ctx, budget);
+        }
+        // Nothing that is unknown could make it match.
+        match self.holds(&rule.condition, &Context { unknown: None, ..*ctx }, budget) {
+            Ok(true) | Err(EvalError::Unknown) => Err(EvalError::Implicit),
+            result => result,
+        }
     }
 
     /// Evaluates one of its conditions.
@@ -293,6 +322,9 @@ impl Policy {
 
     /// Evaluates the rule without a request, see [`precompute`].
     pub(crate) fn precompute_match(&self, rule: &Rule, ctx: &Context<'_>) -> (Option<Result<bool, EvalError>>, u64) {
+        if ctx.needs_explicit_rules && rule.id.is_implicit {
+            return (None, 0);
+        }
         precompute(|budget, needs_request| {
             self.seeing(ctx, |ctx| rule.condition.precompute(ctx, Some(&self.attrs), budget, needs_request))
         })
@@ -393,15 +425,17 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
     // A rule that asks for approval also restricts, so its failures must not pass for `false`.
     compiler.allows = effect == Effect::Allow && rule.approval.is_none();
     compiler.purpose = Some(if effect == Effect::Allow { Purpose::Grants } else { Purpose::Restricts });
+    let source = Box::new(rule.condition.clone().unwrap_or_default());
+    let condition = condition(compiler, &source, path);
     let id = RuleId {
         origin: Arc::clone(origin),
         name: rule.name.clone(),
         priority,
         is_shadow: rule.is_shadow,
+        is_implicit: compiler.allows && !control_api::is_explicit(condition.node(), true),
         approval: rule.approval.clone(),
     };
-    let source = Box::new(rule.condition.clone().unwrap_or_default());
-    Rule { id: Arc::new(id), effect, condition: condition(compiler, &source, path), source }
+    Rule { id: Arc::new(id), effect, condition, source }
 }
 
 fn enforcement_rule(compiler: &mut Compiler, rule: &spec::EnforcementRule, path: &str) -> EnforcementRule {

@@ -92,6 +92,9 @@ impl Module {
 
     /// The value of the rule; [`EvalError::Missing`] if it is undefined.
     pub(crate) fn evaluate(&self, mut input: Input<'_>, budget: &mut Budget) -> Result<Value, EvalError> {
+        if self.reads.now {
+            input.check_time()?;
+        }
         let needs_request = input.needs_request.take();
         // The body is paid for whether the module gets to it or not, so a plan can't know the cost.
         let result = if needs_request.is_some() && (self.reads.now || self.reads.body) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use octelium_api::core;
 
 use crate::{
-    Budget, Condition, Context, Effect, EvalError, Policy, RuleError, RuleId, Unknown, approvals,
+    Budget, Condition, Context, Effect, EvalError, Policy, RuleError, RuleId, Sifted, Unknown, approvals,
     evaluate::AllowingTeams,
     policy::{EnforcedRules, SLOTS},
 };
@@ -91,7 +91,7 @@ pub fn trace_approvals<'p>(policies: &[&'p Policy], ctx: &Context<'_>) -> Trace<
     Trace { effect, steps: rules.iter().filter_map(step).collect(), unknown, reading: None }
 }
 
-struct Tracer<'p, 'c> {
+pub(crate) struct Tracer<'p, 'c> {
     ctx: &'c Context<'c>,
     budget: &'c mut Budget,
     steps: Vec<Step<'p>>,
@@ -111,20 +111,38 @@ impl<'p, 'c> Tracer<'p, 'c> {
     }
 
     fn run(policies: &[&'p Policy], ctx: &'c Context<'c>, budget: &'c mut Budget) -> Trace<'p> {
+        Self::run_sifted(policies, &[], ctx, budget)
+    }
+
+    /// A policy with an entry in `sifted` has steps only for the rules that may match.
+    pub(crate) fn run_sifted(
+        policies: &[&'p Policy],
+        sifted: &[Sifted],
+        ctx: &'c Context<'c>,
+        budget: &'c mut Budget,
+    ) -> Trace<'p> {
         let mut tracer = Self::new(ctx, budget);
-        let last = tracer.last_effect(policies);
+        let last = tracer.last_effect(policies, sifted);
         let effect = tracer.possible.iter().all(|effect| *effect == last).then_some(last);
         Trace { effect, steps: tracer.steps, unknown: tracer.unknown, reading: None }
     }
 
+    /// Whether the policy is switched off, whatever is unknown.
+    pub(crate) fn is_ignored(policy: &Policy, ctx: &Context<'_>) -> bool {
+        Tracer::new(ctx, &mut Budget::new()).enforced(policy) == Ok(Some(EnforcedRules::None))
+    }
+
     /// The effect if none of the rules matches that may.
-    fn last_effect(&mut self, policies: &[&'p Policy]) -> Effect {
+    fn last_effect(&mut self, policies: &[&'p Policy], sifted: &[Sifted]) -> Effect {
         let mut enforced = vec![None; policies.len()];
-        for slot in 0..SLOTS {
-            let using = policies.iter().zip(&mut enforced).filter(|(policy, _)| policy.used_slots() & (1 << slot) != 0);
-            for (policy, enforced) in using {
-                let Ok(enforced) = *enforced.get_or_insert_with(|| self.enforced(policy)) else { return Effect::Deny };
-                if let Some(effect) = self.slot(policy, slot, enforced) {
+        let used = policies.iter().fold(0, |used, policy| used | policy.used_slots());
+        for slot in (0..SLOTS).filter(|slot| used & (1 << slot) != 0) {
+            for (at, policy) in policies.iter().enumerate().filter(|(_, policy)| policy.used_slots() & (1 << slot) != 0)
+            {
+                let Ok(enforced) = *enforced[at].get_or_insert_with(|| self.enforced(policy)) else {
+                    return Effect::Deny;
+                };
+                if let Some(effect) = self.slot(policy, slot, enforced, sifted.get(at)) {
                     return effect;
                 }
             }
@@ -138,9 +156,20 @@ impl<'p, 'c> Tracer<'p, 'c> {
     }
 
     /// The effect, if a rule of the slot decides.
-    fn slot(&mut self, policy: &'p Policy, slot: usize, enforced: Option<EnforcedRules>) -> Option<Effect> {
-        for rule in policy.slot(slot).iter().filter(|rule| enforced.is_none_or(|sure| sure.includes(rule.effect))) {
-            let result = policy.matches(rule, self.ctx, self.budget);
+    fn slot(
+        &mut self,
+        policy: &'p Policy,
+        slot: usize,
+        enforced: Option<EnforcedRules>,
+        sifted: Option<&Sifted>,
+    ) -> Option<Effect> {
+        for (index, rule) in policy.slot_range(slot).zip(policy.slot(slot)) {
+            let result = match sifted {
+                _ if enforced.is_some_and(|sure| !sure.includes(rule.effect)) => None,
+                Some(sifted) => sifted.result(policy, index, self.ctx, self.budget),
+                None => Some(policy.matches(rule, self.ctx, self.budget)),
+            };
+            let Some(result) = result else { continue };
             let is_final = result == Err(EvalError::Budget);
             let counts = is_final || !self.teams.have(policy);
             self.note_unknown(counts && result == Err(EvalError::Unknown));

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use crate::{
     LlmField, McpField, OpenApiField, Request,
-    access::{Access, HttpField, SubjectKind},
+    access::{Access, CtxNode, GrpcField, HttpField, SubjectKind, Via},
 };
 
 /// Reading one of its parts fails with [`EvalError::Unknown`](crate::EvalError::Unknown), and is noted.
@@ -16,9 +16,12 @@ pub struct Unknown {
 
 impl Unknown {
     /// `parts`: `request`, `address`, `transport`, `host`, `path`, `query`, `parameters`, `size`, `body`, `session`, `device`, `claims`,
-    /// members of `ctx.request.llm` and
+    /// `others` for the remaining resources, `route` for the method and an operation's path and tags, members of `ctx.request.llm` and
     /// `ctx.request.mcp`, and `headers`, which stands for those that the request doesn't have. `ctx.api` has three parts:
     /// `api.verb` with the kind, `api.name` with the Namespace, and `api.resource` with the old one.
+    ///
+    /// Wider parts are `http`, `grpc`, `llm`, `mcp` and `openapi` of the request, `grpc.method` for all of a call but its package,
+    /// `user` with its Groups, `profile` for what a provider tells of a new User, `service` with its Namespace, `upstream` and `time`.
     pub fn new(parts: Vec<&'static str>) -> Self {
         Self { parts, met: RefCell::default() }
     }
@@ -53,15 +56,66 @@ impl Unknown {
                 Some("name" | "namespace") => "api.name",
                 _ => "api.resource",
             }),
+            Access::Subject(..) => Some("others"),
+            Access::Http(_, HttpField::Method) | Access::OpenApi(OpenApiField::Tags | OpenApiField::Route) => {
+                Some("route")
+            }
             Access::Whole(_) => self.parts.iter().copied().find(|part| !part.starts_with("api.")),
             _ => None,
         };
         let mut names = access.reads().request.then_some("request").into_iter().chain(name);
-        let Some(name) = names.find(|name| self.parts.contains(name)) else { return false };
+        names.any(|name| self.meets(name)) || wider_parts(access).iter().any(|name| self.meets(name))
+    }
+
+    /// Whether it is unknown if the request has this node.
+    #[cold]
+    pub(crate) fn hides_presence(&self, node: CtxNode) -> bool {
+        match node {
+            CtxNode::Ctx | CtxNode::Request => false,
+            CtxNode::Grpc | CtxNode::Http(Via::Http | Via::Grpc) => self.meets("grpc"),
+            CtxNode::Llm | CtxNode::Http(Via::Llm) => self.meets("llm"),
+            CtxNode::Mcp | CtxNode::Http(Via::Mcp) => self.meets("mcp"),
+            CtxNode::OpenApi => self.meets("openapi"),
+        }
+    }
+
+    pub(crate) fn has(&self, name: &'static str) -> bool {
+        self.parts.contains(&name)
+    }
+
+    /// Whether this part is unknown. Then it is noted.
+    pub(crate) fn meets(&self, name: &'static str) -> bool {
+        if !self.has(name) {
+            return false;
+        }
         let mut met = self.met.borrow_mut();
         if !met.contains(&name) {
             met.push(name);
         }
         true
+    }
+}
+
+fn wider_parts(access: &Access) -> &'static [&'static str] {
+    match access {
+        Access::Http(via, _) | Access::Header(via, _) | Access::QueryParam(via, _) => match via {
+            Via::Http => &["http"],
+            Via::Grpc => &["grpc", "grpc.method"],
+            Via::Llm => &["llm"],
+            Via::Mcp => &["mcp"],
+        },
+        Access::Grpc(GrpcField::Package) => &["grpc"],
+        Access::Grpc(_) => &["grpc", "grpc.method"],
+        Access::Llm(_) => &["llm"],
+        Access::Mcp(_) => &["mcp"],
+        Access::OpenApi(_) => &["openapi"],
+        Access::Subject(SubjectKind::User, path) => match path.get(1).map(|name| &**name) {
+            Some("uid" | "labels" | "tags" | "annotations" | "type" | "groups" | "attrs") => &["user"],
+            _ => &["user", "profile"],
+        },
+        Access::Subject(SubjectKind::Groups, _) => &["user"],
+        Access::Subject(SubjectKind::Service | SubjectKind::Namespace, _) => &["service"],
+        Access::Subject(SubjectKind::Upstream, _) => &["upstream"],
+        _ => &[],
     }
 }

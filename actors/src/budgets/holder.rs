@@ -454,7 +454,8 @@ impl Holder {
 
 pub(super) fn warn(desk: &Desk, name: &Name, percent: u8) {
     let service_name = &name.service_name;
-    tracing::warn!(service = service_name, plugin = name.plugin, key = ?name.key, percent, "a budget has reached a threshold");
+    let key = octelium_api::budget::readable_key(&name.key);
+    tracing::warn!(service = service_name, plugin = name.plugin, ?key, percent, "a budget has reached a threshold");
     let warning = Warning { service: service_name.clone(), plugin: name.plugin.clone(), percent };
     *desk.warnings.lock().entry(warning).or_default() += 1;
 }

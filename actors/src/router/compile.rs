@@ -141,10 +141,12 @@ pub fn route(
             message: format!("Namespace `{namespace_name}` is missing"),
         }),
     }
+    let mut needs_explicit_rules = false;
     if let Some(cluster) = state.list(Kind::ClusterConfig).next()
         && let Object::ClusterConfig(resource) = &cluster.object
     {
         let authorization = resource.spec.clone().unwrap_or_default().authorization.unwrap_or_default();
+        needs_explicit_rules = authorization.explicit_administrators && name == octelium_api::name::API_SERVICE;
         collected.extend(policy_cache.collect(
             state,
             &authorization.policies,
@@ -196,12 +198,13 @@ pub fn route(
         fqdn: octelium_api::name::hosts(name, domain).public_fqdn.into(),
         hostnames: spec.hostnames.iter().map(|hostname| hostname.as_str().into()).collect(),
         is_public: spec.is_public,
-        is_disabled: spec.is_disabled,
+        is_disabled: spec.is_disabled || team.is_some_and(|team| team.is_locked),
         is_transparent: spec.route.is_some(),
         redirects_to_https: spec.config.as_ref().and_then(http_of).is_some_and(|http| http.redirect_to_https),
         access,
         policies: collected.policies,
         names_policies: collected.names_policies,
+        needs_explicit_rules,
         reads,
         cors: cors.map(Box::new),
         authentication: spec.authentication.as_ref().map(|block| Box::new(Authentication::compile(block))),
@@ -214,7 +217,8 @@ pub fn route(
         pre_auth,
         pre_auth_shadows,
         revision: state.index(),
-        cache: cache::Scope::of(service, stored.created_index, state.index()).map(Arc::new),
+        cache: cache::Scope::of(service, stored.created_index, state.index())
+            .map(|scope| Arc::new(scope.in_team(team.map(|team| team.uid)))),
         config,
         routing,
         rule_index: PathIndex::new(rules.iter().map(|rule| &rule.condition)),

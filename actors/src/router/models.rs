@@ -7,6 +7,7 @@ mod compile;
 pub mod conversation;
 mod cooling;
 mod health;
+mod lent;
 mod prefixes;
 mod prices;
 mod provider;
@@ -34,6 +35,7 @@ pub(super) use self::compile::{Compiler, service};
 pub use self::{
     cache::Cache,
     health::{Averages, Health, List, Outage},
+    lent::{ClusterTargets, Funding},
     prefixes::{CachedPrefix, Prefixes},
     prices::Unpriced,
     provider::Api,
@@ -132,6 +134,8 @@ pub struct Target {
     pub known: Option<&'static catalog::Provider>,
     /// Equal for targets with the same upstream, credential and header rules.
     pub account: u64,
+    /// Whose that account is.
+    pub funding: Funding,
     /// Its usual API.
     pub api: Api,
     /// Those of the models whose names fit these patterns.

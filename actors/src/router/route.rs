@@ -42,6 +42,8 @@ pub struct Route {
     pub config: Option<Arc<EffectiveConfig>>,
     /// Set if it stands for one of Kubernetes' routes.
     pub routing: Option<Box<Routing>>,
+    /// Set if it belongs to a team.
+    pub confinement: Option<Arc<Confinement>>,
     /// Its public host name.
     pub fqdn: Arc<str>,
     /// Why this Service can't be served on this node: every request is refused.
@@ -64,9 +66,11 @@ pub struct Route {
     pub access: Access,
     /// Whether it is reachable without a tunnel. Otherwise only CLIENT Sessions may use it.
     pub is_public: bool,
-    /// Whether all requests get a 503.
+    /// Whether all requests are refused, for `isDisabled` or its team's lock.
     pub is_disabled: bool,
     pub(crate) names_policies: bool,
+    /// Whether it stands for the control API, and the ClusterConfig has `explicitAdministrators`.
+    pub needs_explicit_rules: bool,
     /// Whether it stands for one of Kubernetes' routes, whose backends expect no more changes than the route asks for.
     pub is_transparent: bool,
     /// Whether callers without HTTPS are sent there.
@@ -107,12 +111,11 @@ pub struct Route {
     pub port: u16,
     /// The upstreams with a `user` of all its written configurations.
     pub served_upstreams: Box<[Arc<Upstream>]>,
-    /// Set if it belongs to a team.
-    pub confinement: Option<Arc<Confinement>>,
 }
 
 impl Route {
     /// The team that it belongs to.
+    #[inline]
     pub fn team(&self) -> Option<&str> {
         self.confinement.as_ref().map(|confinement| confinement.team().name)
     }
@@ -124,9 +127,17 @@ impl Route {
     #[inline]
     pub fn check_served(&self) -> Result<(), Rejection> {
         match &self.broken {
-            _ if self.is_disabled => Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled")),
+            _ if self.is_disabled => Err(self.why_disabled()),
             Some(reason) => Err(Rejection::new(Code::ServiceInvalid, &**reason)),
             None => Ok(()),
+        }
+    }
+
+    #[cold]
+    fn why_disabled(&self) -> Rejection {
+        match self.confinement.as_ref().map(|confinement| confinement.team()).filter(|team| team.is_locked) {
+            Some(team) => Rejection::new(Code::TeamLocked, format!("Namespace `{}` is locked", team.name)),
+            None => Rejection::new(Code::ServiceDisabled, "spec.isDisabled"),
         }
     }
 

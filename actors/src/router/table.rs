@@ -1,6 +1,7 @@
 //! Decides which routes a change of the replicated state touches, and makes them anew.
 
 use std::{
+    cell::LazyCell,
     collections::{HashMap, HashSet},
     sync::Arc,
 };
@@ -11,7 +12,7 @@ use octelium_consensus::{
     state::{TOKEN_KEY_PREFIX, keyspace},
 };
 
-use super::{Routes, compile, listeners, route::Route, user_token};
+use super::{Routes, compile, listeners, models::ClusterTargets, route::Route, user_token};
 use crate::{login, policies::PolicyCache, sessions::table::before_and_after};
 
 /// The Service that stands for the control API, as it would be at `state`.
@@ -27,6 +28,8 @@ pub struct Table {
     routes: HashMap<String, (Arc<Route>, Vec<Arc<str>>)>,
     /// The uids of the Services that have an `identityToken`.
     signing: HashSet<String>,
+    /// The uids of the Services for models in teams with lent Secrets. Their prices follow the cluster's Services.
+    borrowing: HashSet<String>,
     view: Routes,
 }
 
@@ -40,7 +43,8 @@ impl Table {
     ) -> Self {
         let upstreams = compile::Upstreams::new(sealing);
         let (routes, signing) = (HashMap::new(), HashSet::new());
-        let mut table = Self { policy_cache, upstreams, routes, signing, view: Routes::empty(domain) };
+        let mut table =
+            Self { policy_cache, upstreams, routes, signing, borrowing: HashSet::new(), view: Routes::empty(domain) };
         table.add_all(state, &state.list(Kind::Service).collect::<Vec<_>>());
         let budgets: Vec<_> = state.list(Kind::Budget).map(|stored| &stored.object).collect();
         table.view.budgets.replace(&[], &budgets, state.index());
@@ -144,6 +148,10 @@ impl Table {
         }
         let of_namespaces = namespaces.iter().flat_map(|namespace| new.in_namespace(Kind::Service, namespace));
         services.extend(of_namespaces.map(|service| service.object.uid().to_owned()));
+        let sets_prices = |uid: &String| has_models_of_cluster(old, uid) || has_models_of_cluster(new, uid);
+        if !self.borrowing.is_empty() && services.iter().any(sets_prices) {
+            services.extend(self.borrowing.iter().cloned());
+        }
         let is_touched = !services.is_empty();
         // All old routes are removed before a new one is added: it may have the hosts of one that was deleted.
         for uid in &services {
@@ -184,6 +192,7 @@ impl Table {
     fn remove(&mut self, uid: &str) {
         let Some((route, hosts)) = self.routes.remove(uid) else { return };
         self.signing.remove(uid);
+        self.borrowing.remove(uid);
         for host in hosts {
             self.view.hosts.remove(&host);
         }
@@ -204,6 +213,11 @@ impl Table {
             if let Some(route) = route {
                 self.add(stored, Arc::new(route));
             }
+        }
+        let targets = LazyCell::new(|| Arc::new(ClusterTargets::among(self.routes.values().map(|(route, _)| route))));
+        let borrowing = services.iter().map(|stored| stored.object.uid()).filter(|uid| self.borrowing.contains(*uid));
+        for llm in borrowing.filter_map(|uid| self.routes.get(uid)?.0.llm.as_ref()) {
+            llm.prices.cluster_targets.get_or_init(|| Arc::clone(&targets));
         }
     }
 
@@ -237,6 +251,9 @@ impl Table {
         {
             self.signing.insert(stored.object.uid().to_owned());
         }
+        if route.llm.is_some() && route.confinement.as_ref().is_some_and(|it| !it.team().spec.lent_secrets.is_empty()) {
+            self.borrowing.insert(stored.object.uid().to_owned());
+        }
         self.routes.insert(stored.object.uid().to_owned(), (route, hosts));
     }
 }
@@ -246,6 +263,11 @@ fn reads_any(route: &Route, configs: &HashSet<String>) -> bool {
     let Object::Service(Service { spec: Some(spec), .. }) = &route.service.stored().object else { return false };
     let document = octelium_api::openapi::block(spec).map(|block| &*block.from_config);
     document.into_iter().chain(octelium_api::mcp::pins_config(spec)).any(|name| configs.contains(name))
+}
+
+fn has_models_of_cluster(state: &State, uid: &str) -> bool {
+    let service = state.get(Kind::Service, uid).map(|stored| &stored.object).filter(|it| state.team_of(it).is_none());
+    matches!(service, Some(Object::Service(Service { spec: Some(spec), .. })) if octelium_api::llm::is_served(spec))
 }
 
 fn is_managed(stored: &Stored) -> bool {

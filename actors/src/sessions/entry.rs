@@ -92,10 +92,14 @@ pub struct CredentialState {
     pub counted_session: Option<u128>,
     /// The Group that it names to pay, or empty.
     pub payer: Box<str>,
+    /// Its [`octelium_api::budget::ledger_uid`].
+    pub ledger_uid: Box<str>,
     /// The one team that it works for, or empty.
     pub team: Box<str>,
     /// Whether it may not administer.
     pub is_without_roles: bool,
+    /// Whether it is an API key.
+    pub is_key: bool,
 }
 
 /// A Session and all that a decision about it needs.

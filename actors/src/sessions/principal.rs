@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use octelium_api::{
-    Kind, Object, Reference, kubernetes, login,
-    team::{self, TOKEN_MAKER, Team},
+    Kind, Object, Reference,
+    core::{User, user},
+    login,
+    team::{self, Team},
 };
 use octelium_consensus::{State, Stored};
 
-use super::{SessionEntry, UserEntry, entry::CredentialState};
+use super::{Maker, SessionEntry, UserEntry, entry::CredentialState};
 use crate::router::Route;
 
 /// Whether a User may still act. This is the one definition of having left.
@@ -29,40 +31,40 @@ pub enum Standing {
 impl Standing {
     /// That of the User with this uid.
     pub fn of(state: &State, uid: &str) -> Self {
-        let Some(object @ Object::User(user)) = state.get(Kind::User, uid).map(|stored| &stored.object) else {
-            return Self::Deleted;
-        };
+        match state.get(Kind::User, uid).map(|stored| &stored.object) {
+            Some(Object::User(user)) => Self::of_user(state, user),
+            _ => Self::Deleted,
+        }
+    }
+
+    /// That of a User which needn't be stored yet.
+    pub fn of_user(state: &State, user: &User) -> Self {
+        let team = user.metadata.as_ref().and_then(|metadata| state.team(octelium_api::name::suffix(&metadata.name)?));
         if user.status.as_ref().is_some_and(|status| status.is_locked) {
             Self::Locked
         } else if user.spec.as_ref().is_some_and(|spec| spec.is_disabled) || login::is_deactivated(user) {
             Self::Disabled
-        } else if state.team_of(object).is_some_and(|team| team.is_locked) {
+        } else if team.is_some_and(|team| team.is_locked) {
             Self::TeamLocked
         } else {
             Self::Good
         }
     }
 
+    /// The word that people read.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Good => "active",
+            Self::Disabled => "disabled",
+            Self::Locked => "locked",
+            Self::TeamLocked => "suspended",
+            Self::Deleted => "deleted",
+        }
+    }
+
     /// Whether it may still act.
     pub fn is_good(self) -> bool {
         self == Self::Good
-    }
-}
-
-/// Someone who has made a token for another User, and so may hold it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Maker {
-    /// Their User's uid.
-    pub uid: Box<str>,
-    /// Whether they have left.
-    pub standing: Standing,
-}
-
-impl Maker {
-    /// Those that a Session or Credential records; `None` if it has no such record.
-    pub fn all_of(state: &State, object: &Object) -> Option<Box<[Self]>> {
-        let uids = kubernetes::system_label(object, TOKEN_MAKER)?.split_whitespace();
-        Some(uids.map(|uid| Self { uid: uid.into(), standing: Standing::of(state, uid) }).collect())
     }
 }
 
@@ -75,6 +77,7 @@ pub struct Principal {
     /// Whether all that it does is one team's work, as for a team's User or a key with `spec.team`.
     is_confined: bool,
     is_without_roles: bool,
+    is_key: bool,
     standing: Standing,
     /// The Group that its key names to pay, or empty.
     pub(super) payer: Box<str>,
@@ -94,6 +97,7 @@ impl Principal {
             standing: if is_suspended && user.standing.is_good() { Standing::TeamLocked } else { user.standing },
             teams,
             is_confined,
+            is_key: credential.is_key,
             is_without_roles: credential.is_without_roles,
             payer: credential.payer.clone(),
             makers,
@@ -106,6 +110,11 @@ impl Principal {
         &self.user.reference
     }
 
+    /// The [`octelium_api::budget::ledger_uid`] of its User.
+    pub fn ledger_uid(&self) -> &str {
+        octelium_api::budget::ledger_uid(&self.user.user.stored().object)
+    }
+
     /// Whether its User has left, or the one team that it works for is suspended.
     #[inline]
     pub fn standing(&self) -> Standing {
@@ -114,7 +123,31 @@ impl Principal {
 
     /// Whether it may administer as its User. A key goes on serving when a maker leaves, but no longer administers.
     pub fn has_roles(&self) -> bool {
-        !self.is_without_roles && self.makers.iter().all(|maker| maker.standing.is_good())
+        !self.is_without_roles && !self.sponsors().iter().any(Maker::has_left)
+    }
+
+    /// The makers that its roles depend on, and that pass on to the tokens that it makes. The log-in of one of the cluster's
+    /// people has none: otherwise, an administrator who leaves would take all along whom she has let in.
+    pub fn sponsors(&self) -> &[Maker] {
+        let is_own_login = self.user.kind == user::spec::Type::Human && !self.is_key && !self.user.belongs_to_team;
+        if is_own_login { &[] } else { &self.makers }
+    }
+
+    /// Why it may lack a role that manifests give its User, and what to do.
+    pub fn why_no_roles(&self) -> Option<String> {
+        if self.is_without_roles {
+            return Some("the key has `withoutRoles`, so it administers nothing; log in instead".to_owned());
+        }
+        if let Some(Maker { name, standing, .. }) = self.sponsors().iter().find(|maker| maker.has_left()) {
+            let standing = standing.word();
+            return Some(format!(
+                "the token's maker `{name}` is {standing}, so it administers nothing; have someone else rotate it"
+            ));
+        }
+        let team = self.teams().find(|team| team.is_locked)?.name;
+        Some(format!(
+            "team `{team}` is suspended with its roles, until an administrator runs `octeliumctl unlock namespace {team}`"
+        ))
     }
 
     /// The teams that it can work for, by name.
@@ -129,17 +162,23 @@ impl Principal {
     }
 
     /// The team for which it works in a request. A member does so only at the team's Services and within its shares.
+    /// `item` is the model, tool or operation.
     #[inline]
-    pub fn team_at(&self, route: &Route, model: Option<&str>) -> Option<Team<'_>> {
-        if self.teams.is_empty() { None } else { self.only_team().or_else(|| self.choose_team(route, model)) }
+    pub fn team_at(&self, route: &Route, item: Option<&str>) -> Option<Team<'_>> {
+        if self.teams.is_empty() { None } else { self.only_team().or_else(|| self.choose_team(route, item)) }
     }
 
-    fn choose_team(&self, route: &Route, model: Option<&str>) -> Option<Team<'_>> {
+    fn choose_team(&self, route: &Route, item: Option<&str>) -> Option<Team<'_>> {
         let is_shared = |team: &Team<'_>| {
             let share = team.share(&route.reference.name);
-            share.is_some_and(|share| model.is_none_or(|model| team::covers(&share.models, model)))
+            share.is_some_and(|share| {
+                item.is_none_or(|item| {
+                    [&share.models, &share.tools, &share.operations].iter().all(|list| team::covers(list, item))
+                })
+            })
         };
         let owner = self.teams().find(|team| route.team() == Some(team.name));
+        // A locked team still pays, or its members would escape its Budget where another rule lets them in.
         owner.or_else(|| self.teams().filter(is_shared).min_by_key(|team| team.is_locked))
     }
 }

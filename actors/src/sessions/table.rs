@@ -82,6 +82,13 @@ pub fn assumed(
     entry_of(state, policies, &Arc::new(Stored { object, sealed: None, created_index: 0 }))
 }
 
+/// The entry of a User that needn't be stored.
+pub fn user_of(state: &State, policy_cache: Arc<PolicyCache>, stored: &Arc<Stored>) -> Option<Arc<UserEntry>> {
+    let mut table = Table::new(policy_cache);
+    table.user(state, stored);
+    table.users.remove(stored.object.uid())
+}
+
 type Changed = Vec<(u128, Option<Arc<SessionEntry>>)>;
 
 impl Table {
@@ -407,12 +414,16 @@ fn state_of(stored: &Arc<Stored>) -> CredentialState {
     let spec: credential::Spec = credential.spec.clone().unwrap_or_default();
     let counted = credential.status.as_ref().and_then(|status| Uuid::try_parse(&status.counted_session_uid).ok());
     CredentialState {
+        is_key: spec.r#type() == credential::spec::Type::ApiKey,
         is_off: spec.is_disabled || credential.status.as_ref().is_some_and(|status| status.is_locked),
         expires_unix: spec.expires_at.map(|at| at.seconds),
         counted_session: counted.map(|uid| uid.as_u128()),
         payer: spec.payer.into(),
+        ledger_uid: octelium_api::budget::ledger_uid(&stored.object).into(),
         team: spec.team.into(),
-        is_without_roles: spec.without_roles,
+        // A personal key has scopes, which close the control API.
+        is_without_roles: spec.without_roles
+            || credential.status.as_ref().is_some_and(|status| !status.scopes.is_empty()),
     }
 }
 

@@ -28,6 +28,7 @@ use crate::router::compile;
 pub struct Confinement {
     name: Box<str>,
     uid: Box<str>,
+    ledger_uid: Box<str>,
     is_locked: bool,
     spec: namespace::spec::Team,
     /// What may be dialled for it.
@@ -50,15 +51,22 @@ impl Confinement {
         Ok(Self {
             name: team.name.into(),
             uid: team.uid.into(),
+            ledger_uid: team.ledger_uid.into(),
             is_locked: team.is_locked,
             spec: team.spec.clone(),
-            destinations: Arc::new(destinations),
+            destinations: Arc::new(destinations.held_by(team.uid)),
         })
     }
 
     /// The team.
     pub fn team(&self) -> Team<'_> {
-        Team { name: &self.name, uid: &self.uid, is_locked: self.is_locked, spec: &self.spec }
+        Team {
+            name: &self.name,
+            uid: &self.uid,
+            ledger_uid: &self.ledger_uid,
+            is_locked: self.is_locked,
+            spec: &self.spec,
+        }
     }
 
     /// All that the team may not have in this resource.
@@ -233,12 +241,16 @@ impl Check<'_> {
 
     fn budget(&mut self, spec: &budget::Spec) {
         let (subject, team) = (Subject::of(spec), self.team);
-        if subject.team() != Some(team.name) && !matches!(subject, Subject::Group(_)) {
+        // Members come and go with their Groups. Whomever it names, it counts only what the team pays for.
+        let may_be_member = |user: &str| name::suffix(user).is_none();
+        let is_for_member = matches!(subject, Subject::User(user) if may_be_member(user));
+        if subject.team() != Some(team.name) && !is_for_member && !matches!(subject, Subject::Group(_)) {
             let member = subject.member().map(|(member, _)| format!(".{member}")).unwrap_or_default();
-            let message = format!("a team's Budget is for one of its keys or Users, or has `team: {}`", team.name);
+            let message =
+                format!("a team's Budget is for one of its keys, Users or members, or has `team: {}`", team.name);
             self.add(&format!("spec.for{member}"), message);
         }
-        for (index, exception) in spec.exceptions.iter().enumerate() {
+        for (index, exception) in spec.exceptions.iter().enumerate().filter(|(_, it)| !may_be_member(&it.user)) {
             self.require_own(&format!("spec.exceptions[{index}].user"), "User", &exception.user);
         }
         for (index, service) in spec.services.iter().enumerate() {

@@ -4,16 +4,20 @@
 
 use std::{cmp::Reverse, hash::BuildHasher};
 
-use hashbrown::{DefaultHashBuilder, HashTable, hash_table::Entry};
+use hashbrown::{DefaultHashBuilder, HashMap, HashTable, hash_table::Entry};
 use prost::Message;
 
 use super::{Ending, Tally};
+use crate::router::{Route, share};
 
 /// Stands for the tools whose names aren't kept.
 pub const OTHER: &str = "(other)";
 /// The rows of an open step.
 pub(super) const ROWS_MAX: usize = 512;
-/// Of those, the tools that no server has listed, as a server may answer to any name. Calls that failed get only the first few.
+/// Of those, the most that one team gets. Only its busiest few compete with others' rows by their requests.
+const TEAM_ROWS_MAX: usize = ROWS_MAX / 2;
+const TEAM_ROWS_FAVORED: usize = 64;
+/// Of all rows, the tools that no server has listed, as a server may answer to any name. Calls that failed get only the first few.
 const UNLISTED_MAX: usize = 128;
 const UNSERVED_MAX: usize = 32;
 const TOOL_BYTES_MAX: usize = 128;
@@ -58,6 +62,31 @@ pub struct Row {
     /// Whose requests have failed: 0 for nobody's, a number that stands for the only caller, or [`Row::ANYBODY`].
     #[prost(uint32, tag = "6")]
     pub failed_caller: u32,
+    /// See [`Source::team`].
+    #[prost(fixed64, tag = "7")]
+    pub team: u64,
+}
+
+/// Whose requests a row counts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Source<'a> {
+    /// The full name of the Service.
+    pub service: &'a str,
+    /// Stands for the uid of its team, so that a later team of the same name has rows of its own; 0 outside teams.
+    pub team: u64,
+}
+
+impl<'a> Source<'a> {
+    /// That of a Service.
+    pub fn of(route: &'a Route) -> Self {
+        let team = route.confinement.as_ref().map_or(0, |confinement| Self::team_key(confinement.team().uid));
+        Self { service: &route.reference.name, team }
+    }
+
+    /// What stands for the team with this uid.
+    pub fn team_key(uid: &str) -> u64 {
+        share::key(uid)
+    }
 }
 
 /// Requests that were refused, or failed, for the same reason.
@@ -122,6 +151,13 @@ impl Step {
     /// Keeps the busiest rows for as long as they `fit`. Names that may be made up displace no others.
     fn keep(&mut self, mut fit: impl FnMut(&Row) -> bool) {
         self.rows.sort_unstable_by_key(|row| (row.is_unlisted, Reverse(row.tally.requests)));
+        let mut ranks = HashMap::<u64, usize>::new();
+        let is_surplus = |row: &mut Row| {
+            row.team != 0 && *ranks.entry(row.team).and_modify(|rank| *rank += 1).or_default() >= TEAM_ROWS_FAVORED
+        };
+        let surplus: Vec<_> = self.rows.extract_if(.., is_surplus).collect();
+        self.rows.extend(surplus);
+        self.rows.sort_by_key(|row| row.is_unlisted);
         let kept = self.rows.iter().take_while(|row| fit(row)).count();
         self.is_partial |= kept < self.rows.len();
         self.rows.drain(kept..).filter(|row| row.tool.is_empty()).for_each(|row| self.rest.add(&row.tally));
@@ -134,17 +170,26 @@ pub struct Table {
     rows: HashTable<Row>,
     hasher: DefaultHashBuilder,
     unlisted: usize,
+    /// How many rows each team has begun.
+    by_team: HashMap<u64, usize>,
     rest: Row,
     is_partial: bool,
 }
 
 impl Table {
+    fn has_room(&self, team: u64) -> bool {
+        self.rows.len() < ROWS_MAX && (team == 0 || self.by_team.get(&team).is_none_or(|rows| *rows < TEAM_ROWS_MAX))
+    }
+
     /// The row of a Service. Those that come first get the room, and busy ones tend to.
-    pub fn service(&mut self, service: &str) -> &mut Row {
-        let has_room = self.rows.len() < ROWS_MAX;
-        match entry(&mut self.rows, &self.hasher, (service, "")) {
+    pub fn service(&mut self, source: Source<'_>) -> &mut Row {
+        let has_room = self.has_room(source.team);
+        match entry(&mut self.rows, &self.hasher, (source, "")) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(place) if has_room => place.insert(Row::new(service, "")).into_mut(),
+            Entry::Vacant(place) if has_room => {
+                *self.by_team.entry(source.team).or_default() += 1;
+                place.insert(Row { team: source.team, ..Row::new(source.service, "") }).into_mut()
+            }
             Entry::Vacant(_) => {
                 self.is_partial = true;
                 &mut self.rest
@@ -153,19 +198,20 @@ impl Table {
     }
 
     /// The row for a call of a tool, if there is room for it.
-    pub fn tool(&mut self, service: &str, tool: &str, is_listed: bool, ending: Ending) -> Option<&mut Row> {
+    pub fn tool(&mut self, source: Source<'_>, tool: &str, is_listed: bool, ending: Ending) -> Option<&mut Row> {
         let unlisted_max = if ending == Ending::Served { UNLISTED_MAX } else { UNSERVED_MAX };
         let is_known =
-            || self.rows.find(self.hasher.hash_one((service, tool)), |row| key(row) == (service, tool)).is_some();
+            || self.rows.find(self.hasher.hash_one((source, tool)), |row| key(row) == (source, tool)).is_some();
         let is_fit = (1..=TOOL_BYTES_MAX).contains(&tool.len());
         let tool = if is_fit && (is_listed || self.unlisted < unlisted_max || is_known()) { tool } else { OTHER };
-        let has_room = self.rows.len() < ROWS_MAX;
-        match entry(&mut self.rows, &self.hasher, (service, tool)) {
+        let has_room = self.has_room(source.team);
+        match entry(&mut self.rows, &self.hasher, (source, tool)) {
             Entry::Occupied(known) => Some(known.into_mut()),
             Entry::Vacant(place) if has_room => {
                 let is_unlisted = !is_listed && tool != OTHER;
                 self.unlisted += usize::from(is_unlisted);
-                Some(place.insert(Row { is_unlisted, ..Row::new(service, tool) }).into_mut())
+                *self.by_team.entry(source.team).or_default() += 1;
+                Some(place.insert(Row { is_unlisted, team: source.team, ..Row::new(source.service, tool) }).into_mut())
             }
             Entry::Vacant(_) => {
                 self.is_partial = true;
@@ -216,10 +262,10 @@ impl Table {
 }
 
 /// A Service and a tool.
-type Key<'a> = (&'a str, &'a str);
+type Key<'a> = (Source<'a>, &'a str);
 
 fn key(row: &Row) -> Key<'_> {
-    (&row.service, &row.tool)
+    (Source { service: &row.service, team: row.team }, &row.tool)
 }
 
 fn entry<'a>(rows: &'a mut HashTable<Row>, hasher: &DefaultHashBuilder, wanted: Key<'_>) -> Entry<'a, Row> {

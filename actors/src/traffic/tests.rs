@@ -6,8 +6,12 @@ use super::{
 /// A multiple of each step's length.
 const START: u64 = 1_800_000_000;
 
+fn of(service: &str) -> Source<'_> {
+    Source { service, team: 0 }
+}
+
 fn request(traffic: &Traffic, unix: u64, service: &str) {
-    traffic.add(unix, |table| table.service(service).tally.count(Ending::Served, 1));
+    traffic.add(unix, |table| table.service(of(service)).tally.count(Ending::Served, 1));
 }
 
 fn requests(traffic: &Traffic, resolution: usize, since: u64) -> u64 {
@@ -42,16 +46,16 @@ fn many_services_and_invented_tools_displace_no_busy_one_and_stay_in_the_total()
     let traffic = Traffic::default();
     for round in 0..20 {
         traffic.add(START + 5 * round, |table| {
-            table.service("busy").tally.count(Ending::Served, 10);
+            table.service(of("busy")).tally.count(Ending::Served, 10);
             for index in 0..1000 {
                 table
-                    .tool("busy", &format!("{round}-{index}"), false, Ending::Served)
+                    .tool(of("busy"), &format!("{round}-{index}"), false, Ending::Served)
                     .unwrap()
                     .tally
                     .count(Ending::Served, 1000);
             }
             for index in 0..1000 {
-                table.service(&format!("{round}-{index:0100}")).tally.count(Ending::Served, 1);
+                table.service(of(&format!("{round}-{index:0100}"))).tally.count(Ending::Served, 1);
             }
         });
     }
@@ -65,6 +69,19 @@ fn many_services_and_invented_tools_displace_no_busy_one_and_stay_in_the_total()
         assert!(traffic.steps(resolution, START).all(|(_, step)| step.is_partial && step.rows.len() <= ROWS_MAX));
         assert!(traffic.tiers.lock()[resolution].closed.iter().all(|(_, bytes)| bytes.len() <= STEP_BYTES_MAX));
     }
+}
+
+#[test]
+fn the_busy_services_of_one_team_leave_room_for_a_quiet_one() {
+    let traffic = Traffic::default();
+    traffic.add(START, |table| {
+        for index in 0..1000 {
+            table.service(Source { service: &format!("{index:0200}"), team: 1 }).tally.count(Ending::Served, 10);
+        }
+        table.service(Source { service: "quiet", team: 2 }).tally.count(Ending::Served, 1);
+    });
+    request(&traffic, START + 5, "later");
+    assert!(traffic.steps(0, START).flat_map(|(_, step)| step.rows).any(|row| row.service == "quiet"));
 }
 
 #[test]

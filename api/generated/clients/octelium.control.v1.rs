@@ -169,6 +169,68 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Who can call which Service or administer, and by which rule. The caller must also be allowed ListUser and ListService, or have a role
+        /// in a team.
+        pub async fn list_access(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListAccessRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::ListAccessResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ListAccess",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("octelium.control.v1.ControlService", "ListAccess"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Who would gain or lose access by a change. Not a read: the caller must also be allowed Apply and ListAccess.
+        pub async fn compare_access(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::CompareAccessRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::CompareAccessResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/CompareAccess",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "CompareAccess",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Waits until requests are decided by the state at a log index, on every node that can be reached, or some time has passed.
         pub async fn wait_for_index(
             &mut self,
@@ -230,7 +292,7 @@ pub mod control_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Suspends a User, Session, Credential, Device or IdentityProvider, or ends that, whatever its spec says.
+        /// Suspends a User, Session, Credential, Device, IdentityProvider or team, or ends that, whatever its spec says.
         pub async fn set_lock(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -256,6 +318,70 @@ pub mod control_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("octelium.control.v1.ControlService", "SetLock"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// A team's owners, viewers and members, also those from Groups.
+        pub async fn list_team_members(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListTeamMembersRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::ListTeamMembersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/ListTeamMembers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "ListTeamMembers",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// What a User has, and the tokens that it has made for others. It has only what the caller could read with other methods.
+        pub async fn get_offboarding(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::GetOffboardingRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::pb::octelium::control::v1::Offboarding>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/octelium.control.v1.ControlService/GetOffboarding",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "octelium.control.v1.ControlService",
+                        "GetOffboarding",
+                    ),
                 );
             self.inner.unary(req, path, codec).await
         }

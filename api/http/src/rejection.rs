@@ -55,6 +55,8 @@ codes! {
     Http2Needed = "HTTP2_NEEDED", UPGRADE_REQUIRED,
     /// The Service is disabled.
     ServiceDisabled = "SERVICE_DISABLED", SERVICE_UNAVAILABLE,
+    /// The team of the Service is suspended.
+    TeamLocked = "TEAM_LOCKED", FORBIDDEN,
     /// The configuration of the Service is invalid.
     ServiceInvalid = "SERVICE_INVALID", SERVICE_UNAVAILABLE,
     /// The request has no valid credential.

@@ -74,6 +74,14 @@ pub(super) fn credential(spec: &credential::Spec, now: SystemTime, report: &mut 
     if !spec.payer.is_empty() {
         report.plain_name("spec.payer", &spec.payer);
     }
+    if !spec.team.is_empty() {
+        report.plain_name("spec.team", &spec.team);
+    }
+    for (path, is_set) in [("spec.team", !spec.team.is_empty()), ("spec.withoutRoles", spec.without_roles)] {
+        if is_set && spec.r#type != credential::spec::Type::ApiKey as i32 {
+            report.add(path, "applies only to an API_KEY");
+        }
+    }
     if spec.max_authentications > AUTHENTICATIONS_MAX {
         report.add(
             "spec.maxAuthentications",

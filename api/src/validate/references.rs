@@ -1,10 +1,14 @@
-//! Names in a resource that others must have.
+//! The names of other resources in a resource. `references.txt` says which fields have them.
 
-use prost_reflect::{DynamicMessage, Value};
+use std::{collections::HashMap, sync::LazyLock};
 
-use crate::{Kind, Object, budget::Subject, core::identity_provider::spec::user_rule, login, name, team::Team};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
 
-/// A name that must exist.
+use crate::{Kind, Object, name, team};
+
+const PACKAGE: &str = "octelium.api.main.core.v1.";
+
+/// The name of another resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reference {
     /// Where it stands, e.g. `spec.authorization.policies[0]`.
@@ -15,127 +19,97 @@ pub struct Reference {
     pub name: String,
 }
 
-/// The names in `object` that must exist: Policies, Groups, Users, Secrets, Configs, Services, and what its own name says it is part of.
+/// What happens when the resource that a field names is deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnDelete {
+    /// The name must exist, so the deletion is refused, unless it takes the referrer along.
+    Restrict,
+    /// The entry is removed; see [`crate::grants`].
+    Revoke,
+    /// The referrer is deleted too.
+    Cascade,
+    /// The name stays, and then means a namesake. It grants nothing.
+    Keep,
+}
+
+/// What a text field holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TextClass {
+    /// No resource's name.
+    Plain,
+    /// The name of a resource of this kind.
+    Name(Kind, OnDelete),
+}
+
+/// By the field's full name within the package.
+static CLASSES: LazyLock<HashMap<String, TextClass>> = LazyLock::new(|| {
+    let entry = |message: &str, word: &str| {
+        let Some((field, target)) = word.split_once('=') else {
+            return Some((format!("{message}.{word}"), TextClass::Plain));
+        };
+        let (kind, on_delete) = match target.split_once('/') {
+            None => (target, OnDelete::Restrict),
+            Some((kind, "revoke")) => (kind, OnDelete::Revoke),
+            Some((kind, "cascade")) => (kind, OnDelete::Cascade),
+            Some((kind, "keep")) => (kind, OnDelete::Keep),
+            Some(_) => return None,
+        };
+        Some((format!("{message}.{field}"), TextClass::Name(kind.parse().ok()?, on_delete)))
+    };
+    let lines = include_str!("references.txt").lines().filter(|line| !line.starts_with('#'));
+    let lists = lines.filter_map(|line| line.split_once(": "));
+    lists.flat_map(|(message, words)| words.split(' ').filter_map(move |word| entry(message, word))).collect()
+});
+
+/// `None` for a field that nobody has classified.
+pub fn text_class(field: &FieldDescriptor) -> Option<TextClass> {
+    CLASSES.get(field.full_name().strip_prefix(PACKAGE)?).copied()
+}
+
+/// The names in `object` that must exist: first what its own name says it is part of, then its Policies, then the rest.
 ///
 /// Empty names are left to [`super::check`]. A Policy's parent may turn out to be a team's Namespace.
 pub fn references(object: &Object) -> Vec<Reference> {
-    let mut list = Vec::new();
-    match object {
-        Object::Service(_) if !object.name().is_empty() => {
-            add(&mut list, "metadata.name", Kind::Namespace, name::split_service(object.name()).1);
-        }
-        Object::Policy(_) => {
-            if let Some(parent) = name::parent_policy(object.name()) {
-                add(&mut list, "metadata.name", Kind::Policy, parent);
-            }
-        }
-        Object::Secret(_)
-        | Object::Config(_)
-        | Object::User(_)
-        | Object::Credential(_)
-        | Object::Budget(_)
-        | Object::Notifier(_) => {
-            add(&mut list, "metadata.name", Kind::Namespace, name::suffix(object.name()).unwrap_or_default());
-        }
-        _ => {}
-    }
-    let message = object.dynamic();
-    if let Some(spec) = message.get_field_by_name("spec").as_deref().and_then(Value::as_message) {
-        walk("spec", spec, &mut list);
-    }
-    // The names of these fields mean references only here.
-    match object {
-        Object::User(user) => {
-            for (index, group) in user.spec.iter().flat_map(|spec| &spec.groups).enumerate() {
-                add(&mut list, &format!("spec.groups[{index}]"), Kind::Group, group);
-            }
-            for (index, identity) in login::identities(user).iter().enumerate() {
-                let path = format!("spec.authentication.identities[{index}].identityProvider");
-                add(&mut list, &path, Kind::IdentityProvider, &identity.identity_provider);
-            }
-        }
-        Object::IdentityProvider(provider) => {
-            for (index, rule) in provider.spec.iter().flat_map(|spec| &spec.group_rules).enumerate() {
-                add(&mut list, &format!("spec.groupRules[{index}].group"), Kind::Group, &rule.group);
-            }
-            for (index, rule) in provider.spec.iter().flat_map(|spec| &spec.user_rules).enumerate() {
-                if let Some(user_rule::Type::User(user)) = &rule.r#type {
-                    add(&mut list, &format!("spec.userRules[{index}].user"), Kind::User, user);
-                }
-            }
-        }
-        Object::Service(service) => {
-            let blocks = service.spec.iter().filter_map(|spec| spec.authentication.as_ref());
-            for (index, provider) in blocks.clone().flat_map(|block| &block.certificate_providers).enumerate() {
-                let path = format!("spec.authentication.certificateProviders[{index}]");
-                add(&mut list, &path, Kind::IdentityProvider, provider);
-            }
-            for (index, provider) in blocks.flat_map(|block| &block.bearer_providers).enumerate() {
-                let path = format!("spec.authentication.bearerProviders[{index}]");
-                add(&mut list, &path, Kind::IdentityProvider, provider);
-            }
-        }
-        // Its Users, key and Services needn't exist: a Budget must hold up neither a revocation nor someone's leaving.
-        Object::Budget(budget) => match budget.spec.as_ref().map(Subject::of) {
-            Some(Subject::Group(group)) => add(&mut list, "spec.for.group", Kind::Group, group),
-            Some(Subject::Team(team)) => add(&mut list, "spec.for.team", Kind::Namespace, team),
-            _ => {}
-        },
-        Object::Namespace(_) if let Some(team) = Team::of(object) => {
-            for (field, members) in crate::team::lists(team.spec) {
-                for (index, group) in members.groups.iter().enumerate() {
-                    add(&mut list, &format!("spec.team.{field}.groups[{index}]"), Kind::Group, group);
-                }
-            }
-            for (index, lent) in team.spec.lent_secrets.iter().enumerate() {
-                add(&mut list, &format!("spec.team.lentSecrets[{index}].name"), Kind::Secret, &lent.name);
-            }
-        }
-        Object::Credential(credential) => {
-            if let Some(spec) = &credential.spec {
-                add(&mut list, "spec.user", Kind::User, &spec.user);
-            }
-        }
-        _ => {}
+    let parent = match object.kind() {
+        _ if object.name().is_empty() => None,
+        Kind::Policy => name::parent_policy(object.name()).map(|name| (Kind::Policy, name)),
+        kind => team::namespace_by_name(kind, object.name()).map(|name| (Kind::Namespace, name)),
+    };
+    let mut list = names(object, |on_delete| on_delete == OnDelete::Restrict);
+    list.sort_by_key(|reference| reference.kind != Kind::Policy);
+    if let Some((kind, name)) = parent.filter(|(_, name)| !name.is_empty()) {
+        list.insert(0, Reference { path: "metadata.name".to_owned(), kind, name: name.to_owned() });
     }
     list
 }
 
-fn add(list: &mut Vec<Reference>, path: &str, kind: Kind, name: &str) {
-    if !name.is_empty() {
-        list.push(Reference { path: path.to_owned(), kind, name: name.to_owned() });
+/// The names in the `spec` of `object`, in the fields that are `wanted`.
+pub fn names(object: &Object, wanted: fn(OnDelete) -> bool) -> Vec<Reference> {
+    let mut list = Vec::new();
+    if let Some(spec) = object.dynamic().get_field_by_name("spec").as_deref().and_then(Value::as_message) {
+        walk("spec", spec, wanted, &mut list);
     }
+    list
 }
 
-/// Fields whose names mean a reference everywhere.
-fn walk(path: &str, message: &DynamicMessage, list: &mut Vec<Reference>) {
-    let descriptor = prost_reflect::ReflectMessage::descriptor(message);
-    let in_service = descriptor.full_name().contains(".Service.Spec.Config.");
-    let in_upstream = descriptor.full_name().contains(".Service.Spec.Config.Upstream");
+fn walk(path: &str, message: &DynamicMessage, wanted: fn(OnDelete) -> bool, list: &mut Vec<Reference>) {
     for (field, value) in message.fields() {
-        let path = format!("{path}.{}", field.name());
-        match (field.name(), value) {
-            ("fromSecret", Value::String(name)) => add(list, &path, Kind::Secret, name),
-            ("fromConfig", Value::String(name)) if in_service => add(list, &path, Kind::Config, name),
-            ("group", Value::String(name)) if path.ends_with(".approval.group") => add(list, &path, Kind::Group, name),
-            ("service", Value::String(name)) if path.contains("mcp.servers[") => {
-                add(list, &path, Kind::Service, &name::canonical_service(name))
-            }
-            ("user", Value::String(name)) if in_upstream => add(list, &path, Kind::User, name),
-            ("policies", Value::List(names)) => {
-                for (index, name) in names.iter().filter_map(Value::as_str).enumerate() {
-                    add(list, &format!("{path}[{index}]"), Kind::Policy, name);
+        let class = text_class(&field);
+        for (index, item) in value.as_list().unwrap_or(std::slice::from_ref(value)).iter().enumerate() {
+            let path = || match field.is_list() {
+                true => format!("{path}.{}[{index}]", field.name()),
+                false => format!("{path}.{}", field.name()),
+            };
+            match (item, class) {
+                (Value::Message(inner), _) => walk(&path(), inner, wanted, list),
+                (Value::String(name), Some(TextClass::Name(kind, on_delete)))
+                    if !name.is_empty() && wanted(on_delete) =>
+                {
+                    let name = if kind == Kind::Service { name::canonical_service(name) } else { name.clone() };
+                    list.push(Reference { path: path(), kind, name });
                 }
+                _ => {}
             }
-            (_, Value::Message(message)) => walk(&path, message, list),
-            (_, Value::List(items)) => {
-                for (index, item) in items.iter().enumerate() {
-                    if let Value::Message(message) = item {
-                        walk(&format!("{path}[{index}]"), message, list);
-                    }
-                }
-            }
-            _ => {}
         }
     }
 }

@@ -6,6 +6,7 @@ mod levels;
 mod limits;
 mod manifest;
 mod mutants;
+mod names;
 mod promises;
 #[cfg(feature = "explain")]
 mod reference;

@@ -1,8 +1,9 @@
-//! `auth`: the rights, the Device and the Authenticators of the Session's own User.
+//! `auth`: who has which rights, and the Device and the Authenticators of the Session's own User.
 
 pub mod authenticator;
 mod can_i;
 pub mod device;
+mod review;
 pub mod totp;
 
 use clap::{Subcommand, ValueEnum};
@@ -24,6 +25,10 @@ pub struct Arguments {
 enum Command {
     /// Say whether you may do something to a resource, and why
     CanI(can_i::Arguments),
+    /// List who can call a Service or administer, and by which rule
+    WhoCan(review::WhoCan),
+    /// List everybody's access, last log-in and keys
+    Review(review::Review),
     /// Register this machine as a Device of your User
     #[command(visible_alias = "dev")]
     Device(Device),
@@ -125,6 +130,8 @@ enum DeleteCommand {
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::CanI(arguments) => can_i::run(cluster, arguments).await,
+        Command::WhoCan(arguments) => review::who_can(cluster, arguments).await,
+        Command::Review(arguments) => review::run(cluster, arguments).await,
         Command::Device(Device { command: None | Some(DeviceCommand::Register) }) => {
             device::register(cluster).await?;
             Ok(output::result("This machine is registered as a Device\n")?)

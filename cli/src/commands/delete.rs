@@ -95,7 +95,12 @@ async fn one_by_one(
 ) -> anyhow::Result<()> {
     for (kind, name) in ids {
         match cluster.core(async |core| kinds::delete(core, *kind, name).await).await {
-            Ok(()) => output::result(&format!("{kind} {} deleted\n", plain(name)))?,
+            Ok(()) => {
+                output::result(&format!("{kind} {} deleted\n", plain(name)))?;
+                if *kind == Kind::User {
+                    super::offboard::warn_of_tokens(cluster, name).await;
+                }
+            }
             Err(error) if arguments.ignore_not_found && exit::of(&error) == Exit::NotFound => {}
             // No "did you mean": a similar name is another resource, and a deletion can't be undone.
             Err(error) => failures.report(&perhaps_done(error).context(format!("{kind} {name}"))),

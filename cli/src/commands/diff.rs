@@ -1,10 +1,14 @@
 //! `diff`: prints what `apply` would change.
 
+mod access;
 mod impact;
 
 use std::time::Duration;
 
-use octelium_api::{control::ReplayAccessLogRequest, manifest::Document};
+use octelium_api::{
+    control::{CompareAccessRequest, ReplayAccessLogRequest},
+    manifest::Document,
+};
 
 use super::apply::{self, Selection};
 use crate::{lockout::Forced, output, session::Cluster, time::parse_span};
@@ -40,14 +44,19 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Do
     let report = apply::change(cluster, &arguments.selection, &documents, &pruned, true).await?;
     let text = report.differences(output::coloured());
     output::result(&text)?;
-    if arguments.impact && !text.is_empty() {
-        let (changes, targets) = apply::changes(&documents, &pruned)?;
+    if text.is_empty() {
+        return Ok(false);
+    }
+    let (changes, targets) = apply::changes(&documents, &pruned)?;
+    let take_over = arguments.selection.take_over;
+    Box::pin(access::print(cluster, CompareAccessRequest { changes: changes.clone(), take_over })).await?;
+    if arguments.impact {
         let since_milliseconds = arguments.since.map_or(0, |since| since.as_millis().try_into().unwrap_or(u64::MAX));
-        let request = ReplayAccessLogRequest { changes, take_over: arguments.selection.take_over, since_milliseconds };
+        let request = ReplayAccessLogRequest { changes, take_over, since_milliseconds };
         let replay = cluster.control_patiently(async |control| control.replay_access_log(request.clone()).await).await;
         let replay = replay.map_err(|error| apply::with_positions(error, &documents, &targets))?;
         output::result(&format!("\n{}", impact::text(&replay, output::coloured())))?;
         replay.warnings.iter().for_each(|warning| output::warning(warning));
     }
-    Ok(!text.is_empty())
+    Ok(true)
 }

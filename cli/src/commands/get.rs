@@ -2,6 +2,7 @@
 
 mod certificate;
 mod form;
+mod members;
 mod mine;
 mod watch;
 
@@ -42,6 +43,7 @@ Examples:
   octeliumctl get keys                    List the API keys, with their last use
   octeliumctl get budget engineering      Show what is spent, held and left, also by User
   octeliumctl get certificate             List the certificates for callers, with their expiry
+  octeliumctl get members payments        List a team's people, also those from Groups
   octeliumctl get all                     List every kind that manifests describe";
 
 /// What to print, and how.
@@ -131,6 +133,9 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     }
     if let Some(names) = arguments.words.after(&certificate::WORDS) {
         return certificate::run(cluster, arguments, names).await;
+    }
+    if let Some(names) = arguments.words.after(&members::WORDS) {
+        return members::run(cluster, arguments, names).await;
     }
     let targets = arguments.targets()?;
     let kinds = targets.kinds();

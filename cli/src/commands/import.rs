@@ -22,6 +22,9 @@ use crate::output;
 pub struct Arguments {
     #[command(subcommand)]
     format: Format,
+    /// The Namespace in the Service's name isn't a team's, so its Secrets and Config get names without a dot
+    #[arg(long, global = true)]
+    no_team: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -91,15 +94,21 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let (Format::Litellm { file, name, policy }
     | Format::Mcp { file, name, policy, .. }
     | Format::Openapi { file, name, policy, .. }) = &arguments.format;
+    let team = name::suffix(name).filter(|namespace| *namespace != name::DEFAULT_NAMESPACE && !arguments.no_team);
+    // What the names of its Secrets and Config are derived from.
+    let stem = &if arguments.no_team { name::Derived::new(name).with("") } else { name.clone() };
     let ((before, Imported { spec, secrets, warnings, notes }), subject) = match &arguments.format {
-        Format::Litellm { .. } => ((String::new(), litellm::import(file, name)?), "`model_list` with a model"),
-        Format::Mcp { bridge, .. } => ((String::new(), mcp::import(file, name, bridge)?), "server"),
-        Format::Openapi { upstream, .. } => (openapi::import(file, name, upstream.as_ref())?, "API"),
+        Format::Litellm { .. } => ((String::new(), litellm::import(file, stem)?), "`model_list` with a model"),
+        Format::Mcp { bridge, .. } => ((String::new(), mcp::import(file, stem, bridge)?), "server"),
+        Format::Openapi { upstream, .. } => (openapi::import(file, stem, upstream.as_ref())?, "API"),
     };
     warnings.iter().for_each(|warning| output::warning(warning));
     let Some(spec) = spec else { bail!("{} has no {subject} that can be imported", file.display()) };
     output::result(&manifest(before, name, policy, spec)?)?;
     notes.iter().for_each(|note| output::note(note));
+    if let Some(team) = team {
+        output::note(&format!("the names are those of team `{team}`; if that Namespace is no team's, add --no-team"));
+    }
     if policy.is_empty() {
         output::note("the Service is closed until a Policy allows its callers; name one with --policy");
     }

@@ -12,6 +12,7 @@ use octelium_api::{
     },
     login,
     meta::{CommonListOptions, ObjectReference},
+    name::Derived,
     user::GetStatusRequest,
 };
 
@@ -99,7 +100,7 @@ async fn create(cluster: &mut Cluster, Arguments { user, expire_in, .. }: &Argum
         expires_at: Some((SystemTime::now() + *expire_in).into()),
         ..Default::default()
     };
-    let name = credential::name_for(user, "invitation", &credential::random());
+    let name = Derived::of(user).with(&format!("invitation-{}", credential::random()));
     let invitation = Credential { metadata: Some(named(&name)), spec: Some(spec), ..Default::default() };
     cluster.core(async |core| core.create_credential(invitation.clone()).await).await.map_err(perhaps_done)?;
     match credential::generate(cluster, ObjectReference { name, ..Default::default() }, false).await?.r#type {

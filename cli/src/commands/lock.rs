@@ -4,23 +4,26 @@ use clap::ArgAction;
 use octelium_api::{Kind, control::SetLockRequest, meta::ObjectReference};
 
 use crate::{
-    UsageError, names,
+    UsageError, lockout, names,
     output::{self, plain},
     session::Cluster,
     targets::Words,
 };
 
 /// What can be suspended.
-const LOCKABLE: [Kind; 5] = [Kind::User, Kind::Session, Kind::Credential, Kind::Device, Kind::IdentityProvider];
+const LOCKABLE: [Kind; 6] =
+    [Kind::User, Kind::Session, Kind::Credential, Kind::Device, Kind::IdentityProvider, Kind::Namespace];
 
 /// What to suspend.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("namespace", |namespace| namespace.hide(true)))]
-#[command(mut_arg("first", |first| first.help("The kind: user, session, key, credential, device or identityprovider")))]
+#[command(mut_arg("first", |first| first.help("The kind: user, session, key, credential, device, identityprovider or namespace")))]
 #[command(mut_arg("rest", |rest| rest.action(ArgAction::Set).num_args(1).help("The name of the resource")))]
 pub struct Arguments {
     #[command(flatten)]
     words: Words,
+    #[command(flatten)]
+    lockout: lockout::Force,
 }
 
 /// Locks or unlocks the resource.
@@ -33,6 +36,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, is_locked: bool) 
         let lockable: Vec<_> = LOCKABLE.iter().map(|kind| kind.name()).collect();
         return Err(UsageError(format!("a {kind} can't be locked; expected one of {}", lockable.join(", "))).into());
     }
+    cluster.force(arguments.lockout.forced());
     let request = SetLockRequest {
         kind: kind.name().to_owned(),
         r#ref: Some(ObjectReference { kind: kind.name().to_owned(), name: name.clone(), ..Default::default() }),
@@ -48,5 +52,9 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, is_locked: bool) 
         (false, 0) => "is not locked",
         (false, _) => "unlocked",
     };
-    Ok(output::result(&format!("{kind} {} {word}\n", plain(&name)))?)
+    output::result(&format!("{kind} {} {word}\n", plain(&name)))?;
+    if is_locked && kind == Kind::User {
+        super::offboard::warn_of_tokens(cluster, &name).await;
+    }
+    Ok(())
 }

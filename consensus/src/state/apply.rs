@@ -2,7 +2,7 @@
 
 use octelium_api::{Kind, Object};
 
-use super::{SEALED_BY, State, Stored, resources::Order};
+use super::{SEALED_BY, State, Stored, resources::Order, usage};
 use crate::{
     command::{Accounting, Command, Expected, Outcome, Place, Write},
     raft::Membership,
@@ -98,7 +98,7 @@ fn change(state: &mut State, index: u64, command: &Command) -> Result<(), Outcom
                 if !state.budgets.book(booking, state.grants.log_time()) {
                     return Err(conflict(Kind::Budget, "", "too little of it is free"));
                 }
-                state.usage.add(&booking.rows);
+                state.usage.add(&usage::rows_at(state.level(), &booking.rows));
             }
             Write::Import(import) => import.apply(state),
             Write::CarryBudgets { carries } => state.budgets.carry(carries, state.grants.log_time()),

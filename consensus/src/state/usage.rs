@@ -13,10 +13,10 @@ mod open;
 mod scan;
 mod table;
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use imbl::OrdMap;
-use octelium_api::level::Level;
+use octelium_api::{level::Level, name, usage::TEAM_PAYER};
 
 pub(crate) use archive::Handle;
 pub use block::{Block, Source};
@@ -61,7 +61,7 @@ pub struct Labels {
     /// The model.
     #[prost(string, tag = "6")]
     pub model: String,
-    /// Who pays. Empty below level 7, like the next two.
+    /// The Group that pays, or `team:NAME`. Empty below level 7, like the next two.
     #[prost(string, tag = "7")]
     pub payer: String,
     /// The configuration that served it.
@@ -70,6 +70,44 @@ pub struct Labels {
     /// On whose behalf the caller asked, or empty.
     #[prost(string, tag = "9")]
     pub end_user: String,
+    /// The User's [ledger uid](octelium_api::budget::ledger_uid). Empty below level 14, like the next two.
+    #[prost(string, tag = "10")]
+    pub user_uid: String,
+    /// That of the team that pays.
+    #[prost(string, tag = "11")]
+    pub team_uid: String,
+    /// That of the Service's team.
+    #[prost(string, tag = "12")]
+    pub service_team_uid: String,
+}
+
+impl Labels {
+    /// The team that pays, unless that is only the Service's team in a row of an older version.
+    pub fn team(&self) -> Option<&str> {
+        self.payer.strip_prefix(TEAM_PAYER).or_else(|| name::suffix(&self.user))
+    }
+
+    /// Whether it needs [`Level::MEMBERS`].
+    pub fn has_uids(&self) -> bool {
+        [&self.user_uid, &self.team_uid, &self.service_team_uid].iter().any(|uid| !uid.is_empty())
+    }
+
+    fn uids_mut(&mut self) -> [&mut String; 3] {
+        [&mut self.user_uid, &mut self.team_uid, &mut self.service_team_uid]
+    }
+
+    fn clear_uids(&mut self) {
+        self.uids_mut().into_iter().for_each(String::clear);
+    }
+}
+
+/// These rows as every member of a cluster at this level reads them.
+pub(super) fn rows_at(level: Level, rows: &[Row]) -> Cow<'_, [Row]> {
+    let mut rows = Cow::Borrowed(rows);
+    if level < Level::MEMBERS && rows.iter().any(|row| row.labels.has_uids()) {
+        rows.to_mut().iter_mut().for_each(|row| row.labels.clear_uids());
+    }
+    rows
 }
 
 /// What was used.
@@ -184,7 +222,8 @@ impl Usage {
         senders.retain(|known| known.sender != sender);
         senders.push(form::UsageSender { sender, sequence });
         senders.drain(..senders.len().saturating_sub(SENDERS_MAX));
-        if level >= Level::LEDGER { self.add(&batch.rows) } else { self.legacy.apply(&batch.rows) }
+        let rows = rows_at(level, &batch.rows);
+        if level >= Level::LEDGER { self.add(&rows) } else { self.legacy.apply(&rows) }
     }
 
     /// Adds at most [`BATCH_ROWS_MAX`] rows, from level 7 on. It closes at most one block of each table, so it never takes long.

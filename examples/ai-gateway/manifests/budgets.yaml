@@ -3,7 +3,7 @@ kind: Budget
 metadata: {name: company}
 spec: {every: MONTH, total: 3000, warnAt: [50, 80]}
 ---
-# A team's Budget covers the programs in its Namespace. The team's owners can read it, but can't raise it.
+# A team's Budget covers its members and programs. The team's owners can read it, but can't raise it.
 kind: Budget
 metadata: {name: support}
 spec: {for: {team: support}, every: MONTH, total: 500}

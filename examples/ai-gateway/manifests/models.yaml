@@ -22,18 +22,12 @@ spec:
       - {type: OPENAI, fromSecret: openai-key, targetsOnly: true}
       - {type: ANTHROPIC, fromSecret: anthropic-key, targetsOnly: true}
 ---
-# The ALLOW rules are for people. The teams' programs get their models from `sharedServices` in teams.yaml.
+# The teams' members and programs get their models from `sharedServices` in teams.yaml, so no ALLOW rule is needed.
 kind: Policy
 metadata: {name: models}
 spec:
   rules:
-  - name: support
-    effect: ALLOW
-    condition: {match: '"support" in ctx.user.spec.groups && ctx.request.llm.model == "fast"'}
-  - name: research
-    effect: ALLOW
-    condition: {match: '"research" in ctx.user.spec.groups'}
-  # Denies a request whose worst case exceeds $5. A DENY rule applies to the teams' programs too.
+  # Denies a request whose worst case exceeds $5. A DENY rule overrides a share.
   - name: no-expensive-requests
     effect: DENY
     condition: {match: ctx.request.llm.maxCost > 5.0}

@@ -1,13 +1,18 @@
-# Each team has a Group for its people, and a Namespace in which they manage their own programs, keys and Budgets.
+# A team's members use the shared models, and the team pays. Its owners also manage its programs, keys and Budgets.
 kind: Group
 metadata: {name: support}
+spec: {}
+---
+kind: Group
+metadata: {name: support-leads}
 spec: {}
 ---
 kind: Namespace
 metadata: {name: support}
 spec:
   team:
-    owners: {groups: [support]}
+    owners: {groups: [support-leads]}
+    members: {groups: [support]}
     sharedServices: [{name: ai, models: [fast]}]
 ---
 # A name that ends in `.support` belongs to that team.
@@ -19,11 +24,16 @@ kind: Group
 metadata: {name: research}
 spec: {}
 ---
+kind: Group
+metadata: {name: research-leads}
+spec: {}
+---
 kind: Namespace
 metadata: {name: research}
 spec:
   team:
-    owners: {groups: [research]}
+    owners: {groups: [research-leads]}
+    members: {groups: [research]}
     sharedServices: [{name: ai, models: [fast, smart]}]
 ---
 kind: User

@@ -17,11 +17,11 @@ spec:
       rule: no-expensive-requests
   - name: a person in support
     caller: {groups: [support]}
-    allow: [{request: ai, model: fast, rule: support}]
+    allow: [{request: ai, model: fast}]
     deny: [{request: ai, model: smart}]
   - name: a person in research
     caller: {groups: [research]}
-    allow: [{request: ai, model: smart, rule: research}]
+    allow: [{request: ai, model: smart}]
   - name: a person in neither team
     caller: {email: guest@example.com}
     deny: [{request: ai, model: fast}]

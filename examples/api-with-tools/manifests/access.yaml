@@ -21,7 +21,7 @@ spec:
   rules:
   - name: agents
     effect: ALLOW
-    condition: {match: '"agents" in ctx.user.spec.groups'}
+    condition: {match: '"agents" in ctx.user.spec.groups && ctx.service.metadata.name == "tools.default"'}
 ---
 # Who may use which operation, directly or as a tool. No rule lets agents delete an order, so they don't see that tool.
 kind: Policy
@@ -30,7 +30,7 @@ spec:
   rules:
   - name: finance
     effect: ALLOW
-    condition: {match: '"finance" in ctx.user.spec.groups'}
+    condition: {match: '"finance" in ctx.user.spec.groups && ctx.service.metadata.name == "orders.default"'}
   - name: agents-read
     effect: ALLOW
     condition: {match: '"agents" in ctx.user.spec.groups && ctx.request.openapi.operation == "getOrder"'}

@@ -16,7 +16,7 @@ spec:
     condition: {match: '"store-staff" in ctx.user.spec.groups && ctx.request.http.method == "GET"'}
   - name: admins
     effect: ALLOW
-    condition: {match: '"store-admins" in ctx.user.spec.groups'}
+    condition: {match: '"store-admins" in ctx.user.spec.groups && ctx.service.spec.mode == "HTTP"'}
 ---
 # DENY wins over ALLOW, so not even admins can delete an order.
 kind: Policy

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{Kind, Object, container, core::namespace::spec, kubernetes};
+use octelium_api::{Kind, Object, container, core::namespace::spec, grants, kubernetes};
 use octelium_consensus::State;
 use octelium_control::{
     Control,
@@ -217,10 +217,14 @@ impl Reconciler {
             Progress::Failed(report) => Some(report.clone()),
             Progress::Checked(_, refusal) => refusal.as_ref().map(Report::from),
             Progress::Applied { warnings, references, .. } => {
-                let report = self.report_applied(&state.by_name(*kind, name)?.object, references);
+                let resource = &state.by_name(*kind, name)?.object;
+                let report = self.report_applied(resource, references);
                 let more =
                     of_services.get(name.as_str()).filter(|_| *kind == Kind::Service).map_or(&[][..], Vec::as_slice);
-                Some(Report { warnings: [&warnings[..], more, &item.warnings].concat(), ..report })
+                Some(Report {
+                    warnings: [&warnings[..], &ended_grants(resource), more, &item.warnings].concat(),
+                    ..report
+                })
             }
         }
     }
@@ -265,6 +269,16 @@ impl Entry {
             Err(refusal) => Progress::Checked(document.clone(), Some(refusal)),
         };
     }
+}
+
+/// A warning for each entry of an object that is left out of its resource.
+fn ended_grants(resource: &Object) -> Vec<String> {
+    let warning = |(kind, name)| {
+        format!(
+            "{kind} `{name}` was deleted, so its entries here have no effect; remove them, and add them again for a new {kind} of that name"
+        )
+    };
+    grants::ended(resource).into_iter().take(NAMES_SHOWN).map(warning).collect()
 }
 
 /// The object for each resource. Of two, it is the one that owns the resource already, or else the first by name.

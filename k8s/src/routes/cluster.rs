@@ -11,7 +11,7 @@ use tokio::sync::watch;
 /// The kinds that [`fill`] reads.
 const READ: [Kind; 3] = [Kind::Namespace, Kind::Policy, Kind::Service];
 /// Further kinds on which it may depend whether the resources of an object are accepted.
-const NAMED: [Kind; 4] = [Kind::Secret, Kind::Config, Kind::IdentityProvider, Kind::ClusterConfig];
+const NAMED: [Kind; 5] = [Kind::Group, Kind::Secret, Kind::Config, Kind::IdentityProvider, Kind::ClusterConfig];
 
 /// Waits until the newest state differs from `seen` in a kind that matters. Until then `seen` follows it, so that comparing the
 /// two stays cheap.

@@ -1,14 +1,16 @@
 //! What needs attention now. The console lists these events, and Notifiers send them.
 //!
-//! Nothing is stored. `budgets`, `keys`, `approvals` and `certificates` read the state, `nodes` asks how the members are, and `serving`
+//! Nothing is stored. `administrators`, `budgets`, `keys`, `makers`, `approvals` and `certificates` read the state, `nodes` asks how the members are, and `serving`
 //! asks what each of them has noticed while it serves. `list` shows a caller what other methods would show too.
 
+mod administrators;
 mod approvals;
 mod budgets;
 mod certificates;
 mod found;
 mod keys;
 mod list;
+mod makers;
 mod nodes;
 mod serving;
 mod words;
@@ -50,6 +52,8 @@ pub struct Reading {
     parts: Vec<Arc<Found>>,
     /// When a node has started, if that was so lately that it may not have noticed an older problem again.
     restarted_unix: Option<i64>,
+    /// When a Namespace had last changed. Events name their team, so a later team of that name must not get this reading.
+    namespaces_index: u64,
 }
 
 impl Reading {
@@ -102,7 +106,7 @@ struct Source {
     read: fn(&Arc<Inner>, &State, &mut Found),
 }
 
-const SOURCES: [Source; 4] = [
+const SOURCES: [Source; 6] = [
     Source {
         types: &[Type::BudgetWarning, Type::BudgetSpent],
         // The limits come from a view, which follows the state.
@@ -110,6 +114,12 @@ const SOURCES: [Source; 4] = [
         read: budgets::read,
     },
     Source { types: &[Type::KeyExpiring], version: |_, state| state.changed_index(Kind::Credential), read: keys::read },
+    Source {
+        types: &[Type::KeyMakerLeft],
+        version: |_, state| state.changed_index(Kind::User) + state.changed_index(Kind::Credential),
+        read: makers::read,
+    },
+    Source { types: &[Type::AccidentalAdministrator], version: administrators::version, read: administrators::read },
     Source { types: &[Type::ApprovalPending], version: |_, state| approvals::version(state), read: approvals::read },
     Source {
         types: &[Type::CertificateExpiring],
@@ -129,6 +139,10 @@ impl Control {
 pub(crate) async fn read(inner: &Arc<Inner>) -> Arc<Reading> {
     let mut known = inner.events.0.lock().await;
     let Known { last, of_state, missing } = &mut *known;
+    let namespaces_index = inner.store.state().changed_index(Kind::Namespace);
+    if last.take_if(|(_, reading)| reading.namespaces_index != namespaces_index).is_some() {
+        *of_state = Default::default();
+    }
     if let Some((_, reading)) = last.as_ref().filter(|(at, _)| at.elapsed() < SHARED_FOR) {
         return reading.clone();
     }
@@ -138,7 +152,7 @@ pub(crate) async fn read(inner: &Arc<Inner>) -> Arc<Reading> {
         Box::pin(serving::read(inner, missing))
     );
     parts.extend([of_nodes, of_serving].map(Found::finish));
-    let reading = Arc::new(Reading { parts, restarted_unix });
+    let reading = Arc::new(Reading { parts, restarted_unix, namespaces_index });
     *last = Some((Instant::now(), reading.clone()));
     reading
 }

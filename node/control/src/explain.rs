@@ -4,6 +4,7 @@ pub(crate) mod impact;
 pub(crate) mod models;
 pub(crate) mod permissions;
 pub mod policy_test;
+pub(crate) mod review;
 pub(crate) mod tools;
 pub(crate) mod trial;
 pub mod why;

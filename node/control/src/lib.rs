@@ -206,7 +206,7 @@ impl Control {
             let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
             let node = replica.node_id();
             move |question| {
-                let (scope, within) = reports::scope::split(question);
+                let (scope, within) = reports::scope::split(&feed.borrow(), question);
                 access_log::answer(recent.get().map(Box::as_ref), &scope, &within, (clock.wall)())
                     .or_else(|| traffic::answer(&views, node, recent.get().map(Box::as_ref), &scope, &within))
                     .or_else(|| models::answer(&views, &scope, &within))

@@ -25,6 +25,7 @@ mod owner;
 mod people;
 mod profile;
 mod resources;
+mod review;
 mod rollback;
 mod routes;
 mod sections;

@@ -113,6 +113,20 @@ pub fn protected(status: StatusCode, body: String) -> Response {
     response
 }
 
+/// A download with this file name.
+pub fn csv(name: &str, text: String) -> Response {
+    let file = format!("attachment; filename=\"{name}\"");
+    let mut response = protected(StatusCode::OK, text);
+    let headers = response.headers_mut();
+    headers.extend(HeaderValue::try_from(file).map(|file| (header::CONTENT_DISPOSITION, file)));
+    headers.extend([
+        (header::CONTENT_TYPE, HeaderValue::from_static("text/csv; charset=utf-8")),
+        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+    ]);
+    headers.insert("cross-origin-resource-policy", HeaderValue::from_static("same-origin"));
+    response
+}
+
 /// A page. Its assets come from the portal's `origin`, also at a Service's host.
 pub fn html(status: StatusCode, origin: &str, page: &impl Template) -> Response {
     html_allowing(status, origin, "", page)

@@ -3,7 +3,11 @@
 use std::{pin::Pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
-use octelium_actors::{approval::Wanted, router::Routes, sessions::SessionEntry};
+use octelium_actors::{
+    approval::{Found, Wanted},
+    router::Routes,
+    sessions::SessionEntry,
+};
 use octelium_api::user::Approval;
 use octelium_http::Response;
 
@@ -56,9 +60,16 @@ pub trait BuiltInEndpoints {
     /// Waits until the views have the key of owned IDs. Returns `false` while a member is too old for it.
     fn ensure_owner_key(&self) -> Pin<Box<dyn Future<Output = Result<bool, Rejection>> + '_>>;
 
-    /// Uses up the approval of this request, and then returns it in state `USED`. Otherwise it returns the one that is pending or
-    /// rejected, which it makes if there is none.
-    fn approval(&self, wanted: Wanted) -> Pin<Box<dyn Future<Output = Result<Approval, Rejection>> + '_>>;
+    /// The approval that was asked for this request and isn't used yet. It waits for a pending one as long as the request would.
+    fn find_approval(&self, wanted: Wanted) -> Pin<Box<dyn Future<Output = Result<Option<Found>, Rejection>> + '_>>;
+
+    /// Uses up the request's approval if that has the ID `to_use`, and then returns it in state `USED`. Otherwise it returns the
+    /// request's present one, which it makes if there is none.
+    fn approval(
+        &self,
+        wanted: Wanted,
+        to_use: Option<String>,
+    ) -> Pin<Box<dyn Future<Output = Result<Approval, Rejection>> + '_>>;
 
     /// Sends a question to all nodes, this one included. Returns the answers of those that give one.
     fn ask_nodes(&self, question: Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<Bytes>> + '_>>;

@@ -15,10 +15,10 @@ use octelium_plugins::{
     compression::{Coding, Compression, KnownTags},
     path::{self, PathRewrite},
 };
-use octelium_policy::{RuleId, Value};
+use octelium_policy::Value;
 
 use super::{
-    decision::{in_flight::RevocationGuard, openapi::Tool, shadow::Shadows},
+    decision::{approval::Requirement, in_flight::RevocationGuard, openapi::Tool, shadow::Shadows},
     hex,
     identity::browser::LoginStep,
     inbound::{
@@ -148,10 +148,10 @@ pub struct Request {
     pub operation: Option<usize>,
     /// Set if a tool makes it.
     pub(crate) tool: Option<Rc<Tool>>,
-    /// The person for whom the portal sends it, until they are identified.
+    /// The person for whom the portal sends it.
     pub(crate) portal_caller: Option<Box<Caller>>,
-    /// The rules whose approval it needs. Nothing is sent before it has that.
-    pub approvals: Option<Arc<[Arc<RuleId>]>>,
+    /// The approval that it needs. Nothing is sent before that is consumed.
+    pub(crate) approvals: Option<Rc<Requirement>>,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
     /// Set at a Gateway's port.
@@ -162,6 +162,8 @@ pub struct Request {
     pub permit: Option<RequestPermit>,
     /// The [key](share::key) of the caller's User, once that is known.
     pub user: Option<u64>,
+    /// That of the team for which the caller works.
+    pub team: Option<u64>,
 }
 
 /// An authenticated caller.
@@ -316,6 +318,8 @@ impl Exchange {
     #[inline]
     pub fn charge(&mut self) -> Result<(), Rejection> {
         self.request.user = self.session().map(|session| share::key(&session.user.reference.uid));
+        self.request.team =
+            share::caller_team(self.request.route.as_deref(), self.session().map(AsRef::as_ref)).map(share::key);
         if self.request.permit.as_ref().is_some_and(RequestPermit::is_reserved) {
             return self.request.charge_reserved();
         }
@@ -393,10 +397,10 @@ impl Request {
 
     /// Whom it is charged to in shared pools.
     pub fn owner(&self) -> Owner {
-        Owner {
-            caller: self.user.unwrap_or_else(|| share::address_key(&self.peer.ip)),
-            service: share::key(self.route.as_ref().map_or("", |route| &route.uid)),
-        }
+        let route = self.route.as_deref();
+        let caller = self.user.unwrap_or_else(|| share::address_key(&self.peer.ip));
+        let owner = Owner::new(caller, share::key(route.map_or("", |route| &route.uid)));
+        owner.in_teams(self.team, route.and_then(share::service_team).map(share::key))
     }
 
     #[cold]
@@ -405,7 +409,10 @@ impl Request {
         let charged = self.permit.as_mut().map_or(Ok(()), |permit| permit.charge(owner));
         charged.map_err(|setting| {
             self.permit = None;
-            Rejection::new(Code::Overloaded, format!("{setting}: this caller or Service has used up its share"))
+            Rejection::new(
+                Code::Overloaded,
+                format!("{setting}: this caller or Service has used up its share, or its team has"),
+            )
         })
     }
 
@@ -438,7 +445,7 @@ impl Request {
             route: self.route.clone(),
             routed: self.routed.clone(),
             tool: self.tool.clone(),
-            portal_caller: None,
+            portal_caller: self.portal_caller.clone(),
             approvals: self.approvals.clone(),
             protocol: self.protocol.clone(),
             upstream_session: None,

@@ -55,6 +55,7 @@ use octelium_policy::{Reads, Value};
 use octelium_translate::conversation::Key;
 use tokio::time::{Instant, timeout};
 
+pub(crate) use self::stages::review;
 use self::{
     attempts::{Attempts, MeterCell, relay::Relay},
     background::Creation,
@@ -65,7 +66,7 @@ use self::{
 };
 use crate::{
     Proxy, RouteContext,
-    decision::in_flight,
+    decision::{approval, in_flight},
     exchange::Exchange,
     guard,
     respond::{Code, Rejection},
@@ -194,6 +195,7 @@ pub(crate) async fn send(
         return Box::pin(list::respond(cx, exchange)).await;
     }
     if recognized.endpoint == octelium_llm::Endpoint::StoredResponse {
+        approval::consume(exchange).await?;
         return Box::pin(stored::routes::respond(cx, exchange)).await;
     }
     if recognized.endpoint == octelium_llm::Endpoint::Conversation {

@@ -266,6 +266,13 @@ async fn dispatch(
         Box::pin(target::find_again(&client, exchange)).await?;
     }
     let message = message.map(|message| connect::without_answer(&client, message));
+    let is_relayed = |message: &Message| {
+        message.kind == Kind::Request && message.method != Method::Listen && !is_answered_here(&client, message)
+    };
+    // A relay consumes it later, once it has reached its server.
+    if exchange.request.approvals.is_some() && !message.as_ref().is_some_and(is_relayed) {
+        crate::decision::approval::consume(exchange).await?;
+    }
     let own = client.clone();
     let (job, timeout): (stream::Job, _) = match message {
         None if exchange.request.method == http::Method::GET => (Box::pin(listen::legacy(own)), None),
@@ -273,7 +280,7 @@ async fn dispatch(
             (Box::pin(connect::call_tool(own)), Some(CALL_TIMEOUT))
         }
         Some(message) if message.method == Method::Listen => (Box::pin(listen::modern(own, message)), None),
-        Some(message) if message.kind == Kind::Request && !is_answered_here(&client, &message) => {
+        Some(message) if is_relayed(&message) => {
             (Box::pin(relay::call(own, message)), config.total_timeout.is_none().then_some(CALL_TIMEOUT))
         }
         message => return in_flight::or_revoked(exchange, pin!(Box::pin(answer(&client, message)))).await?,
@@ -336,7 +343,7 @@ pub(crate) fn finish(call: &Call, Outcome { rejection, decision, approval, refus
     call.client.take();
     let mut report = call.report.borrow_mut();
     if let Some(of_tool) = report.approval.take() {
-        if let (State::Used, Some(AccessDecision { reason: Reason::Approval { rules }, .. })) =
+        if let (State::Approved | State::Used, Some(AccessDecision { reason: Reason::Approval { rules }, .. })) =
             (of_tool.state(), &decision)
         {
             *decision = Some(AccessDecision { is_allowed: true, reason: Reason::Approved { rules: rules.clone() } });

@@ -22,7 +22,12 @@ use tokio::time::Instant;
 
 use super::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy, RouteContext,
-    decision::{approval, authorize, configure, context::RequestContext, in_flight, openapi, shadow},
+    decision::{
+        approval::{self, Progress},
+        authorize, configure,
+        context::RequestContext,
+        in_flight, openapi, shadow,
+    },
     exchange::Exchange,
     identity::{browser, oauth, strip_credentials},
     inbound::{body, compress, cors, deadline::Deadline, routed},
@@ -116,6 +121,7 @@ pub(crate) async fn of_tool(
     let refusal = result.as_ref().err().cloned();
     let mut response = result.unwrap_or_else(|rejection| respond::refuse(exchange, rejection));
     let deadline = complete(proxy, exchange, &mut response, &deadline).await;
+    approval::finish(exchange);
     let approval = exchange.outcome.approval.clone();
     if refusal.is_some() {
         response.body = Body::empty();
@@ -222,11 +228,64 @@ async fn run(
     if let Some(api) = &route.openapi {
         Box::pin(openapi::validate(proxy, exchange, route, api)).await?;
     }
-    // Before plugins, which may answer it or act on it.
     if exchange.request.approvals.is_some() {
-        Box::pin(approval::obtain(proxy, exchange, route)).await?;
+        return Box::pin(serve_if_approved(cx, exchange, &config, selected)).await;
     }
     serve(cx, exchange, &config, (&config.plugins, selected)).await
+}
+
+/// Guards, asks, reserves, consumes and sends. So nobody is asked about what guards refuse, and no limit wastes an approval.
+async fn serve_if_approved(
+    cx: RouteContext<'_>,
+    exchange: &mut Exchange,
+    config: &Arc<EffectiveConfig>,
+    mut selected: Vec<Selected>,
+) -> Result<Response, Rejection> {
+    let (config, selected) = match approval::find(cx.proxy, exchange, cx.route).await? {
+        Progress::New(wanted) => {
+            // Other plugins may count it, answer it or act on it.
+            selected.retain(|one| one.only_validates(&config.plugins));
+            Box::pin(plugins::on_request(cx, exchange, (&config.plugins, &[]), selected)).await?;
+            let guarded = protocol::review(cx, exchange, config).await?;
+            return Err(approval::ask(cx.proxy, exchange, *wanted, guarded).await);
+        }
+        Progress::Approved => enforce_approved(cx, exchange, config).await?,
+        Progress::Deferred => (config.clone(), selected),
+    };
+    let response = serve(cx, exchange, &config, (&config.plugins, selected)).await?;
+    // What sends a request has consumed already. This is for the answers of plugins, caches and the gateway itself.
+    if response.status.as_u16() < 400 {
+        approval::consume(exchange).await?;
+    }
+    Ok(response)
+}
+
+/// Decides again with the approved request's headers, so that those of its repeat choose no plugin and reach no expression.
+async fn enforce_approved(
+    cx: RouteContext<'_>,
+    exchange: &mut Exchange,
+    approved: &EffectiveConfig,
+) -> Result<(Arc<EffectiveConfig>, Vec<Selected>), Rejection> {
+    let has_body = exchange.request.buffered.as_ref().is_some_and(|body| !body.is_empty());
+    if has_body && in_flight::reads(exchange.session(), cx.route).body_map {
+        let reservation = body::reserve(&exchange.request);
+        body::parse_late(&mut exchange.request, reservation).await?;
+    }
+    let Decided { decision, config, headers, selected } = decide(cx, exchange, Now::read());
+    body::drop_map(exchange);
+    if !approval::still_allows(&exchange.request, &decision) {
+        authorize::enforce(exchange, decision)?;
+    }
+    let config = config?.filter(|config| config.name == approved.name).ok_or_else(|| {
+        let cause = "The approved request would now go elsewhere. Reject its approval, and send it again.";
+        Rejection::new(Code::ApprovalUnavailable, cause)
+    })?;
+    if cx.proxy.access_log.is_on() {
+        capture::request(exchange, &config);
+    }
+    exchange.outcome.config = Some(config.clone());
+    exchange.outcome.headers = headers?;
+    Ok((config, selected?))
 }
 
 /// Finds the Service and the caller, or answers what needs neither a caller nor a decision.
@@ -293,7 +352,7 @@ async fn admit<'r>(
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
     if let Some(tool) = &exchange.request.tool {
         exchange.caller = tool.caller_at(proxy, &exchange.request, route)?;
-    } else if let Some(caller) = exchange.request.portal_caller.take() {
+    } else if let Some(caller) = exchange.request.portal_caller.clone() {
         playground::identify(proxy, exchange, route, &caller, now)?;
     } else {
         match authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {

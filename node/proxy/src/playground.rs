@@ -37,8 +37,9 @@ use crate::{
 
 /// The most of a response that is read.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
-/// The most requests of one worker, and of one User at it.
+/// The most requests of one worker, and of one team and one User at it.
 const PLACES_MAX: usize = 64;
+const PLACES_OF_TEAM_MAX: usize = 32;
 const PLACES_OF_USER_MAX: usize = 6;
 /// The beginnings of the names of headers that are about the request for the page. The others go along, because a proxy in
 /// front may have set some for rules to read.
@@ -64,20 +65,21 @@ const OF_PAGE: [&str; 18] = [
 ];
 
 thread_local! {
-    /// The key of the User at each place.
-    static PLACES: RefCell<Vec<u64>> = RefCell::default();
+    /// The keys of the User and the team at each place.
+    static PLACES: RefCell<Vec<(u64, Option<u64>)>> = RefCell::default();
 }
 
 /// Counts against its User until it is dropped. Responses are held in memory, so this bounds that too.
-struct Place(u64);
+struct Place(u64, Option<u64>);
 
 impl Place {
-    fn take(user: u64) -> Option<Self> {
+    fn take(user: u64, team: Option<u64>) -> Option<Self> {
         PLACES.with_borrow_mut(|places| {
-            let own = places.iter().filter(|taken| **taken == user).count();
-            (own < PLACES_OF_USER_MAX && places.len() < PLACES_MAX).then(|| {
-                places.push(user);
-                Self(user)
+            let own = places.iter().filter(|(taken, _)| *taken == user).count();
+            let of_team = places.iter().filter(|(_, taken)| team.is_some() && *taken == team).count();
+            (own < PLACES_OF_USER_MAX && of_team < PLACES_OF_TEAM_MAX && places.len() < PLACES_MAX).then(|| {
+                places.push((user, team));
+                Self(user, team)
             })
         })
     }
@@ -88,7 +90,7 @@ impl Drop for Place {
         // A worker that ends may have dropped the list first.
         let _ = PLACES.try_with(|places| {
             let mut places = places.borrow_mut();
-            if let Some(at) = places.iter().position(|user| *user == self.0) {
+            if let Some(at) = places.iter().position(|taken| *taken == (self.0, self.1)) {
                 places.swap_remove(at);
             }
         });
@@ -154,7 +156,8 @@ impl<'a> Visitor<'a> {
     /// If too many such requests are under way.
     pub fn new(proxy: &'a Rc<Proxy>, page: &'a Request, caller: Caller, route: Arc<Route>) -> Result<Self, Problem> {
         let busy = || Problem::new("Too many calls from the portal are under way. Try again in a moment.");
-        let place = Place::take(share::key(&caller.session.user.reference.uid)).ok_or_else(busy)?;
+        let team = share::caller_team(Some(&route), Some(&caller.session)).map(share::key);
+        let place = Place::take(share::key(&caller.session.user.reference.uid), team).ok_or_else(busy)?;
         Ok(Self { proxy, page, caller, route, place })
     }
 
@@ -250,11 +253,11 @@ mod tests {
 
     #[test]
     fn a_user_takes_only_a_few_places() {
-        let mut taken: Vec<_> = (0..PLACES_OF_USER_MAX).map(|_| Place::take(0).unwrap()).collect();
-        assert!(Place::take(0).is_none() && Place::take(1).is_some());
-        taken.extend((taken.len()..PLACES_MAX).map(|user| Place::take(user as u64).unwrap()));
-        assert!(Place::take(1).is_none());
+        let mut taken: Vec<_> = (0..PLACES_OF_USER_MAX).map(|_| Place::take(0, None).unwrap()).collect();
+        assert!(Place::take(0, None).is_none() && Place::take(1, None).is_some());
+        taken.extend((taken.len()..PLACES_MAX).map(|user| Place::take(user as u64, None).unwrap()));
+        assert!(Place::take(1, None).is_none());
         taken.clear();
-        assert!(Place::take(0).is_some());
+        assert!(Place::take(0, None).is_some());
     }
 }

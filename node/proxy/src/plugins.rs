@@ -23,7 +23,7 @@ use octelium_plugins::{
     Answer, Call, Caller, Host, Origin, Plugin, RequestEdits, RequestHead, Reservation, Selected, Snapshot, Spent,
     Timer, Verdict,
     cache::{Environment, Revalidation},
-    rate_limit::{Mode, RateLimit, sharer, whole_seconds},
+    rate_limit::{Mode, RateLimit, whole_seconds},
     shadow::Shadow,
 };
 use octelium_policy::Context;
@@ -42,6 +42,7 @@ use super::{
     inbound::{body, canonicalize, compress},
     observe::telemetry::timeline::Operation,
     respond::{self, Code, Rejection},
+    share,
     upstream::{header_rules, scrub},
 };
 
@@ -66,7 +67,8 @@ pub(crate) fn caller(session: &SessionEntry) -> Caller<'_> {
 
 /// Whose share of the limiter's counters a request takes.
 pub(crate) fn owner(route: &Route, session: Option<&Arc<SessionEntry>>, request: &exchange::Request) -> Owner {
-    Owner::new(&route.uid, &sharer(session.map(|session| caller(session)), &request.peer.ip))
+    let caller = share::caller_at(route, session.map(AsRef::as_ref), &request.peer.ip);
+    Owner::new(share::service_team(route).unwrap_or(&route.uid), &caller)
 }
 
 /// Runs the plugins that come before the caller is known.
@@ -267,6 +269,10 @@ impl Host for PluginHost<'_> {
         &self.route.reference.name
     }
 
+    fn team(&self) -> Option<&str> {
+        share::service_team(self.route)
+    }
+
     fn timer(&self) -> Option<&dyn Timer> {
         self.request.timeline.timer()
     }
@@ -303,9 +309,13 @@ impl Host for PluginHost<'_> {
 
     #[cfg(feature = "lua")]
     fn http_client(&self) -> Rc<dyn octelium_plugins::lua::ScriptClient> {
-        match &self.route.confinement {
+        let client: Rc<dyn octelium_plugins::lua::ScriptClient> = match &self.route.confinement {
             Some(confinement) => Rc::new(lua::OfTeam(self.proxy.clone(), confinement.destinations.clone())),
             None => self.proxy.clone(),
+        };
+        match &self.request.approvals {
+            Some(required) => Rc::new(lua::Approved(client, required.clone())),
+            None => client,
         }
     }
 
@@ -319,13 +329,19 @@ impl Host for PluginHost<'_> {
 
     #[cfg(feature = "ext-proc")]
     fn call_processor(&self, endpoint: &Arc<ext_proc::Endpoint>, messages: Body) -> ext_proc::Opening {
-        Box::pin(ext_proc::call(
+        let opening: ext_proc::Opening = Box::pin(ext_proc::call(
             self.proxy.clone(),
             self.routes.clone(),
             self.route.clone(),
             endpoint.clone(),
             messages,
-        ))
+        ));
+        let Some(required) = self.request.approvals.clone() else { return opening };
+        // A processor may act on the request.
+        Box::pin(async move {
+            required.consume().await.map_err(|rejection| rejection.cause)?;
+            opening.await
+        })
     }
 
     fn ask_authorization<'a>(

@@ -9,6 +9,7 @@ mod rules;
 
 use std::{cell::Ref, rc::Rc, sync::Arc};
 
+use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::HeaderName;
 use octelium_actors::router::{EffectiveConfig, Route, Routes};
@@ -20,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::{
     Proxy, RouteContext,
-    decision::openapi,
+    decision::{approval, openapi},
     exchange::{Exchange, Request},
     grpc,
     identity::authenticate::TokenVerifier,
@@ -193,6 +194,19 @@ pub(crate) fn chosen(request: &Request) -> Option<Result<Option<Arc<EffectiveCon
     }
 }
 
+/// Guards a request that isn't sent yet, and returns what its approver then sees. `None` if no guard applies.
+pub(crate) async fn review(
+    cx: RouteContext<'_>,
+    exchange: &mut Exchange,
+    config: &EffectiveConfig,
+) -> Result<Option<Bytes>, Rejection> {
+    match exchange.request.protocol.clone() {
+        Protocol::Llm(call) => Box::pin(llm::review(cx, &call, exchange, config)).await,
+        Protocol::Mcp(call) => Box::pin(mcp::approval::review(cx, &call, exchange, config)).await,
+        Protocol::Http | Protocol::Grpc(_) => Ok(None),
+    }
+}
+
 /// Gets the response from upstream. `config` is the configuration that was chosen.
 pub(crate) async fn send(
     cx: RouteContext<'_>,
@@ -223,6 +237,15 @@ pub(crate) async fn send(
     }
     crate::upstream::mirrors::start(cx, exchange, config);
     let keeps_headers = reads.headers || exchange.request.is_matched_by_headers();
+    if exchange.request.approvals.is_some() {
+        // Apart, so that no other request holds what is prepared across a wait.
+        let sending = async {
+            let prepared = proxy.forwarder.prepare(exchange, route, config, routes, keeps_headers).await?;
+            approval::consume(exchange).await?;
+            proxy.forwarder.deliver(exchange, route, routes, prepared).await
+        };
+        return Box::pin(sending).await;
+    }
     let prepared = proxy.forwarder.prepare(exchange, route, config, routes, keeps_headers).await?;
     proxy.forwarder.deliver(exchange, route, routes, prepared).await
 }
@@ -256,6 +279,9 @@ pub(crate) fn respond(mut guard: ResponseGuard, response: Response, deadline: Op
 /// Completes the outcome of an exchange that has ended, before its record is written.
 #[inline]
 pub(crate) fn finish(exchange: &mut Exchange) {
+    if exchange.request.approvals.is_some() {
+        approval::finish(exchange);
+    }
     match &exchange.request.protocol {
         Protocol::Llm(call) => llm::finish(call, &mut exchange.outcome.rejection),
         Protocol::Mcp(call) => mcp::finish(call, &mut exchange.outcome),

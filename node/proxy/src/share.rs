@@ -1,15 +1,18 @@
-//! Keeps one caller or Service from taking all of a pool (`docs/src/failure-modes.md`).
+//! Keeps one team, caller or Service from taking all of a pool (`docs/src/failure-modes.md`).
 //!
 //! Seven eighths of a pool go to whoever comes first, at the price of one atomic addition. The last eighth is the
 //! reserve. Only there is it counted who holds what, and nobody gets more of it than leaves room for others.
 
 mod queue;
 mod rates;
+mod sizes;
+mod teams;
 
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, Hash},
     net::Ipv6Addr,
+    num::NonZeroU64,
     sync::{
         LazyLock,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -19,8 +22,12 @@ use std::{
 use hashbrown::DefaultHashBuilder;
 use parking_lot::Mutex;
 
-pub use self::queue::turn;
-pub(crate) use self::rates::Rates;
+pub use self::{queue::turn, teams::caller_team};
+pub(crate) use self::{
+    rates::Rates,
+    sizes::Sizes,
+    teams::{caller_at, guest_team, service_team},
+};
 
 /// A number that stands for a name in this process.
 pub fn key(name: impl Hash) -> u64 {
@@ -36,19 +43,44 @@ pub(crate) fn address_key(address: &str) -> u64 {
     }
 }
 
-/// Whom something is charged to. Both are [keys](key).
+/// Whom something is charged to. All are [keys](key).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Owner {
-    /// The User, or the address of a caller without a Session.
+    /// The team for which the caller works, or else the User, or the address of a caller without a Session.
     pub caller: u64,
+    /// The Service's team, or else the Service.
     pub service: u64,
+    /// The caller itself at the Service itself, if a team stands for either. It leaves a part of the team's share to the others.
+    inner: Option<NonZeroU64>,
 }
 
 impl Owner {
+    /// A caller at a Service, both outside teams.
+    pub fn new(caller: u64, service: u64) -> Self {
+        Self { caller, service, inner: None }
+    }
+
+    /// Lets the team of its caller and that of its Service, given by their keys, stand for them.
+    #[inline]
+    #[must_use]
+    pub fn in_teams(self, of_caller: Option<u64>, of_service: Option<u64>) -> Self {
+        Self {
+            caller: of_caller.unwrap_or(self.caller),
+            // A team has one account as a caller, and another as a Service.
+            service: of_service.map_or(self.service, |team| !team),
+            inner: of_caller.or(of_service).and_then(|_| NonZeroU64::new(self.accounts()[0])),
+        }
+    }
+
     /// The caller at this Service, the caller, and the Service. The first has a smaller share than the others: a caller
     /// that has used it up can still reach other Services, and other callers can still reach this one.
     fn accounts(self) -> [u64; 3] {
         [self.caller ^ self.service.rotate_left(32), self.caller, self.service]
+    }
+
+    /// The same, and its account within a team.
+    fn all_accounts(self) -> impl Iterator<Item = u64> {
+        self.accounts().into_iter().chain(self.inner.map(NonZeroU64::get))
     }
 }
 
@@ -153,17 +185,19 @@ impl Pool {
     }
 
     /// Notes that `owner` holds more of the reserve, unless that is above its share. A caller at one Service may hold
-    /// half of what it leaves free. A caller or a Service may hold twice what it leaves free.
+    /// half of what it leaves free. A caller or a Service may hold twice what it leaves free. Within a team, a caller at one
+    /// Service may hold a quarter.
     #[cold]
     fn debit(&self, owner: Owner, amount: usize, max: usize) -> bool {
         let mut reserve = self.reserve.lock();
         let (accounts, free) = (owner.accounts(), max.saturating_sub(self.used()));
         // The first unit is always within the share, so that the last place of a pool can be taken.
-        let [pair, caller, service] = accounts.map(|account| reserve.get(&account).unwrap_or(&0) + amount - 1);
-        if pair > free / 2 || caller.max(service) > free * 2 {
+        let held = |account: u64| reserve.get(&account).unwrap_or(&0) + amount - 1;
+        let ([pair, caller, service], inner) = (accounts.map(held), owner.inner.map_or(0, |inner| held(inner.get())));
+        if inner > free / 4 || pair > free / 2 || caller.max(service) > free * 2 {
             return false;
         }
-        for account in accounts {
+        for account in owner.all_accounts() {
             *reserve.entry(account).or_default() += amount;
         }
         true
@@ -172,7 +206,7 @@ impl Pool {
     #[cold]
     fn credit(&self, owner: Owner, amount: usize) {
         let mut reserve = self.reserve.lock();
-        for account in owner.accounts() {
+        for account in owner.all_accounts() {
             match reserve.get_mut(&account) {
                 Some(held) if *held > amount => *held -= amount,
                 _ => drop(reserve.remove(&account)),
@@ -186,7 +220,7 @@ mod tests {
     use super::*;
 
     pub(super) fn owner(caller: &str, service: &str) -> Owner {
-        Owner { caller: key(caller), service: key(service) }
+        Owner::new(key(caller), key(service))
     }
 
     #[test]

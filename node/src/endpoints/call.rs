@@ -236,7 +236,9 @@ impl<'a> Call<'a> {
 fn status_of(exchange: &Exchange, rejection: &Rejection) -> Status {
     exchange.outcome.decision.as_ref().and_then(owed::status).unwrap_or_else(|| match rejection.code {
         Code::Denied => {
-            Status::permission_denied(format!("a policy does not allow this (decision {})", exchange.request.id))
+            let cause = exchange.session().and_then(|session| session.principal.why_no_roles());
+            let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+            Status::permission_denied(format!("a policy does not allow this (decision {}){cause}", exchange.request.id))
         }
         _ => Status::unauthenticated("a valid access token is needed: log in with `octeliumctl login`"),
     })

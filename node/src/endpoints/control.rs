@@ -4,14 +4,13 @@ use std::{pin::Pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, StatusCode, Version, header};
-use octelium_actors::{access::ANONYMOUS, approval::Wanted, router::Routes};
-use octelium_api::user::{Approval, approval};
-use octelium_control::{
-    ClientInfo, Control, PrivateCause,
-    approvals::{Found, RequestError},
-    login::Asserted,
-    oauth2,
+use octelium_actors::{
+    access::ANONYMOUS,
+    approval::{Found, Wanted},
+    router::Routes,
 };
+use octelium_api::user::Approval;
+use octelium_control::{ClientInfo, Control, PrivateCause, approvals::RequestError, login::Asserted, oauth2};
 use octelium_http::{Body, CollectError, Response};
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Now, Proxy,
@@ -112,9 +111,12 @@ impl ControlEndpoints {
         task.await
     }
 
-    async fn find_approval(&self, wanted: &Arc<Wanted>) -> Result<Found, Rejection> {
-        let (control, wanted) = (self.control.clone(), wanted.clone());
-        let found = self.run(true, async move { control.approval(&wanted).await }).await;
+    async fn about_approval<T: Send + 'static>(
+        &self,
+        is_change: bool,
+        work: impl Future<Output = Result<T, RequestError>> + Send + 'static,
+    ) -> Result<T, Rejection> {
+        let found = self.run(is_change, work).await;
         found.map_err(|error| Rejection::new(Code::ControlUnavailable, error.to_string()))?.map_err(|error| {
             let code = match error {
                 RequestError::UserLimit | RequestError::SharedLimit(_) => Code::ApprovalLimit,
@@ -223,20 +225,18 @@ impl BuiltInEndpoints for ControlEndpoints {
         Box::pin(async { self.run(false, async move { control.ask_nodes(&question).await }).await.unwrap_or_default() })
     }
 
-    fn approval(&self, wanted: Wanted) -> Pin<Box<dyn Future<Output = Result<Approval, Rejection>> + '_>> {
-        Box::pin(async {
-            let wanted = Arc::new(wanted);
-            let Found { approval, is_new } = self.find_approval(&wanted).await?;
-            if is_new || approval.state() != approval::State::Pending || wanted.patience.is_zero() {
-                return Ok(approval);
-            }
-            // The wait is a task of its own, which ends if the caller leaves: it must not go on to use the approval up.
-            let (control, waiting) = (self.control.clone(), wanted.clone());
-            match self.run(false, async move { control.is_approval_decided(&waiting).await }).await {
-                Ok(true) => Ok(self.find_approval(&wanted).await?.approval),
-                _ => Ok(approval),
-            }
-        })
+    fn find_approval(&self, wanted: Wanted) -> Pin<Box<dyn Future<Output = Result<Option<Found>, Rejection>> + '_>> {
+        let control = self.control.clone();
+        Box::pin(self.about_approval(false, async move { control.find_approval(&wanted).await }))
+    }
+
+    fn approval(
+        &self,
+        wanted: Wanted,
+        to_use: Option<String>,
+    ) -> Pin<Box<dyn Future<Output = Result<Approval, Rejection>> + '_>> {
+        let control = self.control.clone();
+        Box::pin(self.about_approval(true, async move { control.approval(&wanted, to_use.as_deref()).await }))
     }
 
     fn page(&self, notice: Notice<'_>, decision: &str) -> Response {

@@ -6,6 +6,7 @@ mod disk_reserve;
 use std::{
     fs::OpenOptions,
     io::{self, Write},
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -277,10 +278,10 @@ impl LogQueue {
 }
 
 impl RecordSink for LogQueue {
-    fn write(&self, buffer: Vec<u8>, is_excess: bool) {
+    fn write(&self, buffer: Vec<u8>, is_excess: bool, of_teams: &[(u64, Range<usize>)]) {
         // Not on the writer's thread, which a full disk or pipe may hold up.
         if let Some(ring) = &self.ring {
-            ring.push(&buffer, is_excess);
+            ring.push(&buffer, is_excess, of_teams);
         }
         if self.is_off {
             return self.memory.give(buffer);
@@ -330,8 +331,8 @@ mod tests {
         let (queue, unread) = sync_channel(QUEUE_BUFFERS);
         let (totals, memory, dropped) = Default::default();
         let log = LogQueue { totals, queue, memory, dropped, is_off: false, ring: None };
-        (0..100).for_each(|_| log.write(vec![b'\n'; BUFFER_BYTES], true));
-        (0..1000).for_each(|_| log.write(b"{}\n".into(), false));
+        (0..100).for_each(|_| log.write(vec![b'\n'; BUFFER_BYTES], true, &[]));
+        (0..1000).for_each(|_| log.write(b"{}\n".into(), false, &[]));
         let (excess, others): (Vec<_>, Vec<_>) = unread.try_iter().partition(|buffer| buffer[0] == b'\n');
         assert_eq!((excess.len(), others.len()), (64, 1000));
         assert_eq!(log.dropped.load(Ordering::Relaxed), 36 * BUFFER_BYTES as u64);

@@ -86,8 +86,8 @@ export async function application() {
   return `http://127.0.0.1:${await listen(server)}`;
 }
 
-/** Starts a provider at which everybody is NAME@example.com, in the group `/staff`. Returns its URL and its CA. */
-export async function provider() {
+/** Starts a provider at which everybody is NAME@example.com, in the group `/staff`, unless `accounts` has other claims. Returns its URL and its CA. */
+export async function provider(accounts = {}) {
   const request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1";
   await run("openssl", `${request} -subj /CN=authority -keyout ca.key -out ca.pem`.split(" "));
   const leaf = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE -CA ca.pem -CAkey ca.key";
@@ -102,7 +102,7 @@ export async function provider() {
     claims: { email: ["email", "email_verified"], profile: ["groups"] },
     findAccount: (_, sub) => ({
       accountId: sub,
-      claims: () => ({ sub, email: `${sub}@example.com`, email_verified: true, groups: ["/staff"] }),
+      claims: () => ({ sub, email: `${sub}@example.com`, email_verified: true, groups: ["/staff"], ...accounts[sub] }),
     }),
     ttl: { AccessToken: 600, Grant: 600, IdToken: 600, Interaction: 600, Session: 600 },
     // Its own pages load fonts from the internet.

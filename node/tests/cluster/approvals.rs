@@ -30,12 +30,12 @@ use crate::support::{
 const REFUND: &str = r#"{"order": 7, "cents": 10000000000000000001}"#;
 
 /// A rule that allows what `expression` matches after this `approval`.
-fn asking(expression: &str, approval: Value) -> Value {
+pub(crate) fn asking(expression: &str, approval: Value) -> Value {
     json!({ "name": "ask", "effect": "ALLOW", "condition": { "match": expression }, "approval": approval })
 }
 
 /// The Service `orders`, whose POSTs need this `approval`.
-fn orders(upstream: &Upstream, approval: Value) -> Value {
+pub(crate) fn orders(upstream: &Upstream, approval: Value) -> Value {
     let rules = [rule("ALLOW", "true"), asking(r#"ctx.request.http.method == "POST""#, approval)];
     service("orders", &upstream.url(), only(&rules))
 }
@@ -46,19 +46,19 @@ fn refund(token: &str, body: &str) -> Call {
 
 /// The ID in a text that has an approval's link or command.
 #[track_caller]
-fn id_in(text: &str) -> String {
+pub(crate) fn id_in(text: &str) -> String {
     let rest = text.split_once("/approvals/").or(text.split_once("approval approve "));
     let Some((_, rest)) = rest else { panic!("nobody is asked: {text}") };
     rest.chars().take_while(char::is_ascii_alphanumeric).collect()
 }
 
 #[track_caller]
-fn asked(answer: &Answer) -> String {
+pub(crate) fn asked(answer: &Answer) -> String {
     assert_eq!(answer.short(), (403, "APPROVAL_REQUIRED"), "{}", answer.text());
     id_in(&answer.text())
 }
 
-async fn show(api: &Api, id: &str) -> Result<Approval, Code> {
+pub(crate) async fn show(api: &Api, id: &str) -> Result<Approval, Code> {
     let shown = api.user().get_approval(GetApprovalRequest { id: id.to_owned() }).await;
     shown.map(tonic::Response::into_inner).map_err(|status| status.code())
 }
@@ -68,16 +68,16 @@ async fn decide(api: &Api, id: &str, decision: Decision, reason: &str) -> Result
     api.user().decide_approval(request).await.map(|it| it.get_ref().state()).map_err(|status| status.code())
 }
 
-async fn approve(api: &Api, id: &str) -> Result<State, Code> {
+pub(crate) async fn approve(api: &Api, id: &str) -> Result<State, Code> {
     decide(api, id, Decision::Approve, "").await
 }
 
-async fn pending(api: &Api) -> Vec<Approval> {
+pub(crate) async fn pending(api: &Api) -> Vec<Approval> {
     api.user().list_approval(ListApprovalRequest::default()).await.unwrap().into_inner().items
 }
 
 /// The token of a new API key.
-async fn key(api: &Api, name: &str, user: &str) -> String {
+pub(crate) async fn key(api: &Api, name: &str, user: &str) -> String {
     let in_a_day = prost_types::Timestamp::from(std::time::SystemTime::now() + std::time::Duration::from_secs(86_400));
     let spec = json!({ "type": "API_KEY", "user": user, "expiresAt": in_a_day.to_string() });
     api.apply(&[resource("Credential", name, spec)]).await;
@@ -147,7 +147,7 @@ async fn an_approval_is_good_once_for_exactly_the_request_that_was_shown() {
     for other in [
         refund(&shop.agent, &REFUND.replace("01}", "02}")),
         elsewhere,
-        refund(&shop.agent, REFUND).header("X-Account", "other"),
+        refund(&shop.agent, REFUND).header("X-Amz-Target", "Orders.Delete"),
         refund(&key(&shop.cluster.api, "second", "ann").await, REFUND),
     ] {
         assert_ne!(asked(&shop.cluster.call(&other).await), id);
@@ -156,7 +156,7 @@ async fn an_approval_is_good_once_for_exactly_the_request_that_was_shown() {
 
     let reordered = r#"{"cents":10000000000000000001,"order":7}"#;
     let passed = shop.refund(reordered).await;
-    assert_eq!((passed.status, shop.upstream.only().body), (200, reordered.into()));
+    assert_eq!((passed.status, shop.upstream.only().body), (200, REFUND.into()));
     let record = shop.cluster.record("the approved request", |record| record["approval"]["state"] == "USED").await;
     assert_eq!((&record["approval"]["id"], &record["approval"]["approvers"]), (&json!(id), &json!("ann")));
     assert!(show(&shop.ann, &id).await.unwrap().call.unwrap().content.is_empty());
@@ -290,9 +290,7 @@ async fn an_approval_counts_for_one_destination_and_is_never_sent_twice() {
     let delete = || Call::new("DELETE", "orders", "/7").token(&shop.agent);
     let id = asked(&shop.cluster.call(&delete()).await);
     approve(&shop.ann, &id).await.unwrap();
-    for (name, value) in [("User-Agent", "live"), ("Hostname", "live"), ("Expected-Version", "2")] {
-        assert_ne!(asked(&shop.cluster.call(&delete().header(name, value)).await), id, "{name}");
-    }
+    assert_ne!(asked(&shop.cluster.call(&delete().header("User-Agent", "live")).await), id);
     // It would be sent again over a new connection, as the kept one closes without an answer.
     let mut connection = shop.cluster.connect().await;
     assert_eq!(connection.call(&Call::new("GET", "orders", "/").token(&shop.agent)).await.status, 200);

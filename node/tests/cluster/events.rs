@@ -169,7 +169,8 @@ async fn services_tools_certificates_and_exports_are_shown_only_to_those_who_cou
     expect(api, Type::CertificateExpiring, &["The certificate of shop.test expires in 3 days"]).await;
     expect(api, Type::ExportFailing, &["Telemetry isn't arriving at away"]).await;
     let allowing = async |name: &str, method: &str| {
-        let rules = inline(&[rule("ALLOW", &format!("ctx.request.grpc.method == '{method}'"))]);
+        let call = format!("ctx.request.grpc.service == 'ControlService' && ctx.request.grpc.method == '{method}'");
+        let rules = inline(&[rule("ALLOW", &call)]);
         api.with(&api.caller_of(name, json!({ "authorization": rules })).await)
     };
     assert_eq!(subjects(api).await, ["orders.payments", "shop.test", "away", "tools.default"]);

@@ -99,9 +99,21 @@ mod replay {
     mod people_and_models;
     mod spending_and_agents;
     mod support;
+    mod teams;
 }
 mod rescue;
 mod revocation;
+mod rights {
+    mod administrators;
+    mod approvals;
+    mod histories;
+    mod leaving;
+    mod members;
+    mod money;
+    mod privacy;
+    mod references;
+    mod review;
+}
 mod rolling;
 mod rotation;
 mod shadow;

@@ -80,7 +80,8 @@ pub(super) fn request_headers<'c, H: Host>(call: &'c Call<'_, H>, environment: &
 
 /// Whose share of the cache a request uses.
 pub(super) fn holder<H: Host>(call: &Call<'_, H>, environment: &Environment<'_>) -> Holder {
-    environment.store.holder(environment.scope, &sharer(call.host.caller(), environment.ip))
+    let caller = environment.guest_team.map_or_else(|| sharer(call.host.caller(), environment.ip), Into::into);
+    environment.store.holder(environment.scope, &caller)
 }
 
 /// What one look into the store leads to.

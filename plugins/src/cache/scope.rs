@@ -23,6 +23,8 @@ use super::{
 pub struct Scope {
     /// The Service's uid.
     pub(super) uid: Arc<str>,
+    /// Whose share of the store it uses: its own uid, or its team's.
+    pub(super) holder: Arc<str>,
     /// Part of every key, so that a change of `spec` begins with an empty cache.
     pub(super) digest: Digest,
     /// The log index that it was made at.
@@ -58,6 +60,7 @@ impl Scope {
             octelium_api::container::statuses(service).iter().map(|status| status.ready_revision.as_str()).collect();
         Some(Self {
             uid: uid.into(),
+            holder: uid.into(),
             digest: Hasher::new()
                 .add(uid)
                 .add(created_index.to_le_bytes())
@@ -68,6 +71,12 @@ impl Scope {
             purges: service.status.as_ref().and_then(|status| status.cache_purges.clone()).unwrap_or_default(),
             counters: OnceLock::new(),
         })
+    }
+
+    /// The same within the share of the team with this uid.
+    #[must_use]
+    pub fn in_team(self, team: Option<&str>) -> Self {
+        Self { holder: team.map_or(self.holder, Arc::from), ..self }
     }
 
     /// Whether an entry was neither purged nor invalidated. One that has missed more purges than the status remembers

@@ -4,7 +4,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 
-/// Whom something is charged to: a hash of the Service, and one of the Service and its caller.
+/// Whom something is charged to: a hash of the Service, and one of the Service and its caller. A team's Services count as one, and so do its
+/// callers at a Service of others.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Holder {
     pub service: u64,

@@ -112,7 +112,7 @@ impl Store {
     }
 
     pub(super) fn holder(&self, scope: &Scope, caller: &str) -> Holder {
-        Holder { service: self.holders.hash_one(&scope.uid), caller: self.holders.hash_one((&scope.uid, caller)) }
+        Holder { service: self.holders.hash_one(&scope.holder), caller: self.holders.hash_one((&scope.holder, caller)) }
     }
 
     pub(super) fn get(&self, key: &Digest) -> Option<Arc<Slot>> {

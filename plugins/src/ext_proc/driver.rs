@@ -40,7 +40,7 @@ pub struct Driver {
 impl Driver {
     /// Nothing is dialled before [`Self::run`].
     pub fn new(stream: Rc<RefCell<Stream>>, config: &Config, host: &impl Host) -> Result<Self, Failure> {
-        let slot = Account::of(host.service()).try_take(Pool::ProcessorStreams).ok_or(Failure {
+        let slot = Account::of(host.service(), host.team()).try_take(Pool::ProcessorStreams).ok_or(Failure {
             code: Code::Overloaded,
             cause: "the Service has its share of the worker's streams to processors".into(),
         })?;

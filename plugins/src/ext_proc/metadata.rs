@@ -33,7 +33,9 @@ pub fn encode(context: &Context<'_>) -> Vec<u8> {
         }
         for (name, subject) in subjects {
             if let Some(subject) = subject {
-                out.member(name, |out| RESOURCES.with_borrow_mut(|resources| resources.write(subject.value(), out)));
+                out.member(name, |out| {
+                    RESOURCES.with_borrow_mut(|resources| resources.write(context.value_of(subject), out))
+                });
             }
         }
     });

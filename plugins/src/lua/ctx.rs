@@ -260,7 +260,7 @@ impl Builder<'_> {
             "namespace" => context.namespace,
             _ => None,
         };
-        subject.map_or(Ok(Nil), |subject| self.value(subject.value()))
+        subject.map_or(Ok(Nil), |subject| self.value(context.value_of(subject)))
     }
 
     fn http(&mut self, key: &str, request: &dyn Request) -> Result<Value> {

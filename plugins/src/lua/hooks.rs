@@ -16,6 +16,7 @@ use crate::{
     Answer, Call, Host, Origin, Reservation, Responding, ResponseStep, Verdict, buffer,
     compression::{Coding, decode},
     edits::OF_ENCODED_BODY,
+    pools::Account,
     run::{is_failure, log_excused},
 };
 
@@ -25,7 +26,8 @@ const STREAM_TYPES: [&str; 3] = ["text/event-stream", "application/grpc", "multi
 /// Runs the top level and `onRequest`.
 pub async fn on_request<H: Host>(plugin: &Arc<Shared>, call: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
     let snapshot = call.snapshot();
-    let mut run = Run::new(plugin, call.host.service(), snapshot, call.host.http_client())?;
+    let account = Account::of(call.host.service(), call.host.team());
+    let mut run = Run::new(plugin, &account, snapshot, call.host.http_client())?;
     let allows_errors = call.allows_errors();
     run_hook(&mut run, call, allows_errors).await?;
     let mut state = run.state();

@@ -81,12 +81,12 @@ pub struct Run {
 impl Run {
     pub fn new(
         plugin: &Arc<Shared>,
-        service: &str,
+        account: &Rc<Account>,
         snapshot: Rc<dyn Snapshot>,
         client: Rc<dyn ScriptClient>,
     ) -> Result<Self, Rejection> {
         let overloaded = |error| plugin.rejection(Code::Overloaded, failure::message(&error));
-        let share = Share::new(&plugin.script, &Account::of(service));
+        let share = Share::new(&plugin.script, account);
         let share = share.map_err(|cause| plugin.rejection(Code::Overloaded, cause))?;
         let (thread, mut tables) = share.vm.take_thread().map_err(overloaded)?;
         let ctx = Some(share.vm.ctx.root(&share.vm.lua, &mut tables, snapshot.is_grpc()).map_err(overloaded)?);

@@ -27,7 +27,7 @@ impl Share {
     /// The error says what there is no room for.
     pub fn new(script: &Arc<Script>, account: &Rc<Account>) -> Result<Self, String> {
         let over = |what: &str| format!("the Service has its share of the worker's {what}");
-        if account.held(Pool::ScriptBytes) >= SERVICE_BYTES_MAX {
+        if account.holder().held(Pool::ScriptBytes) >= SERVICE_BYTES_MAX {
             return Err(over("memory for scripts"));
         }
         let call = account.try_take(Pool::ScriptCalls).ok_or_else(|| over("calls of scripts"))?;
@@ -43,7 +43,7 @@ impl Share {
     /// Runs `work` with the size that the VM may reach, and charges its growth. So what other calls hold doesn't count.
     pub fn spend<T>(&mut self, work: impl FnOnce(&Vm, usize) -> T) -> T {
         let (before, own, account) = (self.vm.lua.used_memory(), self.bytes.amount(), self.account());
-        let least = if account.held(Pool::ScriptBytes) < SERVICE_BYTES_MAX { CALL_BYTES_MIN } else { 0 };
+        let least = if account.holder().held(Pool::ScriptBytes) < SERVICE_BYTES_MAX { CALL_BYTES_MIN } else { 0 };
         let allowed = (own + account.room(Pool::ScriptBytes)).clamp(least, CALL_BYTES_MAX);
         let result = work(&self.vm, (before + allowed.saturating_sub(own)).min(VM_BYTES_MAX));
         self.bytes.resize((own + self.vm.lua.used_memory()).saturating_sub(before));
@@ -77,10 +77,10 @@ pub async fn after_ready_tasks() {
 }
 
 /// Waits for a call's next time slice. The more calls wait, the longer each does: other requests then find about one
-/// slice ahead of them, however many scripts loop. Each Service gets the same number of slices, for all of its calls.
+/// slice ahead of them, however many scripts loop. Each team or other Service gets the same number of slices, for all of its calls.
 pub async fn next_slice(account: &Rc<Account>) {
     let _waiting = account.take(Pool::PreemptedCalls, 1);
-    match account.held(Pool::PreemptedCalls) * Pool::PreemptedCalls.holders() - 1 {
+    match account.holder().held(Pool::PreemptedCalls) * Pool::PreemptedCalls.holders() - 1 {
         0 => tokio::task::yield_now().await,
         others => tokio::time::sleep(SLICE * 2 * others as u32).await,
     }
@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_service_with_its_share_of_calls_or_vms_leaves_room_for_another() {
-        let ([greedy, other], same) = (["greedy", "other"].map(Account::of), Script::of("").unwrap());
+        let ([greedy, other], same) =
+            (["greedy", "other"].map(|service| Account::of(service, None)), Script::of("").unwrap());
         let calls: Vec<_> = std::iter::from_fn(|| Share::new(&same, &greedy).ok()).collect();
         assert_eq!(calls.len(), Pool::ScriptCalls.capacity() / 2);
         assert!(Share::new(&same, &other).is_ok());
@@ -106,7 +107,8 @@ mod tests {
 
     #[test]
     fn a_service_with_its_share_of_memory_leaves_room_for_another() {
-        let ([greedy, other], script) = (["greedy", "other"].map(Account::of), Script::of("").unwrap());
+        let ([greedy, other], script) =
+            (["greedy", "other"].map(|service| Account::of(service, None)), Script::of("").unwrap());
         let share = |account| Share::new(&script, account);
         let room = |share: &mut Share| share.spend(|vm, bytes_max| bytes_max - vm.lua.used_memory());
         let (mut large, mut small) = (share(&greedy).unwrap(), share(&greedy).unwrap());
@@ -123,9 +125,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_looping_scripts_of_one_service_do_not_delay_those_of_another() {
-        let _looping = Account::of("greedy").take(Pool::PreemptedCalls, 1000);
+        let _looping = Account::of("greedy", None).take(Pool::PreemptedCalls, 1000);
         let start = tokio::time::Instant::now();
-        next_slice(&Account::of("other")).await;
+        next_slice(&Account::of("other", None)).await;
         assert!(start.elapsed() < 5 * SLICE);
     }
 }

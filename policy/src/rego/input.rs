@@ -81,7 +81,8 @@ impl Selection {
             (Some(node @ Access::Whole(_)), true) => {
                 input.has(node, budget)?.then_some(Value::Bool(true)).ok_or(EvalError::Missing)
             }
-            (Some(access), _) => descend(&input.read(access, budget)?.into_value(), &self.rest, self.is_presence),
+            (Some(access), _) => descend(&input.read(access, budget)?.into_value(), &self.rest, self.is_presence)
+                .map_err(|error| input.or_withheld(error, access, &self.rest)),
         }
     }
 }

@@ -143,6 +143,8 @@ impl World {
             prospect: None,
             unknown: None,
             with_shadows: false,
+            team: None,
+            needs_explicit_rules: false,
             now_unix_nanos: self.now_unix_nanos,
         }
     }

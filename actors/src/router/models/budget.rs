@@ -1,6 +1,7 @@
 //! A resource of kind Budget, compiled to the limits that the plugin `tokenRateLimit` would have.
 //!
-//! Its accounts are made of names and no uids, so that a count outlives Services, keys and changes of an amount.
+//! Its accounts go by its name, so that a count outlives Services, the Budget itself and changes of an amount. They also go by
+//! the uids of their [`Holders`], so that no namesake inherits one.
 
 mod end_users;
 mod index;
@@ -9,7 +10,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use octelium_api::{
-    budget::{Subject, last_day, shared_as},
+    Kind,
+    budget::{Holders, Subject, last_day, ledger_uid, limited_team, shared_as},
     core::{
         budget::Spec,
         service::spec::config::llm::{
@@ -21,12 +23,18 @@ use octelium_api::{
         },
     },
     name,
+    team::Team,
     validate::Violation,
 };
+use octelium_consensus::{State, state::budgets::Series};
 
 use self::end_users::EndUsers;
 pub use self::index::Index;
 use super::{TokenLimit, prices, token_limit};
+use crate::{
+    router::Route,
+    sessions::{SessionEntry, principal::paying_team},
+};
 
 /// Begins the key of a User's account. The User's name follows.
 pub const USER: &str = "user:";
@@ -35,6 +43,22 @@ pub const END_USER: &str = "end-user:";
 /// Stands for the User of callers without a Session.
 const ANONYMOUS: &str = "(anonymous)";
 
+/// Who makes a call, and which team pays for it.
+#[derive(Clone, Copy)]
+pub struct Spender<'a> {
+    /// `None` for an anonymous caller.
+    pub session: Option<&'a SessionEntry>,
+    /// See [`paying_team`].
+    pub team: Option<Team<'a>>,
+}
+
+impl<'a> Spender<'a> {
+    /// `model` is the name that the caller asks for.
+    pub fn of(session: Option<&'a SessionEntry>, route: &'a Route, model: &str) -> Self {
+        Self { session, team: paying_team(session, route, model) }
+    }
+}
+
 /// Which requests of its subject a Budget counts, and against what.
 pub struct CompiledBudget {
     /// The resource's name.
@@ -42,8 +66,8 @@ pub struct CompiledBudget {
     /// Whether it only records what it would do.
     pub is_shadow: bool,
     has_total: bool,
-    /// The team that it limits.
-    team: Option<Box<str>>,
+    /// See [`TokenLimit::needs_cluster_prices`].
+    needs_cluster_prices: bool,
     /// Full names; empty for all.
     services: Box<[String]>,
     models: Box<[String]>,
@@ -58,16 +82,20 @@ impl CompiledBudget {
             name: name.into(),
             is_shadow: spec.is_shadow,
             has_total: !spec.total.is_empty(),
-            team: Subject::of(spec).team().map(Into::into),
+            needs_cluster_prices: needs_cluster_prices(spec),
             services: spec.services.iter().map(|service| name::canonical_service(service)).collect(),
             models: spec.models.as_slice().into(),
             amounts: Amounts::compile(name, spec, revision),
         }
     }
 
-    /// Whether a Service of this team may charge it. A team sets its own prices, and could spend anybody's Budget with one call.
-    fn trusts(&self, team: &str) -> bool {
-        self.team.as_deref() == Some(team) || !self.services.is_empty()
+    /// The team that can change it.
+    fn owner(&self) -> Option<&str> {
+        name::suffix(&self.name)
+    }
+
+    fn has_enforced_total(&self) -> bool {
+        self.has_total && !self.is_shadow
     }
 
     /// Whether it counts requests for this model at the Service with this full name.
@@ -82,6 +110,12 @@ impl CompiledBudget {
 pub struct Amounts {
     /// The key of the account for all requests together.
     pub total_key: String,
+    /// The team that it limits.
+    team: Option<Box<str>>,
+    /// Whether that team can change it.
+    is_of_team: bool,
+    /// The User or key that it is for.
+    subject: Option<(Kind, Box<str>)>,
     total: Option<Arc<TokenLimit>>,
     per_user: Option<Arc<TokenLimit>>,
     /// By the User's name, each with its end in seconds of Unix time.
@@ -93,11 +127,18 @@ impl Amounts {
     fn compile(name: &str, spec: &Spec, revision: u64) -> Result<Self, Vec<Violation>> {
         let zone = token_limit::zone(&spec.zone, "spec.zone".to_owned()).map_err(|error| vec![error])?;
         let plugin = Plugin { name: name.to_owned(), is_shadow: spec.is_shadow, ..Plugin::default() };
-        let limit = |amount: &str, member: &str, part| -> Result<_, Vec<Violation>> {
+        let team = limited_team(name, spec).map(Box::<str>::from);
+        let subject = match Subject::of(spec) {
+            Subject::User(user) => Some((Kind::User, Box::<str>::from(user))),
+            Subject::Key(key) => Some((Kind::Credential, key.into())),
+            Subject::Everyone | Subject::Group(_) | Subject::Team(_) => None,
+        };
+        let limit = |amount: &str, member: &str, part: &'static str| -> Result<_, Vec<Violation>> {
             prices::dollars(amount, format!("spec.{member}")).map_err(|error| vec![error])?;
             let limit = TokenLimit::compile(&plugin, &as_plugin(name, spec, amount), "spec")?;
-            let team = name::suffix(name).or(Subject::of(spec).team()).map(Into::into);
-            Ok(Arc::new(TokenLimit { part, revision, team, ..limit }))
+            let is_personal = subject.is_some() || !part.is_empty();
+            let needs_cluster_prices = needs_cluster_prices(spec);
+            Ok(Arc::new(TokenLimit { part, revision, team: team.clone(), is_personal, needs_cluster_prices, ..limit }))
         };
         let optional =
             |amount: &str, member, part| (!amount.is_empty()).then(|| limit(amount, member, part)).transpose();
@@ -112,18 +153,27 @@ impl Amounts {
             per_user: optional(&spec.per_user, "perUser", "per-user")?,
             exceptions,
             per_end_user: optional(&spec.per_end_user, "perEndUser", "per-end-user")?.map(|it| (it, Arc::default())),
+            is_of_team: name::suffix(name).is_some(),
+            team,
+            subject,
         })
     }
 
     /// Gives `add` each limit that a request must fit, with the key of its account, the narrowest first. `end_user` may be empty.
     pub fn select(
         &self,
-        user: Option<&str>,
+        Spender { session, team }: Spender<'_>,
         end_user: &str,
         unix_nanos: i64,
         mut add: impl FnMut(&Arc<TokenLimit>, &str),
     ) {
-        let user = user.unwrap_or(ANONYMOUS);
+        let user = session.map_or(ANONYMOUS, |session| &session.principal.user().name);
+        let uid_of = |kind, _: &str| match kind {
+            Kind::Namespace => team.map(|team| team.ledger_uid),
+            Kind::User => session.map(|session| session.principal.ledger_uid()),
+            _ => session.map(|session| &*session.credential.ledger_uid),
+        };
+        let mut add = |limit: &Arc<TokenLimit>, key: &str| add(limit, &self.holders(key, uid_of).key(key));
         if let Some((limit, known)) = self.per_end_user.as_ref().filter(|_| !end_user.is_empty()) {
             let end_user = known.account(limit.budget.period.name_at(unix_nanos), user, end_user);
             add(limit, &[END_USER, user, "/", end_user].concat());
@@ -136,7 +186,27 @@ impl Amounts {
         }
     }
 
-    /// The limit that holds for the account with this key.
+    /// Whom the account with this readable key belongs to. `uid_of` finds the ledger uid of a resource.
+    pub fn holders<'a>(&self, key: &str, uid_of: impl Fn(Kind, &str) -> Option<&'a str>) -> Holders<'a> {
+        let of_caller = |kind, name: &str| match name::suffix(name) {
+            // Its owners could otherwise refill an administrator's Budget by creating it again.
+            Some(team) if !self.is_of_team => uid_of(Kind::Namespace, team),
+            _ => uid_of(kind, name),
+        };
+        let user = key.strip_prefix(USER).or_else(|| key.strip_prefix(END_USER)?.split('/').next());
+        Holders {
+            team: self.team.as_deref().and_then(|team| uid_of(Kind::Namespace, team)).unwrap_or_default(),
+            subject: self.subject.as_ref().and_then(|(kind, name)| of_caller(*kind, name)).unwrap_or_default(),
+            user: user.and_then(|user| of_caller(Kind::User, user)).unwrap_or_default(),
+        }
+    }
+
+    /// The same for those who have these names now.
+    pub fn holders_in<'a>(&self, key: &str, state: &'a State) -> Holders<'a> {
+        self.holders(key, |kind, name| Some(ledger_uid(&state.by_name(kind, name)?.object)))
+    }
+
+    /// The limit that holds for the account with this readable key.
     pub fn of_account(&self, key: &str, unix_nanos: i64) -> Option<&Arc<TokenLimit>> {
         match key.strip_prefix(USER) {
             Some(user) => self.of_user(user, unix_nanos),
@@ -164,6 +234,16 @@ impl Amounts {
             known.clone_from(old_known);
         }
     }
+}
+
+/// A caller's own limit holds wherever it calls, and so does that of the team that pays. Others opt in with `services`.
+fn needs_cluster_prices(spec: &Spec) -> bool {
+    matches!(Subject::of(spec), Subject::Everyone | Subject::Group(_)) && spec.services.is_empty()
+}
+
+/// The accounts in which a Budget counts; `None` if its period is invalid.
+pub fn series(name: &str, spec: &Spec) -> Option<Series> {
+    token_limit::series("", &Plugin { is_shadow: spec.is_shadow, ..Plugin::default() }, &as_plugin(name, spec, "0"))
 }
 
 fn as_plugin(name: &str, spec: &Spec, amount: &str) -> TokenRateLimit {

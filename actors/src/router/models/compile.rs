@@ -20,11 +20,11 @@ use octelium_api::{
     validate::Violation,
 };
 use octelium_consensus::State;
-use octelium_llm::{Cause, Endpoint, Overrides, Protocol, model::Site};
+use octelium_llm::{Cause, Endpoint, Overrides, Protocol, catalog, model::Site};
 use octelium_policy::{Condition, Expression, Reads};
 
 use super::{
-    Cache, LlmService, ModelName, ModelRoute, Models, Target, TokenLimit, Unpriced, prices,
+    Cache, Funding, LlmService, ModelName, ModelRoute, Models, Target, TokenLimit, Unpriced, prices,
     provider::Provider,
     queue::{self, Queue},
     tables::Prices,
@@ -280,14 +280,19 @@ impl<'a> Compiler<'a> {
     }
 
     fn target(&self, provider: Provider, path: &str) -> Target {
-        let Provider { config, known, account, api, families, is_chat_only, is_vertex, output_default } = provider;
+        let Provider { config, known, account, funding, api, families, is_chat_only, is_vertex, output_default } =
+            provider;
+        let host = config.upstream.as_ref().map_or("", |upstream| &upstream.host);
+        // A team could name a cheaper provider than the one that sends the bill.
+        let billing = if funding == Funding::Lent { catalog::Provider::at(host).or(known) } else { known };
         Target {
-            site: Site::new(known, config.upstream.as_ref().map_or("", |upstream| &upstream.host), &api.base),
+            site: Site::new(billing, host, &api.base),
             described: Default::default(),
             max_concurrent: self.slots.get(&*config.name).copied().unwrap_or_default(),
             config,
             known,
             account,
+            funding,
             api,
             families,
             is_chat_only,
@@ -313,8 +318,10 @@ impl<'a> Compiler<'a> {
     }
 
     fn provider(&self, parts: &Config, default: Option<Protocol>) -> Provider {
+        let is_of_team = self.upstreams.destinations.is_some();
+        let funding = if is_of_team { Funding::in_team(parts) } else { Funding::Cluster };
         // What is wrong with it is reported where it is written.
-        Provider::new(parts, default, |parts| {
+        Provider::new(parts, default, funding, |parts| {
             Arc::new(effective(parts, self.spec.mode(), "", self.upstreams, &mut Vec::new()))
         })
     }

@@ -29,6 +29,9 @@ impl Target {
 
     /// The same, uncached and with the price's source.
     pub fn look_up(&self, model: &str, prices: &Prices) -> Description {
+        if let Some(found) = self.cluster_price(model, prices) {
+            return found;
+        }
         let found = describe(&self.site, self.base_model.as_deref().unwrap_or(model), prices);
         let written = self.written_price.clone().map(|price| (price, Source::Written));
         Description { price: written.or(found.price), ..found }
@@ -37,7 +40,10 @@ impl Target {
     /// The price of a model that a response names, which `baseModel` doesn't stand for.
     pub fn price_of_other(&self, model: &str, service: &LlmService) -> Option<Arc<Price>> {
         match self.base_model {
-            Some(_) => describe(&self.site, model, &service.prices).price.map(|(price, _)| price),
+            Some(_) => {
+                let of_cluster = self.cluster_price(model, &service.prices);
+                Some(of_cluster.unwrap_or_else(|| describe(&self.site, model, &service.prices)).price?.0)
+            }
             None => self.describe(model, Some(service)).0,
         }
     }

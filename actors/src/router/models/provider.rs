@@ -19,7 +19,7 @@ use octelium_api::{
 use octelium_llm::{Protocol, catalog};
 use prost::Message;
 
-use super::compile::protocol;
+use super::{Funding, compile::protocol};
 use crate::router::{EffectiveConfig, compile::http_of, sending};
 
 /// An API of a provider.
@@ -38,6 +38,7 @@ pub(super) struct Provider {
     pub config: Arc<EffectiveConfig>,
     pub known: Option<&'static catalog::Provider>,
     pub account: u64,
+    pub funding: Funding,
     pub api: Api,
     pub families: Box<[(&'static str, Api)]>,
     pub is_chat_only: bool,
@@ -65,7 +66,12 @@ fn account(parts: &Config) -> u64 {
 
 impl Provider {
     /// `default` is its protocol unless it names a protocol or a provider.
-    pub fn new(parts: &Config, default: Option<Protocol>, compile: impl Fn(&Config) -> Arc<EffectiveConfig>) -> Self {
+    pub fn new(
+        parts: &Config,
+        default: Option<Protocol>,
+        funding: Funding,
+        compile: impl Fn(&Config) -> Arc<EffectiveConfig>,
+    ) -> Self {
         let config = compile(parts);
         let translation = llm::block(parts).and_then(|llm| llm.translation).unwrap_or_default();
         let (named, written) =
@@ -100,6 +106,7 @@ impl Provider {
             config,
             known,
             account: account(parts),
+            funding,
             api,
             families: families.into(),
             is_chat_only: translation.chat_only

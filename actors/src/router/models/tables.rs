@@ -1,6 +1,9 @@
 //! Opens the tables of models that operators have stored: the loaded one, and those in Configs.
 
-use std::{io::Read, sync::Arc};
+use std::{
+    io::Read,
+    sync::{Arc, OnceLock},
+};
 
 use flate2::bufread::GzDecoder;
 use octelium_api::Kind;
@@ -12,6 +15,7 @@ use octelium_consensus::{
 use octelium_llm::model::{self, Invalid, Table, Tables};
 use prost::Message;
 
+use super::ClusterTargets;
 use crate::router::{compile::Upstreams, configs};
 
 /// Why a table can't be used.
@@ -88,13 +92,15 @@ pub struct Prices {
     pub config: Option<Arc<Opened>>,
     /// That of `octeliumctl price load`.
     pub loaded: Option<Arc<Opened>>,
+    /// For a team with lent Secrets. The router sets them once it has compiled the cluster's Services.
+    pub(in crate::router) cluster_targets: OnceLock<Arc<ClusterTargets>>,
 }
 
 impl Prices {
     /// Those of a Service without a Config. It blocks while it reads the loaded table.
     pub fn of_cluster(state: &State, sealing: &SealingKey) -> Self {
         let loaded = state.key(keyspace::PRICES).map(|sealed| Arc::new(Opened::loaded(sealed, Some(sealing))));
-        Self { config: None, loaded }
+        Self { loaded, ..Self::default() }
     }
 
     /// Opens each table once for all Services, so that no request has to.
@@ -110,7 +116,7 @@ impl Prices {
         let loaded = state
             .key(keyspace::PRICES)
             .map(|sealed| upstreams.lasting(format!("prices {:?}", head(sealed)), || Opened::loaded(sealed, sealing)));
-        Self { config, loaded }
+        Self { config, loaded, ..Self::default() }
     }
 
     /// The tables in which to look.

@@ -23,10 +23,11 @@ use octelium_http::FixedResponse;
 use octelium_plugins::{Caller, RequestView, rate_limit::Key, shadow::counter_name};
 use octelium_policy::{Condition, Context, Reads, zones};
 
-use super::{compile::violations, prices};
+use super::{Funding, compile::violations, prices};
 use crate::{
     budgets::{Budget, Every, Period, Unit},
-    sessions::SessionEntry,
+    router::Route,
+    sessions::{SessionEntry, principal::paying_team},
 };
 
 /// The output that is reserved for a request that names no maximum, where some must be.
@@ -42,6 +43,10 @@ pub struct TokenLimit {
     pub revision: u64,
     /// The team that may read its Budget; `None` for a plugin.
     pub team: Option<Box<str>>,
+    /// Whether each of its accounts is one caller's own.
+    pub is_personal: bool,
+    /// Whether it counts only at the cluster's prices. A team could otherwise spend everybody's money with one call.
+    pub needs_cluster_prices: bool,
     /// Whether it only records what it would do.
     pub is_shadow: bool,
     /// For which requests.
@@ -74,13 +79,16 @@ impl TokenLimit {
         let is_ceiling = block.estimate() == Estimate::Bound;
         let is_capped = matches!(block.output_cap(), OutputCap::Cap | OutputCap::Fit);
         let headers = block.headers.iter().map(|header| (header.key.as_str(), header.value.as_str()));
+        let period = period(block, &path).map_err(|error| vec![error])?;
+        let condition = condition.map_err(violations)?;
+        let key = Key::compile(block.key.as_ref(), &path)?;
         Ok(Self {
             budget: Budget {
                 plugin: counter_name(&plugin.name, plugin.is_shadow),
                 shared_as: (!block.shared_as.is_empty()).then(|| counter_name(&block.shared_as, plugin.is_shadow)),
                 unit,
                 limit,
-                period: period(block, &path).map_err(|error| vec![error])?,
+                period,
                 is_local: block.mode() == rate_limit::Mode::Local,
                 is_ceiling,
                 allows_unavailable: block.on_unavailable() == rate_limit::OnUnavailable::Allow,
@@ -89,8 +97,10 @@ impl TokenLimit {
             part: "",
             revision: 0,
             is_shadow: plugin.is_shadow,
-            condition: condition.map_err(violations)?,
-            key: Key::compile(block.key.as_ref(), &path)?,
+            condition,
+            is_personal: !matches!(key, Key::Eval(_)),
+            needs_cluster_prices: false,
+            key,
             scope: block.scope(),
             output_default: match block.default_output_tokens {
                 0 if unit == Unit::MicroDollars || is_ceiling || is_capped => OUTPUT_DEFAULT,
@@ -113,6 +123,34 @@ impl TokenLimit {
     /// Whether it counts money.
     pub fn is_money(&self) -> bool {
         self.budget.unit == Unit::MicroDollars
+    }
+
+    /// Whether it counts the calls to a target with this funding.
+    pub fn counts(&self, funding: Funding) -> bool {
+        funding != Funding::Team || !self.needs_cluster_prices
+    }
+
+    /// Whether it is an amount of a resource of kind Budget, and no plugin.
+    pub fn is_resource(&self) -> bool {
+        self.budget.shared_as.as_deref().and_then(octelium_api::budget::name_of).is_some()
+    }
+
+    /// Whether the caller mustn't learn its amounts, since it works for a team that may not read them.
+    pub fn is_foreign(&self, session: Option<&SessionEntry>, route: &Route, model: &str) -> bool {
+        let Some(payer) = paying_team(session, route, model) else { return false };
+        if !self.is_resource() {
+            // Clients pace themselves by limits of tokens.
+            return self.is_money() && !self.is_personal && route.team() != Some(payer.name);
+        }
+        let is_of_person = self.is_personal && session.is_some_and(|session| session.user.team().is_none());
+        !is_of_person && self.team.as_deref() != Some(payer.name)
+    }
+
+    /// Whether a response must leave its amounts out. A team also reads the responses of its Services, in their records.
+    pub fn is_hidden(&self, session: Option<&SessionEntry>, route: &Route, model: &str) -> bool {
+        let is_foreign_to_host =
+            route.team().is_some_and(|host| self.is_resource() && self.team.as_deref() != Some(host));
+        is_foreign_to_host || self.is_foreign(session, route, model)
     }
 
     /// The key under which a caller's requests count; `None` if only a request can tell.

@@ -43,6 +43,8 @@ pub struct Destinations {
     has_public: bool,
     /// For a team's list, the cluster's domain.
     own_domain: Option<String>,
+    /// The uid of the team whose share of connections and lookups they use.
+    holder: Option<String>,
 }
 
 #[derive(Debug)]
@@ -88,7 +90,19 @@ impl Destinations {
             has_services: false,
             has_public: list.iter().any(|text| text == "*"),
             own_domain: Some(own_domain.to_owned()),
+            holder: None,
         })
+    }
+
+    /// The same for the team with this uid, which then shares no connection with a team that has the same list.
+    #[must_use]
+    pub fn held_by(self, team: &str) -> Self {
+        Self { key: format!("{} for {team}", self.key), holder: Some(team.to_owned()), ..self }
+    }
+
+    /// See [`Self::held_by`].
+    pub fn holder(&self) -> Option<&str> {
+        self.holder.as_deref()
     }
 
     /// Public addresses alone, for a URL that a caller has chosen.
@@ -100,6 +114,7 @@ impl Destinations {
             has_services: false,
             has_public: true,
             own_domain: None,
+            holder: None,
         }
     }
 

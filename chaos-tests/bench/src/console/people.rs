@@ -110,7 +110,7 @@ fn row(day: u32, person: u32, model: u32, requests: u64) -> Row {
         model: format!("model-{model}"),
         payer,
         provider: format!("provider-{}", model % 3),
-        end_user: String::new(),
+        ..Labels::default()
     };
     let [input_tokens, output_tokens, micro_dollars] =
         [5_000, 400, 3_000 + u64::from(person % 97) * 100].map(|each| each * requests);

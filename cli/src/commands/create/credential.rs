@@ -12,6 +12,7 @@ use octelium_api::{
     },
     manifest,
     meta::ObjectReference,
+    name::{Derived, PLAIN_BYTES_MAX},
 };
 use prost_types::Timestamp;
 use tonic::{Request, metadata::MetadataValue};
@@ -24,9 +25,6 @@ use crate::{
     session::Cluster,
     time::parse_span,
 };
-
-/// No Credential's name is longer, in bytes.
-const NAME_BYTES_MAX: usize = 40;
 
 /// The Credential to create, or to give a new token.
 #[derive(Debug, clap::Args)]
@@ -114,8 +112,8 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 fn credential(arguments: &Arguments, now: SystemTime, random: &str) -> Result<Credential, UsageError> {
     let user = arguments.user.clone().unwrap_or_default();
     let name = arguments.name.clone().unwrap_or_else(|| generated_name(&user, arguments.r#type, random));
-    if name.len() > NAME_BYTES_MAX {
-        return Err(UsageError(format!("the name `{name}` is longer than {NAME_BYTES_MAX} characters")));
+    if name.split('.').any(|label| label.len() > PLAIN_BYTES_MAX) {
+        return Err(UsageError(format!("the name `{name}` is longer than {PLAIN_BYTES_MAX} characters")));
     }
     let session_type = match (arguments.r#type, arguments.session_type) {
         (Type::Oauth2, Some(SessionType::Client)) => {
@@ -148,15 +146,7 @@ fn generated_name(user: &str, r#type: Type, random: &str) -> String {
         Type::Oauth2 => "oauth2",
         Type::AccessToken => "access-token",
     };
-    name_for(user, tail, random)
-}
-
-/// `<user>-<tail>-<random>`, the User's name as far as there is room.
-pub fn name_for(user: &str, tail: &str, random: &str) -> String {
-    let room = NAME_BYTES_MAX - tail.len() - random.len() - 2;
-    // Names have no two hyphens in a row. The server judges characters; here only none is cut in halves.
-    let user: String = user.chars().filter(char::is_ascii).take(room).collect();
-    format!("{}-{tail}-{random}", user.trim_end_matches('-'))
+    Derived::of(user).with(&format!("{tail}-{random}"))
 }
 
 /// Four random letters and digits.
@@ -185,7 +175,10 @@ pub async fn generate(
 }
 
 /// The token alone where a form is asked for, else below `sentence`.
-fn show(token: &CredentialToken, sentence: String, out: Option<Format>) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If the server has sent no token.
+pub fn show(token: &CredentialToken, sentence: String, out: Option<Format>) -> anyhow::Result<()> {
     let text = match out {
         Some(Format::Json) => output::document(&manifest::message_to_json(token), Format::Json)?,
         Some(Format::Yaml) => manifest::message_to_yaml(token),

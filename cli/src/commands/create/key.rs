@@ -35,11 +35,13 @@ use crate::{
 const DAYS_MAX: u64 = 730;
 
 const EXAMPLES: &str = "\
-A key can do what its User can. The key alone goes to stdout, and is shown only once.
+A key can do what its User can, unless you pass --team or --without-roles. The key alone goes to stdout, and is shown
+only once.
 
 Examples:
   KEY=$(octeliumctl create key ci --user robot --expire-in 90d)
   octeliumctl create key agent --user robot --expire-in 90d --budget 20/day
+  octeliumctl create key laptop --user lea --expire-in 90d --team support --without-roles
   octeliumctl create key ci --rotate --overlap 24h    The old key works for another day
   octeliumctl get keys                                List the keys, with their last use
   octeliumctl delete key ci                           Revoke it at once";
@@ -66,6 +68,12 @@ pub struct Arguments {
     /// Which of the User's Groups pays for the key's requests to models
     #[arg(long, value_name = "GROUP", conflicts_with = "rotate")]
     payer: Option<String>,
+    /// Work for only this one of the User's teams: the key reaches its own and shared Services, and it pays
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), conflicts_with = "rotate")]
+    team: Option<String>,
+    /// Leave out the User's roles, so that the key administers neither a team nor the cluster
+    #[arg(long, conflicts_with = "rotate")]
+    without_roles: bool,
     /// Limit its requests to models to so many US dollars for a day, week or month, such as 20/day. This creates a
     /// Budget with the key's name, which is deleted with the key
     #[arg(long, value_parser = budgets::parse, value_name = "AMOUNT/PERIOD", conflicts_with = "rotate")]
@@ -153,6 +161,8 @@ fn new_key(arguments: &Arguments, end: Option<Timestamp>) -> Result<Credential, 
         r#type: spec::Type::ApiKey.into(),
         user: arguments.user.clone().unwrap_or_default(),
         payer: arguments.payer.clone().unwrap_or_default(),
+        team: arguments.team.clone().unwrap_or_default(),
+        without_roles: arguments.without_roles,
         expires_at: Some(end.ok_or_else(missing)?),
         authorization: (!arguments.policy.is_empty())
             .then(|| spec::Authorization { policies: arguments.policy.clone(), ..Default::default() }),
@@ -179,6 +189,7 @@ async fn create_with_budget(cluster: &mut Cluster, key: Credential, spec: budget
     };
     let response =
         cluster.control(async |control| control.apply(request.clone()).await).await.map_err(without_paths)?;
+    response.results.iter().flat_map(|result| &result.warnings).for_each(|warning| output::warning(warning));
     Ok(Credential::decode(response.results.first().context("the response lacks the key")?.after.as_slice())?)
 }
 

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use octelium_api::{
-    name, text,
+    name::Derived,
+    text,
     validate::url::{self, Url},
 };
 use octelium_openapi::Document;
@@ -22,7 +23,6 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 const CONFIG_BYTES_MAX: usize = 3 << 20;
 /// Operations that are named as no tools.
 const LEFT_OUT_SHOWN: usize = 20;
-const SUFFIX: &str = "-openapi";
 
 /// Returns the Config's manifest, and the Service.
 pub fn import(file: &Path, service: &str, upstream: Option<&Url>) -> Result<(String, Imported)> {
@@ -39,7 +39,7 @@ pub fn import(file: &Path, service: &str, upstream: Option<&Url>) -> Result<(Str
         notes.push(format!("neither can {} more operations", left_out.len() - LEFT_OUT_SHOWN));
     }
 
-    let config = config_name(service);
+    let config = Derived::of(service).with("openapi");
     let mut spec = json!({"mode": "HTTP", "config": {"http": {"openapi": {"fromConfig": config}}}});
     let upstream = upstream.cloned().map_or_else(|| server(&document), Ok)?;
     let (url, path) = (upstream.as_str(), upstream.path());
@@ -97,13 +97,6 @@ fn stored(file: &Path, warnings: &mut Vec<String>, notes: &mut Vec<String>) -> R
     let text =
         if text.len() < CONFIG_BYTES_MAX { text } else { trim::run(document, notes).with_context(|| shown(file))? };
     Ok(format!("{}\n", text.trim_end_matches('\n')))
-}
-
-/// `orders-openapi`, and for `orders.team` `orders-openapi.team`.
-fn config_name(service: &str) -> String {
-    let (own, namespace) = name::split_service(service);
-    let stem = own[..own.len().min(name::PLAIN_BYTES_MAX - SUFFIX.len())].trim_end_matches('-');
-    if namespace == name::DEFAULT_NAMESPACE { format!("{stem}{SUFFIX}") } else { format!("{stem}{SUFFIX}.{namespace}") }
 }
 
 fn server(document: &Document) -> Result<Url, UsageError> {

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use octelium_api::name::{self, Derived};
+
 use super::names::{Names, words};
 
 /// Where a Secret's value is.
@@ -34,10 +36,12 @@ impl Secrets {
         if let Some(name) = self.known.get(&source) {
             return name.clone();
         }
-        let name = self.names.add(&match &source {
-            Source::Variable(variable) | Source::VariableOrFile(variable) => format!("{}-{variable}", self.service),
-            Source::File(_) | Source::Literal(_) => format!("{}-{owner}-key", self.service),
+        let (service, _) = name::split_service(&self.service);
+        let label = self.names.add(&match &source {
+            Source::Variable(variable) | Source::VariableOrFile(variable) => format!("{service}-{variable}"),
+            Source::File(_) | Source::Literal(_) => format!("{service}-{owner}-key"),
         });
+        let name = Derived::new(&label).beside(&self.service).with("");
         let create = format!("octeliumctl create secret {name}");
         self.commands.push(match &source {
             Source::Variable(name) => format!(r#"printf %s "${name}" | {create} --file -"#),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::bail;
-use octelium_api::{control::PreviewToolsRequest, name};
+use octelium_api::{control::PreviewToolsRequest, name::Derived};
 use octelium_mcp::{Json, canonical};
 
 use crate::{diff, output, session::Cluster, targets};
@@ -53,10 +53,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         config = found.pins_config;
     }
     if config.is_empty() {
-        config = match name::split_service(&arguments.service) {
-            (service, name::DEFAULT_NAMESPACE) => format!("{service}-pins"),
-            (service, namespace) => format!("{service}-pins.{namespace}"),
-        };
+        config = Derived::of(&arguments.service).with("pins");
         let field = format!("`pins: {{fromConfig: {config}}}`");
         output::note(&format!("read and apply these {} tools, and add {field} to the Service's `mcp`", listed.0.len()));
     } else {

@@ -56,6 +56,9 @@ struct Data {
     /// positions of its [`names`].
     #[prost(uint64, repeated, tag = "2")]
     numbers: Vec<u64>,
+    /// For each row, the positions of its uids plus 1 (0 if empty). Absent if no row has any.
+    #[prost(uint64, repeated, tag = "3")]
+    uids: Vec<u64>,
 }
 
 /// The names of [`Data`] alone, which aren't copied.
@@ -66,7 +69,7 @@ struct Names {
 }
 
 fn names(labels: &mut Labels) -> impl Iterator<Item = &mut String> {
-    let Labels { day: _, user, service, groups, key, model, payer, provider, end_user } = labels;
+    let Labels { user, service, groups, key, model, payer, provider, end_user, .. } = labels;
     [user, service, key, model, payer, provider, end_user].into_iter().chain(groups)
 }
 
@@ -88,28 +91,67 @@ pub fn encode(table: Table, rows: impl Iterator<Item = Row>) -> impl Iterator<It
     let mut rows = rows.peekable();
     std::iter::from_fn(move || {
         let mut block = Block { table: table.into(), day: rows.peek()?.labels.day, ..Block::default() };
-        let (mut data, mut positions, mut bytes) = (Data::default(), HashMap::new(), 0);
-        while let Some(Row { mut labels, mut sums }) =
+        let (mut encoder, mut bytes) = (Encoder::default(), 0);
+        while let Some(Row { labels, sums }) =
             rows.next_if(|row| row.labels.day == block.day && block.rows < ROWS_MAX && bytes < ROW_BYTES_MAX)
         {
             block.rows += 1;
             bytes += labels.encoded_len();
-            data.numbers.extend(amounts(&mut sums).map(|amount| *amount));
-            data.numbers.push(sums.unpriced_requests.map_or(0, |count| count.saturating_add(1)));
-            data.numbers.push(labels.groups.len() as u64);
-            for name in names(&mut labels) {
-                data.numbers.push(*positions.entry(std::mem::take(name)).or_insert_with_key(|name| {
-                    data.names.push(name.clone());
-                    data.names.len() as u64 - 1
-                }));
-            }
+            encoder.add(labels, sums);
         }
-        let data = data.encode_to_vec();
-        Some(Block { checksum: crc32fast::hash(&data), data: data.into(), ..block })
+        encoder.finish(&mut block);
+        Some(block)
     })
 }
 
+#[derive(Default)]
+struct Encoder {
+    data: Data,
+    positions: HashMap<String, u64>,
+}
+
+impl Encoder {
+    fn add(&mut self, mut labels: Labels, mut sums: Sums) {
+        let Self { data, positions } = self;
+        let mut position = |name: &mut String| {
+            *positions.entry(std::mem::take(name)).or_insert_with_key(|name| {
+                data.names.push(name.clone());
+                data.names.len() as u64 - 1
+            })
+        };
+        data.numbers.extend(amounts(&mut sums).map(|amount| *amount));
+        data.numbers.push(sums.unpriced_requests.map_or(0, |count| count.saturating_add(1)));
+        data.numbers.push(labels.groups.len() as u64);
+        data.numbers.extend(names(&mut labels).map(&mut position));
+        data.uids.extend(labels.uids_mut().map(|uid| if uid.is_empty() { 0 } else { position(uid) + 1 }));
+    }
+
+    fn finish(mut self, block: &mut Block) {
+        // Members of older versions must arrive at the same bytes.
+        if self.data.uids.iter().all(|uid| *uid == 0) {
+            self.data.uids.clear();
+        }
+        block.data = self.data.encode_to_vec().into();
+        block.checksum = crc32fast::hash(&block.data);
+    }
+}
+
 impl Block {
+    /// Changes the labels of each row, apart from its day.
+    ///
+    /// # Errors
+    /// If it is damaged.
+    pub fn relabel(&mut self, change: impl Fn(&mut Labels)) -> io::Result<()> {
+        let mut encoder = Encoder::default();
+        self.decode(|labels, sums| {
+            let mut labels = labels.clone();
+            change(&mut labels);
+            encoder.add(labels, *sums);
+        })?;
+        encoder.finish(self);
+        Ok(())
+    }
+
     /// Whether all of it can be read.
     pub fn is_valid(&self) -> bool {
         Table::try_from(self.table).is_ok() && self.check().and_then(|()| self.decode(|_, _| ())).is_ok()
@@ -127,7 +169,7 @@ impl Block {
 
     pub(super) fn decode(&self, mut visit: impl FnMut(&Labels, &Sums)) -> io::Result<()> {
         let data = Data::decode(&*self.data).map_err(|_| damaged())?;
-        let mut numbers = data.numbers.iter().copied();
+        let (mut numbers, mut uids) = (data.numbers.iter().copied(), data.uids.iter());
         let (mut labels, mut sums) = (Labels { day: self.day, ..Labels::default() }, Sums::default());
         // Few bytes could otherwise repeat a long name without end.
         let mut bytes_left = ROW_BYTES_MAX + COMMAND_BYTES_MAX;
@@ -141,6 +183,13 @@ impl Block {
             for name in names(&mut labels) {
                 name.clone_from(data.names.get(usize::try_from(numbers.next()?).ok()?)?);
                 bytes_left = bytes_left.checked_sub(name.len())?;
+            }
+            for uid in labels.uids_mut() {
+                match uids.next().and_then(|position| position.checked_sub(1)) {
+                    Some(position) => uid.clone_from(data.names.get(usize::try_from(position).ok()?)?),
+                    None => uid.clear(),
+                }
+                bytes_left = bytes_left.checked_sub(uid.len())?;
             }
             visit(&labels, &sums);
             Some(())

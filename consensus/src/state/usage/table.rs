@@ -59,7 +59,10 @@ impl Table {
         match self {
             Self::Months | Self::Days if !kept.end_user.is_empty() => OTHER.clone_into(&mut kept.end_user),
             Self::UserDays => (kept.model, kept.provider, kept.end_user) = Default::default(),
-            Self::ModelDays => (kept.user, kept.groups, kept.key, kept.payer, kept.end_user) = Default::default(),
+            Self::ModelDays => {
+                (kept.user, kept.groups, kept.key, kept.payer, kept.end_user) = Default::default();
+                kept.clear_uids();
+            }
             _ => {}
         }
         if self.is_monthly() {

@@ -264,3 +264,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn uids_are_stored_only_at_their_level() {
+    let plain = vec![row(JANUARY, "ann", "fast", ""), row(JANUARY, "bob", "fast", "")];
+    let mut marked = plain.clone();
+    (marked[0].labels.user_uid, marked[0].labels.service_team_uid) = ("1".to_owned(), "2".to_owned());
+    for (level, expected) in [(Level::NOTIFIERS, &plain), (Level::MEMBERS, &marked)] {
+        let (mut usage, mut restored) = (Usage::default(), Usage::default());
+        usage.apply(&UsageBatch { sender: 1, sequence: 1, rows: marked.clone() }, level);
+        usage.open.iter().flat_map(OpenRows::blocks).for_each(|block| restored.restore_open(&block).unwrap());
+        assert_eq!(restored.rows().unwrap(), *expected);
+    }
+}

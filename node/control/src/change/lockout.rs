@@ -89,9 +89,14 @@ pub fn check(before: &State, change: &Proposal, actor: &Actor, now: Now, domain:
 
 /// The state after the change, as far as it affects the author's calls; `None` if it doesn't.
 fn state_after(before: &State, change: &Proposal, actor: &Actor, session: &str, now: Now) -> Option<State> {
+    let entry = LazyCell::new(|| sessions::table::entry(before, Arc::default(), session));
+    let is_sponsor = |uid: &str| {
+        before.get(Kind::User, uid).is_some()
+            && entry.iter().flat_map(|entry| entry.principal.sponsors()).any(|maker| *maker.uid == *uid)
+    };
     let matters = |kind: Kind, uid: &str| match kind {
         Kind::ClusterConfig | Kind::Policy | Kind::Group | Kind::IdentityProvider => true,
-        Kind::User => uid == actor.user_uid,
+        Kind::User => uid == actor.user_uid || is_sponsor(uid),
         Kind::Session => uid == session,
         Kind::Credential | Kind::Device => {
             before.get(Kind::Session, session).is_some_and(|session| session.object.owners().any(|owner| owner == uid))
@@ -230,6 +235,9 @@ impl ApiAccess {
             }
             (Reason::PolicyBudget { origin, .. }, _) => {
                 denied(format!("as the policies cost too much to evaluate, at {}", of_policy(&origin)))
+            }
+            (Reason::NoPolicyMatch { .. }, _) if !session.principal.has_roles() => {
+                denied(format!("as {}", session.principal.why_no_roles().unwrap_or_default()))
             }
             (Reason::NoPolicyMatch { .. }, _) => {
                 Err(Denial { text: "as no rule would allow it".to_owned(), is_by_default: true })

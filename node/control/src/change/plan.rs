@@ -9,15 +9,22 @@ mod configs;
 mod counts;
 mod credentials;
 mod derive;
+mod grants;
 mod guard;
+mod holders;
 pub mod key;
+mod key_team;
+pub mod locks;
+mod namesakes;
 mod ownership;
 mod people;
 mod prices;
 mod proposal;
 mod quota;
 mod routes;
+mod rule_texts;
 mod session;
+mod shares;
 mod teams;
 
 use std::{
@@ -28,6 +35,7 @@ use std::{
 use octelium_actors::router::models::Unpriced;
 use octelium_api::{
     Kind, Object,
+    budget::LEDGER_UID,
     control::{Revision, RevisionChange, revision::Source},
     kubernetes, name,
 };
@@ -92,6 +100,8 @@ fn mismatch(expected: Option<&Expected>, kind: Kind, name: &str, stored: Option<
 
 /// A resource of the plan.
 pub type Id = (Kind, String);
+/// Sentences about what a change does to each resource.
+type Warnings = HashMap<Id, Vec<String>>;
 
 struct Put {
     path: String,
@@ -137,6 +147,8 @@ pub struct Plan {
     violations: Vec<Violation>,
     unpriced: Vec<Unpriced>,
     is_restore: bool,
+    /// Whether all nodes count spending by uid. An older one would give a new User a second allowance.
+    pub has_ledger_uids: bool,
     /// What the history will say, apart from the changes of resources.
     pub revision: Revision,
 }
@@ -166,6 +178,7 @@ impl Plan {
             violations: Vec::new(),
             unpriced: Vec::new(),
             is_restore: false,
+            has_ledger_uids: false,
         }
     }
 
@@ -328,8 +341,11 @@ impl Plan {
             tracing::warn!(%violation.path, violation.message, "a resource of the backup would be refused today, and comes back nevertheless");
         }
         let id = id?;
+        if is_gone {
+            self.set_system_label(&id, LEDGER_UID, kubernetes::system_label(whole, LEDGER_UID));
+        }
         if regains_owner {
-            for label in [kubernetes::OWNER, kubernetes::SOURCE, kubernetes::ADOPTED] {
+            for label in [kubernetes::OWNER, kubernetes::SOURCE, kubernetes::ADOPTED, octelium_api::grants::ENDED] {
                 self.set_system_label(&id, label, kubernetes::system_label(whole, label));
             }
         }
@@ -340,6 +356,11 @@ impl Plan {
             return Some(id);
         }
         put.object.set_status_of(whole);
+        // These say whose token and whose lock that status has.
+        for label in octelium_actors::sessions::makers::LABELS.into_iter().chain([locks::LOCKED_BY_TEAM]) {
+            let kept = kubernetes::system_label(whole, label).map(|value| (label.to_owned(), value.to_owned()));
+            put.object.metadata_mut().system_labels.extend(kept);
+        }
         if let Object::Credential(credential) = &mut put.object
             && tokenless
         {
@@ -559,4 +580,4 @@ macro_rules! locks {
     };
 }
 
-locks!(User, Session, Credential, Device, IdentityProvider);
+locks!(User, Session, Credential, Device, IdentityProvider, Namespace);

@@ -2,9 +2,13 @@
 //!
 //! Policies decide first, with the resource as `ctx.api`. If no rule matches, the caller's role in the resource's team does.
 
+pub(crate) mod accidental;
 mod action;
+mod grantee;
 mod keys;
 mod methods;
+mod owners;
+mod scope;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +31,8 @@ use tonic::Code;
 
 pub(super) use self::action::Api;
 pub use self::action::{Action, Verb};
-use self::methods::Need;
+pub use self::scope::{Scope, Teams};
+use self::{methods::Need, owners::Owners};
 use crate::{
     Control,
     change::{
@@ -53,6 +58,8 @@ const UNKNOWN_CONTENT: &[&str] = &["api.resource"];
 #[derive(Default)]
 pub struct Rights {
     caller: Option<Caller>,
+    /// Set in its place for a team's Kubernetes objects.
+    owners: Option<Owners>,
     /// By the name of the team.
     roles: BTreeMap<String, Role>,
     state: Arc<State>,
@@ -76,24 +83,6 @@ enum Verdict {
     NoRule,
     /// It depends on what isn't known yet.
     Open,
-}
-
-/// Whose records, figures and explanations a caller may see.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Scope {
-    All,
-    /// Those of these teams' Services and Users.
-    Teams(BTreeSet<String>),
-}
-
-impl Scope {
-    /// Whether it has the Service, User, key or Budget with this full name.
-    pub fn has(&self, name: &str) -> bool {
-        match self {
-            Self::All => true,
-            Self::Teams(teams) => name::suffix(name).is_some_and(|team| teams.contains(team)),
-        }
-    }
 }
 
 impl fmt::Debug for Rights {
@@ -122,6 +111,7 @@ impl Rights {
             for team in terms
                 .flat_map(|term| state.teams_with(term))
                 .filter(|team| !team.is_locked && session.principal.has_roles())
+                .filter(|team| session.credential.team.is_empty() || *session.credential.team == *team.name)
             {
                 let own = team.roles().filter(|(_, members)| {
                     members.users.contains(user) || members.groups.iter().any(|group| groups.contains(group.as_str()))
@@ -131,12 +121,20 @@ impl Rights {
         }
         let mut caller = Caller { access: ApiAccess { route, session }, call, now, reads_api, verdict: Verdict::Open };
         caller.verdict = caller.ask(&caller.call, None, &[]).0;
-        Self { caller: Some(caller), roles, state }
+        Self { caller: Some(caller), owners: None, roles, state }
     }
 
-    /// Those of a team's owner who has no Policies.
+    /// Those of a team's Kubernetes objects: the role of its owners, within the DENY rules on `ctx.api` that bind them.
     pub(crate) fn of_team(store: &Store, team: &str) -> Self {
-        Self { caller: None, roles: [(team.to_owned(), Role::Owner)].into(), state: store.state() }
+        let state = store.state();
+        let owners = state.team(team).filter(|team| !team.is_locked).and_then(|team| Owners::of(store, &state, team));
+        let roles = owners.iter().map(|_| (team.to_owned(), Role::Owner)).collect();
+        Self { caller: None, owners, roles, state }
+    }
+
+    /// The rule that keeps a team's Kubernetes objects from doing this, in words.
+    pub(crate) fn denial_to_owners(&self, action: Action<'_>) -> Option<String> {
+        self.owners.as_ref()?.denial(&Api::new(action, &self.state))
     }
 
     /// Those that another Session would have in the same call.
@@ -167,6 +165,16 @@ impl Rights {
         self.roles.keys().map(String::as_str)
     }
 
+    /// The same teams, whatever policies say.
+    pub fn scope_of_roles(&self) -> Scope {
+        Scope::of_teams(self.teams().filter_map(|team| self.state.team(team)))
+    }
+
+    /// Why the caller may lack a role that manifests give its User.
+    pub fn why_no_roles(&self) -> Option<String> {
+        self.caller.as_ref()?.access.session.as_ref()?.principal.why_no_roles()
+    }
+
     fn admits(&self) -> bool {
         let Some((caller, method)) = self.caller.as_ref().and_then(|caller| Some((caller, caller.call.grpc()?))) else {
             return false;
@@ -175,6 +183,7 @@ impl Rights {
         let has = |role| self.roles.values().any(|own| *own >= role);
         match (need, self.verdict_of(caller, method)) {
             (_, Verdict::Denied) => false,
+            (Need::Resources(role), Verdict::Open) if caller.is_closed_to_rules() => has(role),
             (Need::Session, _) | (Need::Resources(_), Verdict::Allowed | Verdict::Open) => true,
             (Need::Resources(role), Verdict::NoRule) => has(role),
             (Need::Report(role), _) => has(role),
@@ -215,11 +224,11 @@ impl Rights {
 
     /// What a call of this method of the `ControlService` may report on, or with `Role::Owner` act on.
     pub fn scope(&self, method: &str, role: Role) -> Scope {
-        let teams = self.roles.iter().filter(|(_, own)| **own >= role).map(|(team, _)| team.clone());
+        let teams = self.roles.iter().filter(|(_, own)| **own >= role).filter_map(|(team, _)| self.state.team(team));
         match self.verdict(CONTROL, method) {
             Verdict::Allowed => Scope::All,
-            Verdict::NoRule => Scope::Teams(teams.collect()),
-            Verdict::Denied | Verdict::Open => Scope::Teams(BTreeSet::new()),
+            Verdict::NoRule => Scope::of_teams(teams),
+            Verdict::Denied | Verdict::Open => Scope::of_teams([]),
         }
     }
 
@@ -243,7 +252,7 @@ impl Rights {
         let ask = |(caller, call): (&Caller, _)| caller.ask(call, Some(&Api::new(action, &self.state)), &[]).0;
         match self.caller.as_ref().zip(call).map_or(Verdict::NoRule, ask) {
             Verdict::Allowed => true,
-            Verdict::NoRule => self.role_for(action).is_some(),
+            Verdict::NoRule => self.role_for(action).is_some() && self.denial_to_owners(action).is_none(),
             Verdict::Denied | Verdict::Open => false,
         }
     }
@@ -277,6 +286,7 @@ impl Rights {
         match verdict {
             Verdict::Allowed => Foresight::ByRule(decision.reason),
             Verdict::Denied => Foresight::No(Some(decision.reason)),
+            Verdict::Open if caller.is_closed_to_rules() && self.roles.is_empty() => Foresight::No(None),
             Verdict::Open => Foresight::DependsOnRules,
             Verdict::NoRule if let Some((team, role)) = self.role_for(action) => {
                 Foresight::ByRole(team.to_owned(), role)
@@ -308,6 +318,7 @@ impl Rights {
                 format!("; the names of team `{team}` end with `.{team}`")
             }
             _ if self.caller.is_some() => format!("; `octeliumctl auth can-i {verb} {kind} {name}` says why"),
+            _ if let Some(rule) = self.denial_to_owners(action) => format!(": {rule} denies it"),
             _ => String::new(),
         };
         let message = format!("you may not {verb} {kind} `{name}`{advice}");
@@ -366,6 +377,11 @@ pub enum Foresight {
 }
 
 impl Caller {
+    fn is_closed_to_rules(&self) -> bool {
+        let ApiAccess { route, session } = &self.access;
+        route.as_ref().is_none_or(|route| access::is_api_closed_to_rules(route, session.as_deref()))
+    }
+
     fn ask(&self, call: &OwnedRequest, api: Option<&Api<'_>>, unknown: &[&'static str]) -> (Verdict, AccessDecision) {
         let unknown = (!unknown.is_empty() && self.reads_api).then(|| Unknown::new(unknown.to_vec()));
         let decision = self.access.decision(call, api.map(|api| api as &dyn Subject), unknown.as_ref(), self.now);

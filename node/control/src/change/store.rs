@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use octelium_actors::Views;
-use octelium_api::{Object, status};
+use octelium_api::{Object, level::Level, status};
 use octelium_consensus::{Command, Erased, Outcome, Replica, SealingKey, State, Write, state::keyspace};
 use tokio::{sync::Mutex, time::timeout};
 use tonic::Code;
@@ -129,7 +129,9 @@ impl Store {
     /// An empty plan over the state that this node has.
     pub fn plan(&self, actor: &Actor) -> Plan {
         let (runtime, namespaces) = (self.container_runtime, self.kubernetes_namespaces.clone());
-        Plan::new(self.state(), self.now(), actor.clone(), self.domain.clone(), runtime, namespaces)
+        let mut plan = Plan::new(self.state(), self.now(), actor.clone(), self.domain.clone(), runtime, namespaces);
+        plan.has_ledger_uids = self.replica.knows_level(Level::MEMBERS);
+        plan
     }
 
     /// Makes the change that `build` plans. `build` runs again if another change came first.

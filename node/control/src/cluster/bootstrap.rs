@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use octelium_actors::access::ALLOW_ALL;
 use octelium_api::{
     Kind, Object,
     core::{
@@ -210,7 +211,7 @@ pub fn root_credential(name: &str, now: Now) -> Credential {
             session_type: session::status::Type::Client.into(),
             expires_at: Some(now.later(ROOT_LIFE)),
             authorization: Some(credential::spec::Authorization {
-                inline_policies: vec![inline("allow-all", always(rule::Effect::Allow))],
+                inline_policies: vec![inline(ALLOW_ALL, always(rule::Effect::Allow))],
                 ..credential::spec::Authorization::default()
             }),
             ..credential::Spec::default()
@@ -285,7 +286,7 @@ fn policies() -> Vec<Policy> {
         ]
     };
     vec![
-        policy("allow-all", always(rule::Effect::Allow)),
+        policy(ALLOW_ALL, always(rule::Effect::Allow)),
         policy("deny-all", always(rule::Effect::Deny)),
         policy(
             "octelium-api-full-access",

@@ -153,6 +153,10 @@ fn govern(plan: &mut Plan, root: &mut User, detach_policies: bool, found: &mut F
         match config.spec.as_mut().and_then(|spec| spec.authorization.take()) {
             Some(authorization) if detach_policies => {
                 found.take_off("ClusterConfig", &stored.object, &manifest::message_to_yaml(&authorization));
+                if authorization.explicit_administrators {
+                    config.spec.get_or_insert_default().authorization.get_or_insert_default().explicit_administrators =
+                        true;
+                }
                 found.mend(plan, stored, config.into());
             }
             _ => found.governing.push(format!("the ClusterConfig ({})", names(&stored.object))),

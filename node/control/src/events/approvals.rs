@@ -6,14 +6,17 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::core::event::Type;
+use octelium_api::{Kind, core::event::Type};
 use octelium_consensus::{State, seal::head, state::keyspace};
 
 use super::{
     found::{Found, Problem, team_of},
     words,
 };
-use crate::{Inner, identity::approvals};
+use crate::{
+    Inner,
+    identity::approvals::{self, Pending},
+};
 
 /// Each sealing has its own nonce, so this changes with every write of an approval.
 pub(super) fn version(state: &State) -> u64 {
@@ -23,7 +26,7 @@ pub(super) fn version(state: &State) -> u64 {
 }
 
 pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
-    for (approval, action) in approvals::pending(inner, state) {
+    for Pending { approval, action, teams } in approvals::pending(inner, state) {
         let (id, user) = (&approval.id, &approval.user);
         let service = approval.call.as_ref().map_or("", |call| call.service.as_str());
         let open = approval.steps.iter().filter(|step| step.approved_at.is_none());
@@ -35,15 +38,23 @@ pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
             false => (format!("{}{id}", approvals::PATH), String::new()),
         };
         let end = words::moment(approval.expires_at.map_or(0, |at| at.seconds));
-        found.add(Problem {
-            kind: Type::ApprovalPending,
-            key: format!("approval/{id}"),
-            is_critical: false,
-            team: team_of(state, service),
-            subject: service,
-            title: format!("{user} needs approval for {} at {}", words::foreign(&action), words::service(service)),
-            detail: format!("It waits for {} until {end}.{command}", words::some(asked)),
-            path: &path,
-        });
+        let of_rules = teams.iter().filter_map(|uid| Some(state.get(Kind::Namespace, uid)?.object.name()));
+        let mut teams: BTreeSet<_> = of_rules.chain([team_of(state, service)]).collect();
+        // The cluster's Notifiers get a team's event too.
+        if teams.len() > 1 {
+            teams.remove("");
+        }
+        for (position, team) in teams.into_iter().enumerate() {
+            found.add(Problem {
+                kind: Type::ApprovalPending,
+                key: if position == 0 { format!("approval/{id}") } else { format!("approval/{id}/{team}") },
+                is_critical: false,
+                team,
+                subject: service,
+                title: format!("{user} needs approval for {} at {}", words::foreign(&action), words::service(service)),
+                detail: format!("It waits for {} until {end}.{command}", words::some(&asked)),
+                path: &path,
+            });
+        }
     }
 }

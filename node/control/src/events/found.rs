@@ -111,7 +111,7 @@ mod tests {
         let events = ["a#090", "b#spent", "c#080"].map(|key| Event { key: key.to_owned(), ..Event::default() }).into();
         let absent = [("d".to_owned(), Outcome::Unknown)].into();
         let found = Found { events, absent, incomplete: vec![Type::KeyExpiring], ..Found::default() };
-        let reading = Reading { parts: vec![found.finish()], restarted_unix: Some(100) };
+        let reading = Reading { parts: vec![found.finish()], restarted_unix: Some(100), namespaces_index: 0 };
         for (kind, key, opened_unix, outcome) in [
             (Type::BudgetWarning, "a#090", 0, Outcome::Open),
             (Type::BudgetWarning, "a#080", 0, Outcome::Superseded),

@@ -28,8 +28,10 @@ const LIMIT_MAX: u32 = 1000;
 const LIMIT_DEFAULT: u32 = 100;
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Each type but that of keys, the methods of which any shows its facts, and whether they show them to teams.
-const SHOWN_BY: [(Type, &[&str], bool); 10] = [
+/// The types whose subject is a Credential.
+const OF_KEYS: [Type; 2] = [Type::KeyExpiring, Type::KeyMakerLeft];
+/// Each other type, the methods of which any shows its facts, and whether they show them to teams.
+const SHOWN_BY: [(Type, &[&str], bool); 11] = [
     (Type::BudgetWarning, &["ListRateLimits"], true),
     (Type::BudgetSpent, &["ListRateLimits"], true),
     (Type::ProviderFailing, &["ListServiceHealth", "ListTargets"], true),
@@ -40,6 +42,7 @@ const SHOWN_BY: [(Type, &[&str], bool); 10] = [
     (Type::ExportFailing, &["GetTraffic"], false),
     (Type::ApprovalPending, &["ReadAccessLog"], true),
     (Type::ToolChanged, &["ReadAccessLog"], true),
+    (Type::AccidentalAdministrator, &["ListAccess"], false),
 ];
 
 /// What a caller may see.
@@ -60,17 +63,21 @@ impl Visible {
                 of_methods.filter(|scope| !matches!(scope, Scope::Teams(teams) if teams.is_empty() || !is_for_teams));
             scopes.extend(open.max_by_key(|scope| *scope == Scope::All).map(|scope| (kind, scope)));
         }
+        if rights.is_some_and(|rights| !(rights.may_read(Kind::User) && rights.may_read(Kind::Credential))) {
+            scopes.remove(&Type::AccidentalAdministrator);
+        }
         let for_keys = rights.filter(|rights| !rights.may_read(Kind::Credential)).cloned();
         match for_keys.as_ref().filter(|rights| rights.lists_by_role(Kind::Credential)) {
-            Some(rights) if rights.teams().next().is_none() => None,
-            Some(rights) => scopes.insert(Type::KeyExpiring, Scope::Teams(rights.teams().map(str::to_owned).collect())),
-            None => scopes.insert(Type::KeyExpiring, Scope::All),
-        };
+            Some(rights) if rights.teams().next().is_none() => {}
+            Some(rights) => scopes.extend(OF_KEYS.map(|kind| (kind, rights.scope_of_roles()))),
+            None => scopes.extend(OF_KEYS.map(|kind| (kind, Scope::All))),
+        }
         Self { scopes, for_keys }
     }
 
     fn is_everything(&self) -> bool {
-        self.for_keys.is_none() && self.scopes.values().filter(|scope| **scope == Scope::All).count() > SHOWN_BY.len()
+        self.for_keys.is_none()
+            && self.scopes.values().filter(|scope| **scope == Scope::All).count() >= OF_KEYS.len() + SHOWN_BY.len()
     }
 
     fn has(&self, state: &State, event: &Event) -> bool {
@@ -83,7 +90,7 @@ impl Visible {
             let key = state.by_name(Kind::Credential, &event.subject);
             key.is_some_and(|key| rights.allows_by(CORE, "ListCredential", Action::reading(Verb::List, &key.object)))
         };
-        is_in_scope && (event.r#type() != Type::KeyExpiring || self.for_keys.as_ref().is_none_or(may_list))
+        is_in_scope && (!OF_KEYS.contains(&event.r#type()) || self.for_keys.as_ref().is_none_or(may_list))
     }
 }
 

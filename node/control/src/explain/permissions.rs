@@ -54,7 +54,10 @@ pub async fn list(
     let answer = |(index, question)| {
         let foresight = foresee(&rights, &own, &state, question)
             .map_err(|(field, message)| Rejection::at(format!("questions[{index}].{field}"), message))?;
-        Ok(in_words(foresight, names_rules))
+        let cause = rights.why_no_roles().filter(|_| matches!(foresight, Foresight::No(None)));
+        let mut permission = in_words(foresight, names_rules);
+        permission.reason.extend(cause.map(|cause| format!(": {cause}")));
+        Ok(permission)
     };
     Ok(ListPermissionsResponse {
         permissions: request.questions.iter().enumerate().map(answer).collect::<Result<_, Rejection>>()?,

@@ -22,7 +22,7 @@ use self::record::Kept;
 pub use self::{
     approver::Obstacle,
     decision::{Decision, DecisionError, Passkey, REASON_BYTES_MAX, Review},
-    request::{Found, RequestError},
+    request::RequestError,
 };
 use crate::{
     Inner,
@@ -83,16 +83,24 @@ fn with_url(inner: &Inner, mut approval: Approval) -> Approval {
     approval
 }
 
-/// The approvals that wait for a person, each with its tool, operation or method. Nothing else of a call is fit to pass on.
-pub(crate) fn pending(inner: &Inner, state: &State) -> Vec<(Approval, String)> {
+/// An approval that waits for a person.
+pub(crate) struct Pending {
+    pub approval: Approval,
+    /// Its tool, operation or method. Nothing else of a call is fit to pass on.
+    pub action: String,
+    /// The uids of the teams whose rules ask for it.
+    pub teams: Vec<String>,
+}
+
+pub(crate) fn pending(inner: &Inner, state: &State) -> Vec<Pending> {
     let all = record::names(state, record::PREFIX).filter_map(|name| Kept::open(state, &inner.store.sealing, name));
     let now = inner.store.now();
-    let live = all.filter(|kept| !kept.record.is_over(state, now)).map(|kept| kept.record.present(state));
-    let named = |approval: Approval| {
-        let name = approval.call.as_ref().map(decision::audited).unwrap_or_default().to_owned();
-        (with_url(inner, approval), name)
-    };
-    live.filter(|approval| approval.state() == approval::State::Pending).map(named).collect()
+    let live = all.filter(|kept| !kept.record.is_over(state, now)).map(|Kept { record, .. }| Pending {
+        approval: with_url(inner, record.present(state)),
+        action: record.approval.call.as_ref().map(decision::audited).unwrap_or_default().to_owned(),
+        teams: record.parties.teams,
+    });
+    live.filter(|pending| pending.approval.state() == approval::State::Pending).collect()
 }
 
 /// Deletes the approvals that have expired, and those whose Session has ended.

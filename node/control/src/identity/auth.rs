@@ -5,6 +5,7 @@
 pub mod credential;
 pub mod generate;
 pub mod last_use;
+pub mod makers;
 pub mod refresh;
 pub mod scope;
 pub mod session;

@@ -21,7 +21,7 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ipnet::Ipv4Net;
-use octelium_actors::sessions::{ConnectionId, SessionEntry, entry::LiveToken};
+use octelium_actors::sessions::{ConnectionId, Principal, SessionEntry, entry::LiveToken};
 use octelium_api::{
     core::session::status::{self, last_connection::Reason},
     meta::DualStackNetwork,
@@ -86,7 +86,7 @@ pub struct TunnelTable {
     node: u64,
     /// Each with the client's address.
     tunnels: RwLock<HashMap<ConnectionId, (Tunnel, Ipv4Addr)>>,
-    /// The part of the budget that each User's tunnels share, by the User's uid.
+    /// The part of the budget that the tunnels of each team and each User share, by their uids.
     shares: Mutex<HashMap<String, Weak<Budget>>>,
     reports: Reports,
     /// True once the node stops. Each tunnel holds a receiver.
@@ -154,16 +154,25 @@ impl TunnelTable {
         }
     }
 
-    fn share_of(&self, user: &str) -> Arc<Budget> {
+    /// A team's Users divide their team's part.
+    fn share_of(&self, principal: &Principal) -> Arc<Budget> {
+        let (whole, user) = (&self.settings.budget, &principal.user().uid);
+        match principal.only_team() {
+            Some(team) => self.part_of(&self.part_of(whole, team.uid), user),
+            None => self.part_of(whole, user),
+        }
+    }
+
+    fn part_of(&self, whole: &Arc<Budget>, uid: &str) -> Arc<Budget> {
         let mut shares = self.shares.lock();
-        if let Some(share) = shares.get(user).and_then(Weak::upgrade) {
+        if let Some(share) = shares.get(uid).and_then(Weak::upgrade) {
             return share;
         }
         if shares.len() == shares.capacity() {
             shares.retain(|_, share| share.strong_count() > 0);
         }
-        let share = self.settings.budget.share();
-        shares.insert(user.to_owned(), Arc::downgrade(&share));
+        let share = whole.share();
+        shares.insert(uid.to_owned(), Arc::downgrade(&share));
         share
     }
 }
@@ -224,7 +233,7 @@ pub(crate) async fn open(
             peer_address: None,
         }),
         has_stream: options.carries_packets,
-        budget: table.share_of(&session.user.reference.uid),
+        budget: table.share_of(&session.principal),
         host: (table.settings.host)(id, address),
     });
     let state = ConnectionState {

@@ -343,7 +343,7 @@ fn known_client(inner: &Inner, (id, secret): &(String, String)) -> Result<Verifi
         &PresentedToken { token: secret, wanted: Type::Oauth2, verifier: &[], is_use: false },
     )?;
     let known_id = verified.credential.status.as_ref().map_or("", |status| &status.id);
-    match bool::from(known_id.as_bytes().ct_eq(id.as_bytes())) && !session::is_off(&verified.user) {
+    match bool::from(known_id.as_bytes().ct_eq(id.as_bytes())) && !session::has_left(plan.state(), &verified.user) {
         true => Ok(verified),
         false => Err(invalid_client()),
     }

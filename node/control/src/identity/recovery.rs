@@ -1,10 +1,9 @@
 //! What log-ins must know of a rescue, and of a rotation after a theft.
 
+pub use octelium_actors::access::ROOT;
 use octelium_api::core::Credential;
 use octelium_consensus::{State, state::keyspace};
 
-/// The name of the administrator's User.
-pub const ROOT: &str = "root";
 /// Begins the names of the Credentials that a rescue makes.
 pub const CREDENTIAL_PREFIX: &str = "root-rescue-";
 /// Exists from the switch until the last old Session has ended. Till then, one of those can still vouch for a new Session, so

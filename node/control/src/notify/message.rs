@@ -130,6 +130,8 @@ fn summary(events: &[&Event], is_resolved: bool, page: &str) -> Event {
         Type::ExportFailing => "failing exports",
         Type::ApprovalPending => "pending approvals",
         Type::ToolChanged => "changed tools",
+        Type::AccidentalAdministrator => "accidental administrators",
+        Type::KeyMakerLeft => "keys of people who have left",
         Type::Unset => "events",
     };
     let named = events.iter().filter(|event| !event.key.is_empty()).take(EXAMPLES_MAX);

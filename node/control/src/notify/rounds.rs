@@ -2,7 +2,12 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use octelium_api::{Kind, Object, core::Event, name};
+use octelium_api::{
+    Kind, Object,
+    core::{Event, event::Type},
+    level::Level,
+    name,
+};
 use octelium_consensus::{Write, state::keyspace::NOTIFIERS};
 use tokio::time::{Instant, sleep};
 
@@ -14,13 +19,16 @@ use super::{
 use crate::{
     Inner,
     change::rejection::Rejection,
-    events::{self, Reading},
+    events::{self, Outcome, Reading},
 };
 
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// The most keys of deleted Notifiers that one round removes.
 const ORPHANS_MAX: usize = 5_000;
+
+/// A leader without [`Level::MEMBERS`] would report these as resolved, so they wait until all nodes have it.
+const NEWER_TYPES: [Type; 2] = [Type::AccidentalAdministrator, Type::KeyMakerLeft];
 
 /// By the uids of their Notifiers.
 type Planners = HashMap<String, Planner>;
@@ -52,7 +60,13 @@ async fn round(inner: &Arc<Inner>, planners: &mut Planners) -> Result<(), Reject
         return Ok(());
     }
     let (reading, own, mut taken) = (Box::pin(events::read(inner)).await, inner.clone(), std::mem::take(planners));
-    let planning = tokio::task::spawn_blocking(move || (plan_all(&own, &reading, &mut taken), taken));
+    let has_newer = reading.events().any(|event| NEWER_TYPES.contains(&event.r#type()));
+    let replica = &inner.store.replica;
+    let is_mixed = has_newer
+        && !replica.knows_level(Level::MEMBERS)
+        && Box::pin(replica.check_level(Level::MEMBERS)).await.is_err();
+    let withheld: &[Type] = if is_mixed { &NEWER_TYPES } else { &[] };
+    let planning = tokio::task::spawn_blocking(move || (plan_all(&own, &reading, withheld, &mut taken), taken));
     let Ok((all, taken)) = planning.await else { return Ok(()) };
     for planned in &all {
         Box::pin(commit(inner, planned)).await?;
@@ -62,15 +76,19 @@ async fn round(inner: &Arc<Inner>, planners: &mut Planners) -> Result<(), Reject
     Ok(())
 }
 
-fn plan_all(inner: &Inner, reading: &Reading, planners: &mut Planners) -> Vec<Planned> {
+fn plan_all(inner: &Inner, reading: &Reading, withheld: &[Type], planners: &mut Planners) -> Vec<Planned> {
     let (state, now, unix) = (inner.store.state(), (inner.hooks.clock.monotonic)(), inner.store.now().unix());
     planners.retain(|uid, _| state.get(Kind::Notifier, uid).is_some());
+    let events = || reading.events().filter(|event| !withheld.contains(&event.r#type()));
     // The cluster's own Notifiers, which have no team, get all events.
-    let mut by_team = HashMap::<Option<&str>, Vec<&Event>>::from([(None, reading.events().collect())]);
-    for event in reading.events().filter(|event| !event.team.is_empty()) {
+    let mut by_team = HashMap::<Option<&str>, Vec<&Event>>::from([(None, events().collect())]);
+    for event in events().filter(|event| !event.team.is_empty()) {
         by_team.entry(Some(event.team.as_str())).or_default().push(event);
     }
-    let outcome = |told: &Told| reading.outcome(told.event.r#type(), &told.event.key, told.opened_unix);
+    let outcome = |told: &Told| match told.event.r#type() {
+        kind if withheld.contains(&kind) => Outcome::Unknown,
+        kind => reading.outcome(kind, &told.event.key, told.opened_unix),
+    };
     let (mut all, page) = (Vec::new(), page(inner));
     for stored in state.list(Kind::Notifier) {
         let Object::Notifier(resource) = &stored.object else { continue };

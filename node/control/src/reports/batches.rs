@@ -8,7 +8,7 @@ use octelium_consensus::state::{budgets::Unit, keyspace::PENDING_BATCHES};
 use prost_types::Timestamp;
 use tonic::Code;
 
-use super::scope::Scope;
+use super::{scope::Scope, usage::sight::Sight};
 use crate::{
     Inner,
     change::{plan::Actor, rejection::Rejection, revision::Subject},
@@ -25,8 +25,7 @@ pub(crate) async fn list(
     let state = inner.store.state();
     let all = state.key_names(PENDING_BATCHES).filter_map(|name| stored::open(&state, &inner.store.sealing, name));
     let mut batches: Vec<_> = all
-        .map(shown)
-        .filter_map(|batch| within(scope, batch))
+        .filter_map(|pending: Pending| Some(within(Sight::of(&pending.labels, scope, &state)?, shown(pending))))
         .filter(|batch| request.user.is_empty() || batch.user == request.user)
         .collect();
     batches.sort_by_key(|batch| batch.created_at.map(|at| at.seconds));
@@ -35,13 +34,13 @@ pub(crate) async fn list(
     Ok(ListBatchesResponse { batches, total })
 }
 
-/// At a Service of others, a team sees its Users' batches without their provider.
-fn within(scope: &Scope, batch: PendingBatch) -> Option<PendingBatch> {
-    if scope.has(&batch.service) {
-        return Some(batch);
+/// At a Service of others, a team sees the batches that it pays for without their provider.
+fn within(sight: Sight, batch: PendingBatch) -> PendingBatch {
+    if sight == Sight::Whole {
+        return batch;
     }
     let (provider, provider_id, problem) = Default::default();
-    scope.has(&batch.user).then_some(PendingBatch { provider, provider_id, problem, ..batch })
+    PendingBatch { provider, provider_id, problem, ..batch }
 }
 
 /// Frees a batch's reservation. Its record stays, so that it is still charged if it ends.

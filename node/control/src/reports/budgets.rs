@@ -18,7 +18,7 @@ use octelium_actors::{
 };
 use octelium_api::{
     Kind, Object,
-    budget::{self, Subject},
+    budget::{self, Holders, Subject},
     control::{RateLimit, rate_limit::Unit},
     core::{
         Budget,
@@ -76,7 +76,7 @@ pub(super) fn in_force(inner: &Inner, limited: Option<&Limited<'_>>, with_unused
     for stored in moment.state.list(Kind::Budget) {
         if let Object::Budget(Budget { spec: Some(spec), .. }) = &stored.object
             && !spec.is_shadow
-            && limited.is_none_or(|limited| limited.is_subject(Subject::of(spec)))
+            && limited.is_none_or(|limited| limited.is_limited_by(stored.object.name(), spec))
         {
             wanted.insert(stored.object.name(), spec);
         }
@@ -86,7 +86,7 @@ pub(super) fn in_force(inner: &Inner, limited: Option<&Limited<'_>>, with_unused
         own_key.as_ref().is_none_or(|own| key == own || !(key.starts_with(USER) || key.starts_with(END_USER)))
     };
     let mut counts = moment.counts(|name, key| is_own(key) && wanted.contains_key(name));
-    counts.retain(|count| !count.budget.is_shadow && (count.spent > 0 || count.held > 0));
+    counts.retain(|count| !count.budget.is_shadow && !count.is_of_deleted_user && (count.spent > 0 || count.held > 0));
     let mut all: Vec<_> =
         counts.iter().filter_map(|count| Some(count.shown(wanted.get(&*count.budget.name)?))).collect();
     if !with_unused {
@@ -103,8 +103,11 @@ pub(super) fn in_force(inner: &Inner, limited: Option<&Limited<'_>>, with_unused
             else {
                 continue;
             };
-            let id = &terms.account_id("", key, moment.unix_nanos);
-            all.push(Count { id, budget, key, period, limit: terms.limit, spent: 0, held: 0 }.shown(spec));
+            let id = &terms.account_id("", &amounts.holders_in(key, &moment.state).key(key), moment.unix_nanos);
+            all.push(
+                Count { id, budget, key, period, limit: terms.limit, spent: 0, held: 0, is_of_deleted_user: false }
+                    .shown(spec),
+            );
         }
     }
     all
@@ -124,6 +127,8 @@ struct Count<'a> {
     limit: u64,
     spent: u64,
     held: u64,
+    /// Then it is only a part of the sum.
+    is_of_deleted_user: bool,
 }
 
 impl Count<'_> {
@@ -139,7 +144,7 @@ impl Count<'_> {
             unit: Unit::MicroDollars.into(),
             period: self.period.to_owned(),
             warn_at: spec.warn_at.clone(),
-            team: subject.team().unwrap_or_default().to_owned(),
+            team: budget::limited_team(&self.budget.name, spec).unwrap_or_default().to_owned(),
             subject: subject.member().map_or_else(|| "everyone".to_owned(), |(kind, name)| format!("{kind}/{name}")),
             ..RateLimit::default()
         }
@@ -168,20 +173,34 @@ impl Moment {
     /// The accounts that requests would count in now. `is_wanted` gets the Budget's name and the account's key.
     fn counts(&self, is_wanted: impl Fn(&str, &str) -> bool) -> Vec<Count<'_>> {
         let counts = self.state.budgets().current().filter_map(|(id, account)| {
-            let (key, period) = (account.name.key.as_str(), account.name.period.as_str());
+            let ((holders, key), period) = (Holders::split(&account.name.key), account.name.period.as_str());
             let name = budget::name_of(&account.name.shared_as)?.trim_end_matches(SHADOW_SUFFIX);
             let budget = self.routes.budgets.get(name).filter(|_| is_wanted(name, key))?;
-            let terms = &budget.amounts.as_ref().ok()?.of_account(key, self.unix_nanos)?.budget;
+            let amounts = budget.amounts.as_ref().ok()?;
+            let present = amounts.holders_in(key, &self.state);
+            if (holders.team, holders.subject) != (present.team, present.subject) {
+                return None;
+            }
+            let terms = &amounts.of_account(key, self.unix_nanos)?.budget;
             // The log also keeps the accounts of earlier periods, and of what the Budget said before.
             let is_current = if key.len() + size_of::<char>() <= CounterName::KEY_BYTES_MAX {
-                terms.account_id("", key, self.unix_nanos) == *id
+                terms.account_id("", &account.name.key, self.unix_nanos) == *id
             } else {
                 // The key may have been cut off.
                 *terms.plugin == account.name.plugin && terms.period.name_at(self.unix_nanos) == period
             };
             is_current.then(|| {
                 let (spent, held) = (account.used(self.log_time), account.reserved(self.log_time));
-                Count { id, budget, key, period, limit: terms.limit, spent, held }
+                Count {
+                    id,
+                    budget,
+                    key,
+                    period,
+                    limit: terms.limit,
+                    spent,
+                    held,
+                    is_of_deleted_user: holders != present,
+                }
             })
         });
         counts.collect()
@@ -199,7 +218,8 @@ impl Moment {
             .fold((0, 0), |sum, count| (count.spent.saturating_add(sum.0), count.held.saturating_add(sum.1)));
         let people = |prefix: &str| {
             let one = |it: &Count<'_>| Some(balance(it.key.strip_prefix(prefix)?, Some(it.limit), it.spent, it.held));
-            counts.iter().filter_map(one).take(if read == Read::One { BALANCES_MAX } else { 0 }).collect()
+            let present = counts.iter().filter(|count| !count.is_of_deleted_user);
+            present.filter_map(one).take(if read == Read::One { BALANCES_MAX } else { 0 }).collect()
         };
         Some(Status {
             period: amounts.period_at(self.unix_nanos),

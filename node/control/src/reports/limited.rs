@@ -1,9 +1,15 @@
 //! A User, a key or a team, and which budgets limit it.
 
-use octelium_api::{Kind, Object, budget::Subject, core::Credential, login, name};
+use octelium_api::{
+    Kind, Object,
+    budget::{Subject, limited_team},
+    core::{Credential, budget::Spec},
+    login, name,
+};
 use octelium_consensus::State;
 use uuid::Uuid;
 
+use super::scope::Scope;
 use crate::change::rejection::Rejection;
 
 pub(super) enum Limited<'a> {
@@ -18,6 +24,8 @@ pub(super) struct Caller<'a> {
     user: &'a str,
     groups: Vec<&'a str>,
     keys: Vec<&'a str>,
+    /// Those that it belongs to or is a member of.
+    teams: Vec<&'a str>,
     /// What plugins count it by, like `user:UID`.
     counted_as: Vec<String>,
 }
@@ -56,7 +64,17 @@ impl<'a> Limited<'a> {
             caller.groups = user.spec.iter().flat_map(|spec| &spec.groups).chain(given).map(String::as_str).collect();
             caller.counted_as.push(format!("user:{}", object.uid()));
         }
+        let groups: Vec<_> = caller.groups.iter().map(|group| (*group).to_owned()).collect();
+        caller.teams = match name::suffix(caller.user) {
+            Some(own) => vec![own],
+            None => state.memberships(caller.user, &groups).into_iter().map(|team| team.object.name()).collect(),
+        };
         Ok(Some(Self::Caller(caller)))
+    }
+
+    /// Whether it is a caller that works for one of these teams.
+    pub fn works_for(&self, scope: &Scope) -> bool {
+        matches!((self, scope), (Self::Caller(caller), Scope::Teams(teams)) if caller.teams.iter().any(|it| teams.contains(it)))
     }
 
     /// The User whose amounts are wanted. A team wants everybody's.
@@ -67,15 +85,15 @@ impl<'a> Limited<'a> {
         }
     }
 
-    /// Whether a Budget for this subject limits it.
-    pub fn is_subject(&self, subject: Subject<'_>) -> bool {
-        match (self, subject) {
-            (Self::Team(team), _) => subject.team() == Some(*team),
+    /// Whether the Budget with this name limits it.
+    pub fn is_limited_by(&self, name: &str, spec: &Spec) -> bool {
+        match (self, Subject::of(spec)) {
+            (Self::Team(team), _) => limited_team(name, spec) == Some(*team),
             (Self::Caller(_), Subject::Everyone) => true,
             (Self::Caller(caller), Subject::Group(group)) => caller.groups.contains(&group),
             (Self::Caller(caller), Subject::User(user)) => caller.user == user,
             (Self::Caller(caller), Subject::Key(key)) => caller.keys.contains(&key),
-            (Self::Caller(caller), Subject::Team(team)) => name::suffix(caller.user) == Some(team),
+            (Self::Caller(caller), Subject::Team(team)) => caller.teams.contains(&team),
         }
     }
 

@@ -12,6 +12,7 @@ use std::{
 use octelium_actors::{
     Views,
     rate_limiter::{CounterId, SHADOW_SUFFIX, counter_name},
+    router::Routes,
 };
 use octelium_api::{
     Kind, Object, budget,
@@ -20,7 +21,7 @@ use octelium_api::{
         ResetRateLimitsResponse, rate_limit,
     },
     core::service::spec::config::llm::plugin,
-    llm,
+    llm, name,
     team::{self, Role},
 };
 use octelium_consensus::{
@@ -77,7 +78,7 @@ impl Named {
         let Name { id, service_uid, plugin, key, shared_as, .. } = account.current_name().clone();
         match budget::name_of(&shared_as) {
             // A Budget belongs to no Service.
-            Some(_) => Self { id, plugin: shared_as, key, ..Self::default() },
+            Some(_) => Self { id, plugin: shared_as, key: budget::readable_key(&key).to_owned(), ..Self::default() },
             None => Self { id, service_uid, plugin, key, shared_as },
         }
     }
@@ -129,7 +130,9 @@ pub(crate) async fn list(
     let selector = Selector::of(&state, scope.clone(), request.selector.as_ref())?;
     let mut counters: Vec<(CounterDigest, RateLimit)> =
         state.grants().counters().map(|(id, counter)| (*id, shown(id, counter, now))).collect();
-    counters.extend(state.budgets().current().map(|(id, account)| (*id, shown_budget(id, account, now))));
+    let routes = inner.store.views.routes.load_full();
+    let accounts = state.budgets().current().filter(|(_, it)| !has_former_holder(&it.name, &routes, &state));
+    counters.extend(accounts.map(|(id, account)| (*id, shown_budget(id, account, now))));
     counters.retain(|(_, shown)| shown.used > 0 || shown.held > 0);
     counters.sort_by(|(_, a), (_, b)| fullness(b).total_cmp(&fullness(a)).then_with(|| b.used.cmp(&a.used)));
     let (mut total, mut rate_limits) = (0, Vec::new());
@@ -158,6 +161,14 @@ pub(crate) async fn list(
     }
     // Only older nodes leave counters out.
     Ok(ListRateLimitsResponse { rate_limits, total, is_partial: false, unnamed })
+}
+
+/// Whether an account of a Budget is that of a deleted User, key or team. It would pass for a namesake's.
+fn has_former_holder(account: &Name, routes: &Routes, state: &State) -> bool {
+    let name = budget::name_of(&account.shared_as).map(|name| name.trim_end_matches(SHADOW_SUFFIX));
+    let amounts = name.and_then(|name| routes.budgets.get(name)?.amounts.as_ref().ok());
+    let (holders, key) = budget::Holders::split(&account.key);
+    amounts.is_some_and(|amounts| amounts.holders_in(key, state) != holders)
 }
 
 /// Empties the counters that were asked for.
@@ -207,10 +218,14 @@ async fn write(
     done: &str,
 ) -> Result<u64, Rejection> {
     let (mut index, named) = (0, selector.cloned().unwrap_or_default());
+    // The first name tells the history whose act it is.
+    let of_team =
+        budget::name_of(&named.plugin).filter(|name| name::suffix(name).is_some() && named.service.is_empty());
+    let names = of_team.map_or([&*named.service, &named.plugin, &named.key], |name| [name, "budget", &named.key]);
     for part in ids.chunks(RESETS_MAX) {
         let changing = inner.store.change(actor, |plan| {
             plan.key(change(part.to_vec()));
-            plan.record(Subject::RateLimit.act(&[&named.service, &named.plugin, &named.key], done));
+            plan.record(Subject::RateLimit.act(&names, done));
             Ok::<_, Rejection>(())
         });
         index = changing.await?.index;
@@ -292,9 +307,11 @@ impl Selector {
         all: bool,
     ) -> Result<Self, Rejection> {
         let selector = Self { is_for_change: true, ..Self::of(state, scope::of(actor, Role::Owner), selector)? };
+        let budget = budget::name_of(&selector.plugin).map(|name| name.trim_end_matches(SHADOW_SUFFIX));
+        let is_own = selector.uid.is_some() || budget.is_some_and(|name| selector.scope.has(name));
         match (selector.is_empty(), all) {
-            _ if selector.scope != Scope::All && selector.uid.is_none() => {
-                Err(scope::refusal("selector.service", "name a Service of your teams"))
+            _ if selector.scope != Scope::All && !is_own => {
+                Err(scope::refusal("selector.service", "name a Service of your teams, or one of their own Budgets"))
             }
             (true, false) => Err(Rejection::at("selector", "say which counters, or that it is all of them")),
             (false, true) => Err(Rejection::at("all", "either all counters, or those that are selected")),
@@ -337,14 +354,14 @@ impl Selector {
         self.uid.is_none() && self.plugin.is_empty() && self.key.is_empty()
     }
 
-    /// A team has the counters of its Services. It sees the Budgets that limit it, but can't empty them.
+    /// A team has the counters of its Services. It sees the Budgets that limit it, but can empty only its own.
     fn is_in_scope(&self, state: &State, named: &Named) -> bool {
         let real = |name: &str| name.trim_end_matches(SHADOW_SUFFIX).to_owned();
         match budget::name_of(&named.plugin).filter(|_| named.service_uid.is_empty()) {
+            Some(name) if self.is_for_change => self.scope.has(&real(name)),
             Some(name) => {
                 let team = state.by_name(Kind::Budget, &real(name)).and_then(|stored| team::limited_by(&stored.object));
-                !self.is_for_change
-                    && matches!(&self.scope, Scope::Teams(own) if team.is_some_and(|team| own.contains(team)))
+                matches!(&self.scope, Scope::Teams(own) if team.is_some_and(|team| own.contains(team)))
             }
             None if named.shared_as.is_empty() => self.scope.has(&name_of(state, Kind::Service, &named.service_uid)),
             None => self.scope.has(&real(&named.shared_as)),

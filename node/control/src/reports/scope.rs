@@ -10,7 +10,7 @@ use crate::change::{
     list,
     plan::Actor,
     rejection::{Rejection, Violation},
-    rights::FORBIDDEN,
+    rights::{FORBIDDEN, Teams},
 };
 
 /// Begins a question that is limited. A node that doesn't know it takes it for the id of a counter, and answers with nothing.
@@ -24,6 +24,9 @@ struct Limited {
     teams: Vec<String>,
     #[prost(bytes = "vec", tag = "2")]
     question: Vec<u8>,
+    /// In the order of `teams`. Nodes below level 14 send none.
+    #[prost(string, repeated, tag = "3")]
+    uids: Vec<String>,
 }
 
 /// What the present call may report on, or with `Role::Owner` act on.
@@ -35,14 +38,18 @@ pub(crate) fn of(actor: &Actor, role: Role) -> Scope {
 /// A question to the nodes, which they answer within `scope`.
 pub(crate) fn limit(scope: &Scope, question: Vec<u8>) -> Vec<u8> {
     let Scope::Teams(teams) = scope else { return question };
-    [&QUESTION[..], &Limited { teams: teams.iter().cloned().collect(), question }.encode_to_vec()].concat()
+    let (teams, uids) = teams.0.clone().into_iter().unzip();
+    [&QUESTION[..], &Limited { teams, question, uids }.encode_to_vec()].concat()
 }
 
 /// The inverse of [`limit`].
-pub(crate) fn split(question: &[u8]) -> (Scope, Vec<u8>) {
+pub(crate) fn split(state: &State, question: &[u8]) -> (Scope, Vec<u8>) {
     let Some(limited) = question.strip_prefix(QUESTION) else { return (Scope::All, question.to_vec()) };
-    let Limited { teams, question } = Limited::decode(limited).unwrap_or_default();
-    (Scope::Teams(teams.into_iter().collect()), question)
+    let Limited { teams, question, uids } = Limited::decode(limited).unwrap_or_default();
+    if uids.is_empty() {
+        return (Scope::of_teams(teams.iter().filter_map(|team| state.team(team))), question);
+    }
+    (Scope::Teams(Teams(teams.into_iter().zip(uids).collect())), question)
 }
 
 /// A refusal that the call's record shows as a denial.

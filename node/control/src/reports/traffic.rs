@@ -42,7 +42,7 @@ pub(crate) fn answer(
     question: &[u8],
 ) -> Option<Vec<u8>> {
     let Ok(question) = Question::decode(question.strip_prefix(QUESTION)?) else { return Some(Vec::new()) };
-    let mut report = Report::of_node(&views.traffic, scope, &question);
+    let mut report = Report::of_node(&views.traffic, &views.routes.load_full(), scope, &question);
     report.nodes.push(node);
     match question.is_about_health {
         true => report.problems = health::problems(views, scope, &question.services),

@@ -2,6 +2,7 @@
 
 mod excerpt;
 mod query;
+pub(super) mod sight;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -62,8 +63,27 @@ pub(crate) async fn get(
     scope: &Scope,
     request: SummarizeUsageRequest,
 ) -> Result<SummarizeUsageResponse, Rejection> {
+    summarize(inner, scope, Query::new(&request)?, request.skip_latest).await
+}
+
+/// The same for the one User of the request's name that has this ledger uid.
+pub(crate) async fn of_user(
+    inner: &Inner,
+    uid: &str,
+    request: SummarizeUsageRequest,
+) -> Result<SummarizeUsageResponse, Rejection> {
     let mut query = Query::new(&request)?;
-    let mut warnings = if request.skip_latest { Vec::new() } else { flush(inner).await };
+    query.user_uid = Some(uid.to_owned());
+    summarize(inner, &Scope::All, query, request.skip_latest).await
+}
+
+async fn summarize(
+    inner: &Inner,
+    scope: &Scope,
+    mut query: Query,
+    skips_latest: bool,
+) -> Result<SummarizeUsageResponse, Rejection> {
+    let mut warnings = if skips_latest { Vec::new() } else { flush(inner).await };
     if *scope != Scope::All && !warnings.is_empty() {
         warnings = vec![scope::NODE_MISSING.to_owned()];
     }

@@ -7,7 +7,7 @@ use octelium_api::{Kind, control::Revision};
 use octelium_consensus::Write;
 
 pub(crate) use self::{
-    read::{get, list},
+    read::{get, list, reading},
     rollback::rollback,
 };
 use crate::{

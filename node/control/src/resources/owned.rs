@@ -15,6 +15,7 @@ use std::{
 use octelium_api::{
     Kind, Object,
     control::revision::Source,
+    grants,
     kubernetes::{self, ADOPT, ADOPTED, OWNER, SOURCE},
     validate,
 };
@@ -313,7 +314,10 @@ fn plan_valid(
     };
     outcomes.extend(changes.iter().map(|change| (change.key(), Ok(String::new()))));
     for object in proposal.touched.values().filter_map(|touched| touched.after.as_ref()) {
-        outcomes.insert(key(object), Ok(object.resource_version().to_owned()));
+        // A deletion may amend a resource whose own document was refused, or is yet to come.
+        if let Some(Ok(version)) = outcomes.get_mut(&key(object)) {
+            object.resource_version().clone_into(version);
+        }
     }
     Ok((outcomes, proposal))
 }
@@ -327,6 +331,9 @@ fn enter(plan: &mut Plan, team: Option<&TeamNamespace>, change: &Change) -> Resu
                 plan.set_system_label(&id, OWNER, Some(&document.owner.object));
                 plan.set_system_label(&id, SOURCE, Some(&document.owner.source));
                 plan.set_system_label(&id, ADOPTED, document.owner.adopt.as_deref());
+                if let Some(object) = plan.get_mut(&id) {
+                    grants::keep_ended(object);
+                }
             }
         }
         Change::Delete((kind, name)) => {

@@ -29,6 +29,7 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 /// No list goes on for longer.
 const AGE_MAX: Duration = Duration::from_secs(600);
 const LISTS_MAX: usize = 256;
+const LISTS_PER_TEAM_MAX: usize = 64;
 const LISTS_PER_CALLER_MAX: usize = 32;
 /// Items in all lists together, which take 8 bytes each.
 const ITEMS_MAX: usize = 8 << 20;
@@ -170,10 +171,15 @@ impl Pages {
             forget_later(Arc::downgrade(self));
         }
         let caller = list.query.caller.clone();
+        let team = list.team().map(str::to_owned);
         lists.push(list);
         let of_caller = |list: &OpenList| list.query.caller == caller;
         if lists.iter().filter(|list| of_caller(list)).count() > LISTS_PER_CALLER_MAX {
             remove_oldest(&mut lists, of_caller);
+        }
+        let of_team = |list: &OpenList| team.is_some() && list.team() == team.as_deref();
+        if lists.iter().filter(|list| of_team(list)).count() > LISTS_PER_TEAM_MAX {
+            remove_oldest(&mut lists, of_team);
         }
         while lists.len() > LISTS_MAX || lists.iter().map(|list| list.items.len()).sum::<usize>() > ITEMS_MAX {
             remove_oldest(&mut lists, |_| true);
@@ -188,6 +194,11 @@ struct Source {
 }
 
 impl OpenList {
+    /// The uid of the team that has made its caller.
+    fn team(&self) -> Option<&str> {
+        Some(self.state.team_of(&self.state.get(Kind::Session, &self.query.caller)?.object)?.uid)
+    }
+
     fn resume(&mut self, now: Instant, is_same: bool) -> Source {
         self.used = now;
         Source { index: self.index, state: self.state.clone(), items: is_same.then(|| self.items.clone()) }

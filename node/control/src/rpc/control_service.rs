@@ -24,10 +24,10 @@ use crate::{
     change::rejection::Rejection,
     cluster::{backup, key_rotation, nodes},
     explain::{
-        impact, permissions, policy_test, tools,
+        impact, permissions, policy_test, review, tools,
         why::{self, Rights},
     },
-    identity::{login::Logins, user_tokens},
+    identity::{login::Logins, members, offboarding, user_tokens},
     reports::{access_log, batches, cache, content, models, prices, rate_limits, scope, traffic, usage},
     resources::{apply, certificates, history, lock, price_table, wait},
     rpc::{call::actor, serve::serve},
@@ -67,6 +67,22 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(impact::replay(&self.0, actor, rights, scope, request.into_inner()).await?))
     }
 
+    async fn list_access(
+        &self,
+        request: Request<api::ListAccessRequest>,
+    ) -> Result<Response<api::ListAccessResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ListAccess")?;
+        Ok(Response::new(review::list(&self.0, &actor, request.into_inner()).await?))
+    }
+
+    async fn compare_access(
+        &self,
+        request: Request<api::CompareAccessRequest>,
+    ) -> Result<Response<api::CompareAccessResponse>, Status> {
+        let actor = actor(&request, SERVICE, "CompareAccess")?;
+        Ok(Response::new(review::compare::compare(&self.0, actor, request.into_inner()).await?))
+    }
+
     async fn wait_for_index(
         &self,
         request: Request<WaitForIndexRequest>,
@@ -86,6 +102,22 @@ serve!(impl ControlService for ControlApi {
     async fn set_lock(&self, request: Request<SetLockRequest>) -> Result<Response<SetLockResponse>, Status> {
         let actor = actor(&request, SERVICE, "SetLock")?;
         Ok(Response::new(lock::set(&self.0, &actor, request.get_ref()).await?))
+    }
+
+    async fn list_team_members(
+        &self,
+        request: Request<api::ListTeamMembersRequest>,
+    ) -> Result<Response<api::ListTeamMembersResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ListTeamMembers")?;
+        Ok(Response::new(members::list(&self.0, &actor, request.into_inner()).await?))
+    }
+
+    async fn get_offboarding(
+        &self,
+        request: Request<api::GetOffboardingRequest>,
+    ) -> Result<Response<api::Offboarding>, Status> {
+        let actor = actor(&request, SERVICE, "GetOffboarding")?;
+        Ok(Response::new(offboarding::get(&self.0, &actor, request.into_inner().user).await?))
     }
 
     async fn get_console_link(

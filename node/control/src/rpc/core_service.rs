@@ -8,7 +8,7 @@ use octelium_api::{
     core::{main_service_server::MainService, *},
     duration,
     meta::{DeleteOptions, GetOptions, ObjectReference, OperationResult},
-    name,
+    name, status,
 };
 use octelium_consensus::{Expected, State, Stored};
 use prost::Message;
@@ -20,7 +20,7 @@ use crate::{
     change::{
         draft::Draft,
         list::{self, contains},
-        plan::{Actor, Mode},
+        plan::{Actor, Mode, Proposal},
         rejection::Rejection,
         rights::Verb,
     },
@@ -35,6 +35,8 @@ use crate::{
 };
 
 const SERVICE: &str = "octelium.api.main.core.v1.MainService";
+/// Many gRPC clients accept only 8 KiB of metadata.
+const WARNING_BYTES_MAX: usize = 4 << 10;
 
 /// Serves `octelium.api.main.core.v1.MainService`.
 pub struct CoreApi(pub Arc<Inner>);
@@ -176,7 +178,8 @@ impl CoreApi {
         });
         let done = done.await?;
         let object = done.object(&done.value).cloned();
-        answer(object.ok_or_else(|| Status::unavailable("the resource was deleted meanwhile"))?)
+        let response = answer(object.ok_or_else(|| Status::unavailable("the resource was deleted meanwhile"))?)?;
+        Ok(with_warnings(response, &done.proposal))
     }
 
     /// An update may name a resource by its uid alone.
@@ -209,14 +212,33 @@ impl CoreApi {
     ) -> Result<Response<OperationResult>, Status> {
         let expected = if_match(request.metadata(), Mode::Update)?;
         let options = request.into_inner();
+        if matches!(kind, Kind::User | Kind::Service | Kind::Namespace) {
+            // A grant that this node hasn't heard of must end too.
+            self.0.store.catch_up().await?;
+        }
         let done = self.0.store.change(&actor, |plan| {
             let stored = actor.find(plan.state(), (Verb::Delete, kind), (&options.uid, &options.name), "")?.clone();
             plan.delete(stored, "", expected.as_ref());
             Ok::<_, Rejection>(())
         });
-        done.await?;
-        Ok(Response::new(OperationResult {}))
+        Ok(with_warnings(Response::new(OperationResult {}), &done.await?.proposal))
     }
+}
+
+fn with_warnings<T>(mut response: Response<T>, proposal: &Proposal) -> Response<T> {
+    let mut bytes = 0;
+    for warning in proposal.warnings() {
+        bytes += warning.len();
+        let is_full = bytes > WARNING_BYTES_MAX;
+        let text = if is_full { "more warnings are left out" } else { &warning };
+        if let Ok(value) = text.replace(|sign| !matches!(sign, ' '..='~'), "?").parse() {
+            response.metadata_mut().append(status::WARNING, value);
+        }
+        if is_full {
+            break;
+        }
+    }
+    response
 }
 
 /// What the metadata `if-match` (RFC 9110 §13.1.1, with a `resourceVersion` as the tag) asks for. The resource's own

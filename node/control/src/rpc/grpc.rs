@@ -146,9 +146,9 @@ impl Grpc {
     fn dispatch(&mut self, request: Request<Body>) -> Answer {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.split_once('/'));
         let is_read = descriptor::is_read(request.uri().path());
-        let has_changes = path
-            .is_some_and(|(_, method)| matches!(method, "Apply" | "TestPolicies" | "ReplayAccessLog"))
-            && !request.extensions().get::<Arc<Rights>>().is_some_and(|rights| rights.is_by_role());
+        let has_changes = path.is_some_and(|(_, method)| {
+            matches!(method, "Apply" | "TestPolicies" | "ReplayAccessLog" | "CompareAccess")
+        }) && !request.extensions().get::<Arc<Rights>>().is_some_and(|rights| rights.is_by_role());
         match path.map(|(service, _)| service) {
             Some("octelium.api.main.user.v1.MainService") if is_read => {
                 self.after_catch_up(self.user.clone().call(request))

@@ -62,17 +62,28 @@ fn wanted(session: &Arc<SessionEntry>, number: u32, blocks: &[rule::Approval]) -
     let origin = Arc::new(Origin::BuiltIn("test".to_owned()));
     let rule = |block: &rule::Approval| {
         let (origin, approval) = (origin.clone(), Some(block.clone()));
-        Arc::new(RuleId { origin, name: String::new(), priority: 0, is_shadow: false, approval })
+        Arc::new(RuleId { origin, name: String::new(), priority: 0, is_shadow: false, is_implicit: false, approval })
     };
     let mut digest = [0; 32];
     digest[..4].copy_from_slice(&number.to_be_bytes());
     let call = Call { service: "orders.default".to_owned(), content: b"{}".to_vec(), ..Call::default() };
     let rules = blocks.iter().map(rule).collect();
-    Wanted { session: session.clone(), address: String::new(), call, digest, rules, patience: Duration::ZERO }
+    Wanted {
+        session: session.clone(),
+        address: String::new(),
+        call,
+        headers: Vec::new(),
+        digest,
+        content_digest: Some(digest.map(|byte| !byte)),
+        is_from_portal: false,
+        rules,
+        patience: Duration::ZERO,
+    }
 }
 
 async fn ask(cluster: &Cluster, wanted: &Wanted) -> Approval {
-    cluster.control.approval(wanted).await.unwrap().approval
+    let id = cluster.control.find_approval(wanted).await.unwrap().map(|found| found.approval.id);
+    cluster.control.approval(wanted, id.as_deref()).await.unwrap()
 }
 
 async fn approve(cluster: &Cluster, person: &SessionEntry, id: &str) -> Result<State, DecisionError> {
@@ -175,8 +186,8 @@ async fn ten_thousand_requests_of_one_user_leave_twenty_and_used_ones_block_noth
     }
     let before = cluster.replica.state().index();
     for number in 0..10_000 {
-        let found = cluster.control.approval(&request(number)).await.map(|found| found.is_new);
-        assert!(if number < 20 { matches!(found, Ok(true)) } else { matches!(found, Err(RequestError::UserLimit)) });
+        let found = cluster.control.approval(&request(number), None).await;
+        assert!(if number < 20 { found.is_ok() } else { matches!(found, Err(RequestError::UserLimit)) });
     }
     assert_eq!((cluster.replica.state().index() - before, keys(&cluster)), (20, 2 * (20 + 20)));
     assert_eq!(ask(&cluster, &request(0)).await.state(), State::Pending);
@@ -194,7 +205,7 @@ async fn a_team_fills_only_its_own_share() {
     for user in 0..5 {
         let session = session(&cluster, &format!("bot{user}.payments"), "{type: WORKLOAD}").await;
         for number in 0.. {
-            if let Err(error) = cluster.control.approval(&large(&session, number)).await {
+            if let Err(error) = cluster.control.approval(&large(&session, number), None).await {
                 outcomes.push((number, matches!(error, RequestError::SharedLimit(_))));
                 break;
             }
@@ -209,9 +220,11 @@ async fn a_patient_request_waits_for_the_decision_and_uses_nothing_meanwhile() {
     let (cluster, bot, fay) = start().await;
     let request = Wanted { patience: Duration::from_millis(1), ..wanted(&bot, 1, &[by("finance")]) };
     let id = ask(&cluster, &request).await.id;
-    assert!(!cluster.control.is_approval_decided(&request).await);
+    let find = async |request: &Wanted| cluster.control.find_approval(request).await.unwrap().unwrap().approval.state();
+    assert_eq!(find(&request).await, State::Pending);
     let request = Wanted { patience: MINUTE, ..request };
-    let (is_decided, _) = tokio::join!(cluster.control.is_approval_decided(&request), approve(&cluster, &fay, &id));
-    assert!(is_decided);
+    let (found, _) = tokio::join!(find(&request), approve(&cluster, &fay, &id));
+    assert_eq!(found, State::Approved);
+    assert_eq!(cluster.control.approval(&request, Some("another")).await.unwrap().state(), State::Approved);
     assert_eq!(ask(&cluster, &request).await.state(), State::Used);
 }

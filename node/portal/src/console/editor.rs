@@ -3,6 +3,7 @@
 //! Nothing is kept between the steps. Each form carries the text and the versions that the visitor has seen, so any node can take the
 //! next step, and the API refuses to overwrite any other version. That leads to the page of the [`conflict`].
 
+mod access;
 mod conflict;
 mod draft;
 pub mod examples;

@@ -169,6 +169,7 @@ async fn show(visit: &mut Visit) -> Outcome {
         csrf: visit.csrf.clone(),
         person: words::person(&session),
         user: session.user.reference.name.clone(),
+        user_uid: session.user.reference.uid.clone(),
         tasks: Default::default(),
         is_borrowed,
         sections: open,

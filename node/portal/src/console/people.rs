@@ -94,15 +94,15 @@ struct People {
 
 #[derive(Template)]
 #[template(path = "console/confirm.html")]
-struct Confirm<'a> {
-    csrf: &'a str,
-    action: &'a str,
-    verb: &'a str,
-    noun: &'a str,
-    name: &'a str,
-    effect: &'a str,
+pub struct Confirm<'a> {
+    pub csrf: &'a str,
+    pub action: &'a str,
+    pub verb: &'a str,
+    pub noun: &'a str,
+    pub name: &'a str,
+    pub effect: &'a str,
     /// The list, to which the form goes too.
-    back: String,
+    pub back: String,
 }
 
 /// The tabs that the visitor may see, and the chosen one.
@@ -158,6 +158,9 @@ pub async fn act(console: &Console) -> Outcome {
     match done {
         Ok(()) => {
             console.note("good", &format!("the {} `{name}` is {}ed", tab.noun, action.trim_end_matches('e')));
+            if tab.kind == Kind::User && action == "lock" {
+                super::profile::offboard::warn_of_tokens(console, name).await;
+            }
             list(console, &open, tab).await
         }
         Err(failure) if failure.decision.is_empty() => {

@@ -1,6 +1,8 @@
 //! The pages of a person, a key and a team: what it is, what it has spent, and what limits it.
 
 pub mod key;
+pub mod members;
+pub mod offboard;
 pub mod person;
 pub mod team;
 

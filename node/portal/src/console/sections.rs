@@ -71,6 +71,12 @@ pub static ALL: &[Section] = &[
         methods: &[super::profile::team::LIST_NAMESPACE.path],
     },
     Section {
+        path: "/console/access",
+        label: "Access",
+        icon: "M12 3l8 3v6c0 4.5-3.2 7.7-8 9-4.8-1.3-8-4.5-8-9V6zM8.5 12l2.5 2.5 4.5-5",
+        methods: &[super::review::LIST_ACCESS.path],
+    },
+    Section {
         path: "/console/notifications",
         label: "Notifications",
         icon: "M6 17v-6a6 6 0 0 1 12 0v6l1.5 1.5h-15zM10 21h4",

@@ -5,7 +5,6 @@ pub mod columns;
 pub mod month;
 
 use askama::Template;
-use http::{HeaderValue, StatusCode, header};
 use octelium_api::{
     control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage},
     core::ListUserOptions,
@@ -271,16 +270,7 @@ pub async fn download(console: &Console) -> Outcome {
     let found = console.call(SUMMARIZE_USAGE, SummarizeUsageRequest { is_paged: true, ..request }).await?;
     let writing = tokio::task::spawn_blocking(move || octelium_api::usage::csv(&by, &found));
     let text = writing.await.map_err(|_| Failure::new(Code::Unavailable, "the node stops"))?;
-    let file = format!("attachment; filename=\"spending-{}-by-{}.csv\"", month.value(), column.value);
-    let mut response = page::protected(StatusCode::OK, text);
-    let headers = response.headers_mut();
-    headers.extend(HeaderValue::try_from(file).map(|file| (header::CONTENT_DISPOSITION, file)));
-    headers.extend([
-        (header::CONTENT_TYPE, HeaderValue::from_static("text/csv; charset=utf-8")),
-        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
-    ]);
-    headers.insert("cross-origin-resource-policy", HeaderValue::from_static("same-origin"));
-    Ok(response)
+    Ok(page::csv(&format!("spending-{}-by-{}.csv", month.value(), column.value), text))
 }
 
 #[cfg(test)]

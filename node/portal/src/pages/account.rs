@@ -93,7 +93,7 @@ struct UsageRow {
     cost: String,
     /// What the cost lacks, and how much of it is estimated.
     notes: Vec<String>,
-    /// Empty unless it is a Group.
+    /// Empty unless it is a Group or a team.
     payer: String,
 }
 
@@ -212,7 +212,10 @@ fn usage_row(usage: &control::Usage, money: Dollars) -> UsageRow {
         .then(|| format!("{} of the requests unpriced", words::number(usage.unpriced_requests)));
     UsageRow {
         notes: estimated.into_iter().chain(unpriced).collect(),
-        payer: Some(name(2)).filter(|payer| !payer.contains([':', '('])).unwrap_or_default().to_owned(),
+        payer: match name(2).strip_prefix(octelium_api::usage::TEAM_PAYER) {
+            Some(team) => format!("team {team}"),
+            None => Some(name(2)).filter(|payer| !payer.contains([':', '('])).unwrap_or_default().to_owned(),
+        },
         service: words::service(name(0)).to_owned(),
         model: name(1).to_owned(),
         requests: words::number(usage.requests),

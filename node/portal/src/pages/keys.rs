@@ -6,7 +6,8 @@ use askama::Template;
 use octelium_actors::sessions::SessionEntry;
 use octelium_api::{
     core::{Credential, scope},
-    llm,
+    llm, name,
+    team::Team,
 };
 use octelium_control::login::{Reason, Refusal};
 
@@ -35,6 +36,10 @@ struct Keys {
     chosen: String,
     /// The Groups that could pay; empty if no Service has models.
     payers: Vec<String>,
+    /// The names of the person's teams.
+    teams: Vec<String>,
+    /// Why the key that was asked for wasn't made.
+    problem: Option<String>,
     /// The token of the key that was just made.
     token: Option<String>,
 }
@@ -46,6 +51,8 @@ struct Row {
     services: String,
     /// Empty unless the key names a Group that the person is in.
     payer: String,
+    /// Empty unless the key is for one team.
+    team: String,
     used: String,
     expires: String,
 }
@@ -64,6 +71,7 @@ fn row(key: Credential, session: &SessionEntry, now: i64) -> Row {
         services: services.collect::<Vec<_>>().join(", "),
         label: if metadata.display_name.is_empty() { metadata.name.clone() } else { metadata.display_name },
         name: metadata.name,
+        team: spec.team,
         used: words::used(status.last_used_at.map(|at| at.seconds), now),
         expires: words::when(spec.expires_at.map(|at| at.seconds), now),
     }
@@ -80,7 +88,8 @@ async fn choices(visit: &Visit, session: &Arc<SessionEntry>) -> Result<Vec<(Stri
     Ok(names)
 }
 
-async fn page(visit: &Visit, session: &Arc<SessionEntry>, token: Option<String>) -> Outcome {
+/// `made`: the token of a new key, or why there is none.
+async fn page(visit: &Visit, session: &Arc<SessionEntry>, made: Option<Result<String, String>>) -> Outcome {
     let now = visit.logins.now_unix();
     let services = choices(visit, session).await?;
     let has_models = services.iter().any(|(_, has_models)| *has_models);
@@ -92,7 +101,9 @@ async fn page(visit: &Visit, session: &Arc<SessionEntry>, token: Option<String>)
         services: services.iter().map(|(name, _)| (name.clone(), words::service(name).to_owned())).collect(),
         chosen: visit.parameter("service").unwrap_or_default(),
         payers: session.user.group_names().filter(|_| has_models).map(str::to_owned).collect(),
-        token,
+        teams: session.principal.teams().map(|team| team.name.to_owned()).collect(),
+        problem: made.clone().and_then(Result::err),
+        token: made.and_then(Result::ok),
     };
     Ok(page::show(visit, &page))
 }
@@ -118,8 +129,26 @@ pub async fn create(visit: &mut Visit) -> Outcome {
         visit.refusal = Some(Reason::NothingChosen.because("the form names no Service that the person may use"));
         return page(visit, &session, None).await;
     }
-    let token = visit.logins.create_key(&session, &visit.field("label"), &services, &visit.field("payer")).await?;
-    page(visit, &session, Some(token)).await
+    let team = visit.field("team");
+    let problem = session.principal.teams().find(|own| own.name == team).and_then(|team| out_of_reach(team, &services));
+    let made = match problem {
+        Some(problem) => Err(problem),
+        None => Ok(visit
+            .logins
+            .create_key(&session, &visit.field("label"), &services, &visit.field("payer"), &team)
+            .await?),
+    };
+    page(visit, &session, Some(made)).await
+}
+
+/// Says which of the Services a key for this team couldn't call.
+fn out_of_reach(team: Team<'_>, services: &[&str]) -> Option<String> {
+    let foreign = services.iter().find(|it| name::split_service(it).1 != team.name && team.share(it).is_none())?;
+    Some(format!(
+        "{} isn't shared with the team {}. Leave it out, or choose another team.",
+        words::service(foreign),
+        team.name
+    ))
 }
 
 pub async fn delete(visit: &mut Visit) -> Outcome {

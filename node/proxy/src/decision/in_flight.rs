@@ -369,12 +369,7 @@ impl RevocationGuard {
             None => routes.route(request.service_host()).filter(|route| Some(route.reference.uid.as_str()) == began),
         };
         let route = route.ok_or_else(|| Rejection::new(Code::HostUnknown, "the Service is gone from this host"))?;
-        if route.is_disabled {
-            return Err(Rejection::new(Code::ServiceDisabled, "spec.isDisabled"));
-        }
-        if let Some(reason) = &route.broken {
-            return Err(Rejection::new(Code::ServiceInvalid, reason.clone()));
-        }
+        route.check_served()?;
         let session = match route.access {
             Access::Session => Some(self.session(caller, route, now)?),
             Access::Anonymous | Access::AnonymousWithPolicy => None,

@@ -138,7 +138,7 @@ impl Shadows {
 
     /// Whose memory and turns on blocking threads they take: never the caller's own.
     pub(crate) fn owner(&self) -> Owner {
-        Owner { caller: !self.owner.caller, service: self.owner.service.wrapping_add(1) }
+        Owner::new(self.owner.caller.wrapping_add(1), self.owner.service.wrapping_add(1))
     }
 
     /// Adds to the record and the metric. Rules are named by the shadow that would have decided, if there is one.

@@ -130,6 +130,7 @@ impl Exchange {
                 upstream_session: None,
                 permit: None,
                 user: None,
+                team: None,
             },
             caller: None,
             outcome: Outcome { received_bytes: declared_bytes.unwrap_or_default(), ..Outcome::default() },

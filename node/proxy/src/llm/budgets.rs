@@ -43,12 +43,14 @@ pub(crate) struct Held {
     pub reserved: u64,
     pub charged: u64,
     pub is_refused: bool,
+    /// See [`TokenLimit::is_hidden`].
+    is_hidden: bool,
     /// What the caller is told is left, and for how long.
     standing: (u64, Duration),
 }
 
 impl Held {
-    fn admitted((limit, key): &(Arc<TokenLimit>, Rc<str>), hold: Hold) -> Self {
+    fn admitted((limit, key): &(Arc<TokenLimit>, Rc<str>), hold: Hold, is_hidden: bool) -> Self {
         let (reserved, standing) = (hold.amount(), (hold.remaining(), hold.reset()));
         Self {
             limit: limit.clone(),
@@ -57,12 +59,22 @@ impl Held {
             reserved,
             charged: 0,
             is_refused: false,
+            is_hidden,
             standing,
         }
     }
 
-    fn refused((limit, key): &(Arc<TokenLimit>, Rc<str>), standing: (u64, Duration)) -> Self {
-        Self { limit: limit.clone(), key: key.clone(), hold: None, reserved: 0, charged: 0, is_refused: true, standing }
+    fn refused((limit, key): &(Arc<TokenLimit>, Rc<str>), standing: (u64, Duration), is_hidden: bool) -> Self {
+        Self {
+            limit: limit.clone(),
+            key: key.clone(),
+            hold: None,
+            reserved: 0,
+            charged: 0,
+            is_refused: true,
+            is_hidden,
+            standing,
+        }
     }
 
     /// What is neither spent nor reserved, as far as this node knew when it admitted the request, with the request's own charge.
@@ -119,6 +131,9 @@ impl Held {
 
     /// IETF draft-ietf-httpapi-ratelimit-headers.
     pub(super) fn add_headers(&self, headers: &mut Headers) {
+        if self.is_hidden {
+            return;
+        }
         let (budget, window) = (&self.limit.budget, whole_seconds(self.period()));
         let (name, unit) = (&budget.plugin, if self.limit.is_money() { "microdollars" } else { "tokens" });
         let (slash, part) = (if self.limit.part.is_empty() { "" } else { "/" }, self.limit.part);
@@ -167,8 +182,9 @@ pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<
         }
     }
     let caps = limits.iter().filter(|(limit, _)| limit.is_capped && endpoint.has_output());
-    let cap = caps.map(|(limit, _)| limit.output_default).min();
     for candidate in candidates {
+        let caps = caps.clone().filter(|(limit, _)| limit.counts(candidate.target.funding));
+        let cap = caps.map(|(limit, _)| limit.output_default).min();
         let limits = output_limit.into_iter().chain(candidate.target.output_max).filter(|_| endpoint.has_output());
         let max = limits.chain(candidate.output_max.or(cap)).min();
         if max != candidate.output_max {
@@ -181,10 +197,16 @@ pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<
 /// Refuses a request to a target if the budget can't count it.
 fn check(limit: &TokenLimit, candidate: &Candidate, prompt: &Prompt) -> Result<(), Rejection> {
     let (quote, overrides) = (candidate.quote(prompt), &candidate.target.overrides);
-    if limit.is_money() && quote.is_free() {
+    let (plugin, model) = (&limit.budget.plugin, &quote.prompt.model);
+    if limit.needs_cluster_prices && candidate.lacks_cluster_price {
+        let cause = format!(
+            "the budget `{plugin}` counts a lent Secret at the cluster's prices, which lack `{model}`; ask the administrator to set one"
+        );
+        return Err(Rejection::new(Code::Unpriced, cause));
+    }
+    if limit.is_money() && quote.is_free() || !limit.counts(candidate.target.funding) {
         return Ok(());
     }
-    let (plugin, model) = (&limit.budget.plugin, &quote.prompt.model);
     if limit.budget.is_ceiling {
         // A translated compaction is an ordinary call, which takes a maximum.
         let applies = |part: &&str| *part != Prompt::COMPACT_ROUTE || candidate.way == octelium_translate::Way::Same;
@@ -250,7 +272,9 @@ pub(super) async fn reserve(
                 (Code::BudgetHeld, blocked(&limit.0, left), 0, Duration::from_secs(seconds))
             }
         };
-        meter.borrow_mut().budgets.push(Held::refused(&limit, (left, pause)));
+        let is_hidden = is_hidden(&limit.0, exchange, route, plan);
+        let cause = if is_hidden { without_amounts(&limit.0, code) } else { cause };
+        meter.borrow_mut().budgets.push(Held::refused(&limit, (left, pause), is_hidden));
         return Err(Rejection::new(code, cause).with_response(limit.0.refusal.clone(), Some(pause)));
     }
     Ok(())
@@ -280,7 +304,9 @@ async fn reserve_all(
         };
         (&limit.budget, claim)
     });
-    let admitted = |(limit, hold)| Held::admitted(limit, hold);
+    let admitted = |(limit, hold): (&(Arc<TokenLimit>, Rc<str>), Hold)| {
+        Held::admitted(limit, hold, is_hidden(&limit.0, exchange, route, plan))
+    };
     let holds = claims.clone().map_while(|(budget, claim)| budgets.try_reserve(budget, &claim));
     meter.borrow_mut().budgets.extend(plan.limits.iter().zip(holds).map(admitted));
     if meter.borrow().budgets.len() < earlier + plan.limits.len() {
@@ -334,6 +360,20 @@ pub(super) fn name(TokenLimit { part, budget, .. }: &TokenLimit) -> String {
 
 pub(super) fn amount(limit: &TokenLimit, amount: u64) -> String {
     if limit.is_money() { format!("${}", price::dollars(amount)) } else { format!("{amount} tokens") }
+}
+
+/// See [`TokenLimit::is_hidden`].
+pub(super) fn is_hidden(limit: &TokenLimit, exchange: &Exchange, route: &Route, plan: &Plan) -> bool {
+    limit.is_hidden(exchange.session().map(AsRef::as_ref), route, &plan.prompt.model)
+}
+
+/// Why such a budget refuses.
+pub(super) fn without_amounts(limit: &TokenLimit, code: Code) -> String {
+    match code {
+        Code::BudgetHeld => format!("other requests have reserved too much of {}; try again later", name(limit)),
+        _ if !limit.deny_message.is_empty() => limit.deny_message.to_string(),
+        _ => format!("{} is used up, or has too little left for this request", name(limit)),
+    }
 }
 
 fn unavailable(limit: &TokenLimit, awaits_upgrade: bool) -> Rejection {

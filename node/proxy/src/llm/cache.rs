@@ -21,7 +21,7 @@ use octelium_translate::Way;
 use serde_json::json;
 
 use super::{Call, ModelContext, admit, attempts::receive::set_type, outgoing::OF_FORMAT, plan::Plan, stored::Sealing};
-use crate::{exchange::Exchange, inbound::body, plugins};
+use crate::{exchange::Exchange, inbound::body, plugins, share};
 
 const X_CACHE: HeaderName = HeaderName::from_static("x-cache");
 /// Two notes among an entry's headers: its [`shape`], and the usage of a Chat stream that doesn't show it.
@@ -74,8 +74,7 @@ pub(super) async fn look_up(cx: ModelContext<'_>, exchange: &Exchange, plan: &Pl
     }
     place.count(false);
     note(Outcome::Miss);
-    let caller = exchange.session().map(|session| plugins::caller(session));
-    let sharer = rate_limit::sharer(caller, &exchange.request.peer.ip);
+    let sharer = share::caller_at(cx.route, exchange.session().map(AsRef::as_ref), &exchange.request.peer.ip);
     let filling = place.fill(exchange.request.path(), &sharer, cache.bytes_max);
     Found::Miss(Some(Keeper { call: call.clone(), cache: cache.clone(), shape, headers: Headers::new(), filling }))
 }

@@ -39,13 +39,20 @@ struct Scope {
     /// The User, or the Service for its anonymous callers.
     owner: Hash,
     service: Hash,
+    /// Stands for the team that has made that owner, the same on all nodes.
+    team: Option<u64>,
 }
 
 impl Scope {
     fn of(exchange: &Exchange, route: &Route) -> Self {
         let service = hash(&[route.uid.as_bytes()]);
         let user = exchange.session().map(|session| hash(&[session.user.reference.uid.as_bytes()]));
-        Self { owner: user.unwrap_or(service), service }
+        let team = match exchange.session() {
+            // A member's store also has their other work.
+            Some(session) => session.user.team().and(session.principal.only_team()).map(|team| team.uid),
+            None => crate::share::service_team(route),
+        };
+        Self { owner: user.unwrap_or(service), service, team: team.map(octelium_actors::router::share::key) }
     }
 
     fn key(self, key: Key) -> Hash {

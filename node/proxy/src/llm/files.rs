@@ -2,7 +2,7 @@
 //! they are.
 //!
 //! [`upload`] and [`create`] read from an [`input`], put each [`line`] through the checks of a single call, sum it up in
-//! [`lines`], and write to the [`provider`], which gets the last bytes only if all has passed. [`object`], [`list`] and
+//! [`lines`] and [`rate_limits`], and write to the [`provider`], which gets the last bytes only if all has passed. [`object`], [`list`] and
 //! [`content`] serve the rest.
 
 mod content;
@@ -14,6 +14,7 @@ mod list;
 pub(super) mod notes;
 mod object;
 mod provider;
+mod rate_limits;
 mod upload;
 
 use std::{cell::Cell, pin::pin, rc::Rc, sync::Arc};
@@ -21,7 +22,7 @@ use std::{cell::Cell, pin::pin, rc::Rc, sync::Arc};
 use http::{HeaderValue, Method, StatusCode, header};
 use octelium_actors::{
     access::AccessDecision,
-    router::{Route, Routes, models::Models},
+    router::{EffectiveConfig, Route, Routes, models::Models},
     stored::RecordKind,
 };
 use octelium_http::{Body, Response};
@@ -44,6 +45,7 @@ struct Files {
     proxy: Rc<Proxy>,
     route: Arc<Route>,
     routes: Arc<Routes>,
+    config: Option<Arc<EffectiveConfig>>,
     models: Arc<Models>,
     owner: Owner,
     /// A copy, so that the original can be watched for revocation meanwhile.
@@ -66,6 +68,7 @@ pub(super) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Re
         proxy: proxy.clone(),
         route: route.clone(),
         routes: routes.clone(),
+        config: exchange.outcome.config.clone(),
         models: models.clone(),
         owner: owner.ok_or_else(|| Rejection::new(Code::ControlUnavailable, "not all nodes are upgraded"))?,
         exchange: Exchange::child(exchange.request.copy(), exchange.caller.clone()),

@@ -57,8 +57,8 @@ pub(super) async fn around(
     drop(sent);
     let mut parallel: Vec<_> =
         guards.all.iter().filter_map(|one| guards.in_parallel(one, body.clone(), request_shape)).collect();
-    if prompt.has_conversation || prompt.is_background {
-        // The provider would keep a refused text for the next request, or go on working on it.
+    if prompt.has_conversation || prompt.is_background || exchange.request.approvals.is_some() {
+        // The provider would keep a refused text for the next request, or go on working on it. An approval would be lost.
         in_flight::or_revoked(exchange, pin!(try_join_all(std::mem::take(&mut parallel)))).await??;
     }
     // It is kept once all have allowed it, but a large one isn't held that long: it wouldn't be kept anyway.

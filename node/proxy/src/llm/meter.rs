@@ -10,7 +10,7 @@ use octelium_actors::{
         Route,
         models::{CachedPrefix, ModelRoute, Prefixes},
     },
-    sessions::SessionEntry,
+    sessions::{SessionEntry, principal::paying_team},
     usage::{self, Names, Sums},
 };
 use octelium_api::Object;
@@ -225,7 +225,8 @@ impl Meter {
         if let (Some(state), Some(account), Some(last)) = (self.state, &self.account, self.attempts.last())
             && !std::mem::replace(&mut self.is_counted, true)
         {
-            let sums = Charge { usage: Usage::default(), cost: self.cost.and(Some(0)), state }.sums(1);
+            let funding = last.candidate.target.funding;
+            let sums = Charge { usage: Usage::default(), cost: self.cost.and(Some(0)), state, funding }.sums(1);
             let call = account.proxy.views.usage.begin(account.names(&last.candidate), sums, iter::empty());
             call.settle(sums, iter::empty());
         }
@@ -236,6 +237,9 @@ impl Meter {
         let (Some(state), Some(account), Some(last)) = (self.state, &self.account, self.attempts.last()) else {
             return 0;
         };
+        if !held.limit.counts(last.candidate.target.funding) {
+            return 0;
+        }
         // Sound and images that are billed by tokens cost a budget its `defaultOutputTokens`.
         if state == State::Estimated && account.endpoint.is_passed() && self.usage != Usage::default() {
             return held.reserved;
@@ -261,7 +265,7 @@ impl Meter {
         self.add(charge);
     }
 
-    fn add(&mut self, Charge { usage, cost, state }: Charge) {
+    fn add(&mut self, Charge { usage, cost, state, .. }: Charge) {
         let sum = &mut self.usage;
         for (sum, part) in [
             (&mut sum.input, usage.input),
@@ -279,7 +283,7 @@ impl Meter {
 
 impl Charge {
     fn share(&self, held: &Held) -> u64 {
-        held.share(&self.usage, self.cost.unwrap_or_default())
+        if held.limit.counts(self.funding) { held.share(&self.usage, self.cost.unwrap_or_default()) } else { 0 }
     }
 
     fn owed<'a>(&self, budgets: &'a [Held]) -> impl Iterator<Item = (&'a Hold, u64)> {
@@ -314,13 +318,16 @@ impl Account {
         Names {
             unix: self.unix,
             service: &self.route.reference.name,
-            user: session.map_or("", |session| &session.user.reference.name),
+            user: session.map_or("", |session| &session.principal.user().name),
             groups: groups.unwrap_or_default(),
             key: credential.map_or("", |credential| &credential.name),
             model: &self.prompt.model,
             payer: &self.payer,
             provider: &candidate.target.config.name,
             end_user: &self.end_user,
+            user_uid: session.map_or("", |session| session.principal.ledger_uid()),
+            team_uid: paying_team(session, &self.route, &self.prompt.model).map_or("", |team| team.ledger_uid),
+            service_team_uid: self.route.confinement.as_ref().map_or("", |it| it.team().ledger_uid),
         }
     }
 }

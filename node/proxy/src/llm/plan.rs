@@ -8,15 +8,26 @@ use std::{
 
 use octelium_actors::router::{
     Route,
-    models::{Cache, ModelName, ModelRoute, Target, TokenLimit, budget::CompiledBudget},
+    models::{
+        Cache, Funding, ModelName, ModelRoute, Target, TokenLimit,
+        budget::{CompiledBudget, Spender},
+    },
 };
-use octelium_api::core::service::spec::config::llm::{Unsupported, model_route::Choose};
+use octelium_api::{
+    core::service::spec::config::llm::{Unsupported, model_route::Choose},
+    usage::TEAM_PAYER,
+};
 use octelium_llm::{Endpoint, Prompt, Protocol, Recognized, price::Price};
 use octelium_plugins::RequestView;
 use octelium_policy::{Budget, Expression, Value};
 use octelium_translate::{Provider, Refused, Way, way};
 
-use super::{ModelContext, queue::Place, stages::Admitted, stored::Accounts};
+use super::{
+    ModelContext,
+    queue::{self, Place},
+    stages::Admitted,
+    stored::Accounts,
+};
 use crate::{
     Now,
     decision::context::RequestContext,
@@ -43,7 +54,7 @@ pub(super) struct Plan {
     pub limits: Limits,
     /// Those of the shadows among the resources of kind Budget.
     pub shadow_limits: Limits,
-    /// The Group that pays, or empty.
+    /// `team:NAME`, or else the Group that pays, or empty.
     pub payer: Rc<str>,
     pub place: Place,
     /// When the request began by the cluster's clock, which decides its periods.
@@ -65,6 +76,8 @@ pub(crate) struct Candidate {
     /// What it speaks for that model, and what is known of both.
     pub provider: Provider,
     pub price: Option<Arc<Price>>,
+    /// Whether it has a lent Secret, but only the team has a price for the model.
+    pub lacks_cluster_price: bool,
     /// The maximum for each choice that it is sent, if there is one.
     pub output_max: Option<u64>,
     /// Whether the target or the Service has a maximum of its own.
@@ -84,6 +97,9 @@ impl Candidate {
         prompt: &Prompt,
     ) -> Result<Self, Refused> {
         let (price, facts) = target.describe(&model, route.llm.as_deref());
+        let lacks_cluster_price = target.funding == Funding::Lent
+            && price.is_some()
+            && route.llm.as_ref().is_some_and(|service| target.cluster_price(&model, &service.prices).is_none());
         let protocol = target.api_for(&model).protocol;
         let is_vertex = target.is_vertex && protocol != Protocol::OpenAi;
         let provider = Provider { protocol, is_chat_only: target.is_chat_only, is_vertex, known: target.known, facts };
@@ -104,6 +120,7 @@ impl Candidate {
             model,
             provider,
             price,
+            lacks_cluster_price,
             output_max,
             is_output_limited,
             way,
@@ -139,17 +156,17 @@ impl Plan {
             RequestView { context: &context, caller: session.map(plugins::caller), budget: Budget::default() };
 
         let unix_nanos = proxy.views.clock.unix_nanos(started);
-        let (mut payer, mut budgets) = routes.budgets.select(session, route, &prompt.model);
+        let (spender, may_be_lent) = (Spender::of(session, route, &prompt.model), model.has_lent_target());
+        let (mut payer, mut budgets) = routes.budgets.select_for(spender, route, &prompt.model, may_be_lent);
         if chosen.is_some() {
             // Neither name is a way around the Budgets of the other.
-            let (other_payer, mut others) = routes.budgets.select(session, route, name);
+            let (other_payer, mut others) = routes.budgets.select_for(spender, route, name, may_be_lent);
             others.retain(|other| !budgets.iter().any(|own| std::ptr::eq(*own, *other)));
             payer = if others.is_empty() { payer } else { other_payer };
             budgets.append(&mut others);
         }
         let budgets = if recognized.endpoint.is_metered() { budgets.as_slice() } else { &[] };
-        let user_name = session.map(|session| session.user.reference.name.as_str());
-        let (mut limits, shadow_limits) = limits_of(budgets, user_name, call.end_user(), unix_nanos)?;
+        let (mut limits, shadow_limits) = limits_of(budgets, spender, call.end_user(), unix_nanos)?;
         for limit in models.limits.iter().filter(|_| recognized.endpoint.is_metered()) {
             select(&mut limits, limit, &mut view)?;
         }
@@ -176,7 +193,7 @@ impl Plan {
         }
         let may_wait = models.queue.caller_max > 0 || candidates.iter().any(|one| one.target.max_concurrent > 0);
         let place = match may_wait {
-            true => Place::new(&models.queue, session, payer, &mut view)?,
+            true => Place::new(&models.queue, queue::payer(session, route, &prompt.model, payer), &mut view)?,
             false => Place::unranked(&models.queue),
         };
         let user = session.filter(|_| models.has_pseudonyms).map(|session| &session.user.reference.uid);
@@ -192,7 +209,7 @@ impl Plan {
             candidates,
             limits,
             shadow_limits,
-            payer: payer.into(),
+            payer: spender.team.map_or_else(|| payer.into(), |team| [TEAM_PAYER, team.name].concat().into()),
             place,
             unix_nanos,
             caller_id,
@@ -206,7 +223,7 @@ impl Plan {
 /// The real limits and the shadows that these Budgets have for a caller.
 fn limits_of(
     budgets: &[&CompiledBudget],
-    user: Option<&str>,
+    spender: Spender<'_>,
     end_user: &str,
     unix_nanos: i64,
 ) -> Result<(Limits, Limits), Rejection> {
@@ -214,7 +231,9 @@ fn limits_of(
     for budget in budgets {
         let limits = if budget.is_shadow { &mut shadows } else { &mut real };
         match &budget.amounts {
-            Ok(amounts) => amounts.select(user, end_user, unix_nanos, |it, key| limits.push((it.clone(), key.into()))),
+            Ok(amounts) => {
+                amounts.select(spender, end_user, unix_nanos, |it, key| limits.push((it.clone(), key.into())))
+            }
             Err(_) if budget.is_shadow => {}
             Err(_) => {
                 let cause = format!("Budget `{}` is invalid on this node, whose log says why", budget.name);

@@ -43,20 +43,9 @@ impl Place {
         Self { claim: Claim { queue_max: queue.size, ..Claim::default() }, timeout: queue.timeout }
     }
 
-    /// `group` is the Group that pays, or empty.
-    pub fn new(
-        queue: &Queue,
-        session: Option<&SessionEntry>,
-        group: &str,
-        view: &mut RequestView<'_>,
-    ) -> Result<Self, Rejection> {
+    /// `payer` is what [`payer`] has chosen.
+    pub fn new(queue: &Queue, payer: [&str; 2], view: &mut RequestView<'_>) -> Result<Self, Rejection> {
         let caller = queue.caller.of("callers", view)?;
-        // Not the caller's key: whoever chooses that could otherwise take many shares.
-        let payer = match session.map(|session| &session.user) {
-            Some(user) if let Some(team) = user.team() => ["team", team],
-            Some(user) if group.is_empty() => ["user", &user.reference.name],
-            _ => ["group", group],
-        };
         let priority = match queue.priority.as_ref().map(|it| it.evaluate(view.context, None, &mut view.budget)) {
             None => 0,
             Some(Ok(Value::Int(number))) => number,
@@ -90,6 +79,18 @@ impl Place {
             Err(_) => (Code::QueueTimeout, "none became free in time"),
         };
         Err(failed(code, format!("no slot at `{config}`: {cause}")))
+    }
+}
+
+/// Whose share of a queue a call takes. `group` is the Group that would pay, or empty.
+///
+/// Not the caller's key: whoever chooses that could otherwise take many shares. Nor the Service's own team for its
+/// guests, who would all stand in one line.
+pub(super) fn payer<'a>(session: Option<&'a SessionEntry>, route: &Route, model: &str, group: &'a str) -> [&'a str; 2] {
+    match session.map(|session| &session.principal) {
+        Some(principal) if let Some(team) = principal.team_at(route, Some(model)) => ["team", team.uid],
+        Some(principal) if group.is_empty() => ["user", &principal.user().uid],
+        _ => ["group", group],
     }
 }
 

@@ -83,7 +83,7 @@ pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
 fn budget(out: &mut impl Members, held: &Held) {
     let limit = &held.limit;
     out.text("plugin", &limit.budget.plugin);
-    out.text("key", &held.key);
+    out.text("key", octelium_api::budget::readable_key(&held.key));
     out.size("reserved", held.reserved);
     out.size("charged", held.charged);
     out.size("limit", limit.budget.limit);
@@ -92,7 +92,7 @@ fn budget(out: &mut impl Members, held: &Held) {
         out.text("team", team);
     }
     // A Budget always counts money.
-    if limit.budget.shared_as.as_deref().and_then(octelium_api::budget::name_of).is_none() {
+    if !limit.is_resource() {
         out.plain("unit", if limit.is_money() { b"MICRODOLLARS" } else { b"TOKENS" });
     }
 }

@@ -72,7 +72,9 @@ fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, writ
             format!("The provider broke off its answer. The decision ID is {id}.")
         }
         () if is_of_provider && !report.message.is_empty() => report.message.clone(),
-        () if code == Code::Denied && !place.is_empty() => format!("{}. The decision ID is {id}.", rejection.cause),
+        () if matches!(code, Code::Denied | Code::RateLimited) && !place.is_empty() => {
+            format!("{}. The decision ID is {id}.", rejection.cause)
+        }
         () => format!("{place}{} An administrator sees the reason with `octeliumctl why {id}`.", code.sentence()),
     };
     let status = if code == Code::UpstreamOverloaded && call.protocol == Protocol::Anthropic { 529 } else { status };

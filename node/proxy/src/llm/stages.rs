@@ -8,10 +8,10 @@
 use std::{rc::Rc, sync::Arc};
 
 use bytes::Bytes;
-use http::Method;
+use http::{Method, StatusCode};
 use octelium_actors::router::{EffectiveConfig, models::Target};
 use octelium_http::Response;
-use octelium_llm::Prompt;
+use octelium_llm::{Endpoint, Prompt};
 use octelium_plugins::Selected;
 
 use super::{
@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     Now, RouteContext,
-    decision::authorize,
+    decision::{approval, authorize},
     exchange::Exchange,
     guard::{self, Guards, shadow::Trial},
     pipeline::{self, Decided},
@@ -84,6 +84,7 @@ pub(super) async fn run(
         if !cx.models.amendments.is_empty() {
             read = Box::pin(origin.edits(cx, exchange, &config, read)).await?;
         }
+        origin.approval(exchange).await?;
         let (body, prompt) = read;
         answer(cx, exchange, Admitted { body, prompt, guards: labels, _private: () }).await
     };
@@ -101,6 +102,29 @@ pub(super) async fn run(
         Some(recorder) => Box::pin(recorder.watch(response)).await,
         None => Ok(response),
     }
+}
+
+/// Takes a prompt through the guards alone, before a person is asked about it. Returns it as they leave it; `None` if none applies.
+pub(crate) async fn review(
+    cx: RouteContext<'_>,
+    call: &Rc<Call>,
+    exchange: &mut Exchange,
+    config: &EffectiveConfig,
+) -> Result<Option<Bytes>, Rejection> {
+    let read = exchange.request.buffered.clone().zip(call.prompt.get().cloned());
+    let (Some(cx), Some(read)) = (ModelContext::new(cx, call, config), read) else { return Ok(None) };
+    let all = match cx.recognized.endpoint == Endpoint::Conversation {
+        true => possible_guards(exchange, cx.route, cx.models),
+        false => cx.models.guards.to_vec(),
+    };
+    let Some(guards) = Guards::select(cx.of_route(), exchange, &all)? else { return Ok(None) };
+    let mut guarded = None;
+    let keep = async |_: &mut Exchange, (body, _): (Bytes, Rc<Prompt>)| {
+        guarded = Some(body);
+        Ok(Response::new(StatusCode::OK))
+    };
+    Box::pin(guards::around(cx, guards, exchange, read, keep)).await?;
+    Ok(guarded)
 }
 
 /// How a prompt is guarded.
@@ -139,7 +163,7 @@ impl Origin<'_> {
             Self::Call | Self::Items(_) => return Ok(()),
             // A script that has edited a line would edit it again.
             Self::Recheck(_) => return Ok(()),
-            // The others are about the request that carries the batch.
+            // Rate limits count lines when the batch is created. The others are about the request that carries it.
             Self::BatchLine => selected.retain(|one| one.inspects(&config.plugins)),
         }
         if selected.is_empty() {
@@ -236,6 +260,16 @@ impl Origin<'_> {
             }
             // They apply to the later call.
             Self::Items(_) => Ok(read),
+        }
+    }
+
+    async fn approval(self, exchange: &mut Exchange) -> Result<(), Rejection> {
+        match self {
+            // Its attempt consumes it, once it has its budgets and its slot.
+            Self::Call => Ok(()),
+            // A line that needs one is denied.
+            Self::BatchLine | Self::Recheck(_) => Ok(()),
+            Self::Items(_) => approval::consume(exchange).await,
         }
     }
 }

@@ -173,6 +173,7 @@ impl Request {
             epoch,
         );
         exchange.request.approvals.clone_from(&cause.approvals);
+        exchange.request.portal_caller.clone_from(&cause.portal_caller);
         exchange.request.tool = Some(Rc::new(Tool {
             service: client.route.reference.name.clone(),
             name: message.name().into_owned(),

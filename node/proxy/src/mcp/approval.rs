@@ -3,11 +3,19 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use http::StatusCode;
+use octelium_actors::router::EffectiveConfig;
 use octelium_api::user::approval;
+use octelium_http::Response;
 use octelium_mcp::{Change, Json, Message, Method, edited, raw};
 
-use super::{Call, connect, view};
-use crate::respond::{Code, Rejection};
+use super::{Call, connect, guards, view};
+use crate::{
+    RouteContext,
+    exchange::Exchange,
+    guard::Guards,
+    respond::{Code, Rejection},
+};
 
 /// Begins the key of the question with the link.
 pub(super) const QUESTION: &str = "octelium-approval-";
@@ -26,24 +34,50 @@ pub(crate) fn describe(call: &Call, shown: &mut approval::Call) -> Result<Option
         }
     }
     (shown.mcp_method, shown.mcp_name) = (message.method_name().into_owned(), view::name(call).into_owned());
-    let (params, answers) = (message.params(), connect::answers_for_server(message));
+    if !has_only_arguments(message) && message.params().is_object() {
+        // So that no arguments can be mistaken for these.
+        shown.mcp_method += " (all parameters)";
+    }
+    Ok(Some(content(message)))
+}
+
+fn has_only_arguments(message: &Message) -> bool {
     let is_plain = |key: &[u8]| matches!(key, b"name" | b"arguments" | b"_meta" | b"inputResponses");
-    let has_only_arguments = matches!(message.method, Method::CallTool | Method::GetPrompt)
-        && answers.is_none()
-        && params.members().all(|member| is_plain(&member.key));
-    Ok(Some(match message.arguments() {
-        arguments if has_only_arguments && arguments.is_set() => Bytes::copy_from_slice(arguments.raw()),
-        _ if has_only_arguments => Bytes::from_static(b"{}"),
-        _ if !params.is_object() => Bytes::copy_from_slice(params.raw()),
-        _ => {
-            // So that no arguments can be mistaken for these.
-            shown.mcp_method += " (all parameters)";
+    matches!(message.method, Method::CallTool | Method::GetPrompt)
+        && connect::answers_for_server(message).is_none()
+        && message.params().members().all(|member| is_plain(&member.key))
+}
+
+fn content(message: &Message) -> Bytes {
+    let (params, arguments) = (message.params(), message.arguments());
+    match has_only_arguments(message) {
+        true if arguments.is_set() => Bytes::copy_from_slice(arguments.raw()),
+        true => Bytes::from_static(b"{}"),
+        false if !params.is_object() => Bytes::copy_from_slice(params.raw()),
+        false => {
+            let answers = connect::answers_for_server(message).map_or(Change::Remove, Change::Set);
             // Clients put something new into `_meta` for each request.
-            let changes =
-                vec![("_meta", Change::Remove), ("inputResponses", answers.map_or(Change::Remove, Change::Set))];
-            edited(params, &changes).into()
+            edited(params, &vec![("_meta", Change::Remove), ("inputResponses", answers)]).into()
         }
-    }))
+    }
+}
+
+/// Takes the message through the guards alone, and returns its content as they leave it; `None` if none applies.
+pub(crate) async fn review(
+    cx: RouteContext<'_>,
+    call: &Call,
+    exchange: &mut Exchange,
+    config: &EffectiveConfig,
+) -> Result<Option<Bytes>, Rejection> {
+    let Some(servers) = &config.servers else { return Ok(None) };
+    let Some(guards) = Guards::select(cx, exchange, &servers.guards)? else { return Ok(None) };
+    let mut guarded = None;
+    let keep = async |_: &mut Exchange, message: Option<Message>| {
+        guarded = message.as_ref().map(content);
+        Ok(Response::new(StatusCode::OK))
+    };
+    Box::pin(guards::around(guards, exchange, call.message.get().cloned(), keep)).await?;
+    Ok(guarded)
 }
 
 /// The name of the server that the request is for.

@@ -145,10 +145,7 @@ impl Memory {
     pub fn receive(&self, question: &[u8]) -> Option<Vec<u8>> {
         let [kind, address, caller, service, body] = unpack(&mut Bytes::copy_from_slice(question.strip_prefix(MARK)?))?;
         let address = u128::from_be_bytes(*address.first_chunk()?);
-        let owner = Owner {
-            caller: u64::from_be_bytes(*caller.first_chunk()?),
-            service: u64::from_be_bytes(*service.first_chunk()?),
-        };
+        let owner = Owner::new(u64::from_be_bytes(*caller.first_chunk()?), u64::from_be_bytes(*service.first_chunk()?));
         let all = [Letter::Mail, Letter::ListChanged, Letter::Add, Letter::Remove, Letter::Replace, Letter::Ended];
         match all.into_iter().find(|letter| kind == [*letter as u8][..])? {
             Letter::Mail if body == RECALL => {
@@ -222,7 +219,7 @@ impl Client {
     }
 
     async fn ask_nodes(&self, letter: Letter, address: u128, body: &[u8]) -> Vec<Bytes> {
-        let Owner { caller, service } = self.request.owner();
+        let Owner { caller, service, .. } = self.request.owner();
         let fields =
             pack(&[&[letter as u8], &address.to_be_bytes(), &caller.to_be_bytes(), &service.to_be_bytes(), body]);
         let _turn = self.proxy.mcp.post.sending.acquire().await;

@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn a_thousand_idle_callers_leave_room_for_calls() {
-        let (memory, owner) = (Memory::default(), |caller: u64| Owner { caller, service: 7 });
+        let (memory, owner) = (Memory::default(), |caller: u64| Owner::new(caller, 7));
         let streams: Vec<_> = (0..9000).map(|number| memory.catalog_stream(owner(number / 9))).collect();
         assert!(streams[0].is_some() && streams[8999].is_none());
         assert!(memory.task(owner(0)).is_some());
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn one_caller_leaves_room_for_others() {
         let shelf = Shelf::new(1 << 20);
-        let put = |holder, caller| shelf.put(key(holder), Owner { caller, service: 7 }, Made((), MINUTE, 0));
+        let put = |holder, caller| shelf.put(key(holder), Owner::new(caller, 7), Made((), MINUTE, 0));
         assert!(!(0..4096).all(|holder| put(holder, 1)));
         assert!(put(5000, 2));
     }

@@ -11,6 +11,12 @@ use crate::{
     upstream::sigv4,
 };
 
+/// The tool that is called, by the name that clients see; empty for other methods.
+pub(crate) fn tool(call: &Call) -> std::borrow::Cow<'_, str> {
+    let is_call = call.message.get().is_some_and(|message| message.method == Method::CallTool);
+    if is_call { view::name(call) } else { "".into() }
+}
+
 pub(crate) fn write(out: &mut impl Members, record: &Record<'_>, call: &Call) {
     out.plain("type", record.stage().as_bytes());
     if let Some(version) = call.version.get() {

@@ -85,6 +85,7 @@ impl Relay<'_> {
     async fn run(&self) -> Result<Done, Rejection> {
         let Self { client, server, request, .. } = *self;
         if let Some(state) = suspend::state_in(client, request).filter(|state| state.server.id == server.id) {
+            self.consume_approval().await?;
             return Box::pin(suspend::resume(client, request, state)).await;
         }
         let link = client.link(server).await?;
@@ -95,6 +96,7 @@ impl Relay<'_> {
         {
             return Err(unknown_method(request));
         }
+        self.consume_approval().await?;
         if self.may_suspend(&link) {
             let owned = (client.clone(), server.clone(), request.clone(), self.target.clone());
             let job = Box::pin(async move {
@@ -114,6 +116,13 @@ impl Relay<'_> {
         match select(Box::pin(self.rounds(link)), pin!(cancellations.next())).await {
             Either::Left((outcome, _)) => outcome,
             Either::Right(_) => Ok(Done::empty(StatusCode::OK)),
+        }
+    }
+
+    async fn consume_approval(&self) -> Result<(), Rejection> {
+        match &self.client.request.approvals {
+            Some(required) => Box::pin(required.consume()).await,
+            None => Ok(()),
         }
     }
 

@@ -10,6 +10,7 @@ mod timestamp;
 
 use std::{
     cell::{Cell, RefCell},
+    ops::Range,
     rc::Rc,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -53,7 +54,8 @@ pub trait Sink {
     /// Takes whole records, each with its line end; what it has no room for is lost and counted.
     ///
     /// `is_excess`: whether they are above the rate of their callers or Services. Such records must not displace others.
-    fn write(&self, records: Vec<u8>, is_excess: bool);
+    /// `of_teams`: where those are that count towards a team, each after a key of that team, in the order of `records`.
+    fn write(&self, records: Vec<u8>, is_excess: bool, of_teams: &[(u64, Range<usize>)]);
 
     /// An empty buffer with room for [`BUFFER_BYTES`] and the record that fills it.
     fn buffer(&self) -> Vec<u8>;
@@ -69,7 +71,7 @@ struct Inner {
     /// `None`: nobody wants JSON lines.
     sink: Option<Box<dyn Sink>>,
     /// For usual records, and for excess ones.
-    buffers: RefCell<[Vec<u8>; 2]>,
+    buffers: RefCell<[Buffer; 2]>,
     rates: RefCell<Rates>,
     is_cut: Cell<bool>,
     warned_at: Cell<Option<Instant>>,
@@ -77,12 +79,19 @@ struct Inner {
     region: Option<Reference>,
 }
 
+/// See [`Sink::write`].
+#[derive(Default)]
+struct Buffer {
+    records: Vec<u8>,
+    of_teams: Vec<(u64, Range<usize>)>,
+}
+
 impl Inner {
     fn flush(&self) {
         let Some(sink) = &self.sink else { return };
         for (buffer, is_excess) in self.buffers.take().into_iter().zip([false, true]) {
-            if !buffer.is_empty() {
-                sink.write(buffer, is_excess);
+            if !buffer.records.is_empty() {
+                sink.write(buffer.records, is_excess, &buffer.of_teams);
             }
         }
     }
@@ -133,8 +142,8 @@ impl AccessLog {
         self.0.counts.ended(Some(malformed.status.as_u16()), Some(Code::RequestMalformed));
         self.0.counter.malformed();
         let now = Now::read().time;
-        let is_excess = self.is_excess(Owner { caller: share::address_key(&peer.ip), service: share::key("") });
-        self.write(is_excess, |out| record::refused(out, id, now, peer, malformed));
+        let is_excess = self.is_excess(Owner::new(share::address_key(&peer.ip), share::key("")));
+        self.write(is_excess, None, |out| record::refused(out, id, now, peer, malformed));
         if self.options().logs {
             let log = self.log_record(unix_nanos(now), FINAL_EVENT, None);
             self.0.recorder.log(is_excess, |buffer| {
@@ -189,8 +198,10 @@ impl AccessLog {
     }
 
     fn record(&self, exchange: &Exchange, response: &ResponseSummary, ended: SystemTime, is_excess: bool) {
-        let record = Record { exchange, response, region: self.0.region.as_ref(), ended: Some(ended) };
-        self.write(is_excess, |out| record.write(out));
+        let team = record::team_of(exchange);
+        let record = Record { exchange, response, region: self.0.region.as_ref(), team, ended: Some(ended) };
+        let holder = team.map(|team| team.uid).or_else(|| share::service_team(exchange.request.route.as_ref()?));
+        self.write(is_excess, holder, |out| record.write(out));
         self.export(&record, FINAL_EVENT, is_excess);
     }
 
@@ -212,7 +223,13 @@ impl AccessLog {
     pub(crate) fn open_stream(&self, exchange: &mut Exchange, response: &ResponseSummary) {
         exchange.outcome.is_stream = true;
         if self.options().logs {
-            let record = Record { exchange, response, region: self.0.region.as_ref(), ended: None };
+            let record = Record {
+                exchange,
+                response,
+                region: self.0.region.as_ref(),
+                team: record::team_of(exchange),
+                ended: None,
+            };
             self.export(&record, OPENING_EVENT, self.is_excess(exchange.request.owner()));
         }
     }
@@ -242,14 +259,18 @@ impl AccessLog {
         });
     }
 
-    fn write(&self, is_excess: bool, record: impl FnOnce(&mut Json<'_>)) {
+    fn write(&self, is_excess: bool, team: Option<&str>, record: impl FnOnce(&mut Json<'_>)) {
         let Some(sink) = &self.0.sink else { return };
         let mut buffers = self.0.buffers.borrow_mut();
-        let buffer = &mut buffers[usize::from(is_excess)];
+        let Buffer { records: buffer, of_teams } = &mut buffers[usize::from(is_excess)];
         if buffer.capacity() == 0 {
             *buffer = sink.buffer();
         }
+        let start = buffer.len();
         Json::line(buffer, record);
+        if let Some(team) = team {
+            of_teams.push((share::key(team), start..buffer.len()));
+        }
         let is_full = buffer.len() >= BUFFER_BYTES;
         drop(buffers);
         if is_full {

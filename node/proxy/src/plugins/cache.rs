@@ -39,6 +39,7 @@ pub(super) fn environment<'a>(host: &PluginHost<'a>) -> Option<Environment<'a>> 
         config: &config.name,
         plugins: [&route.pre_auth, &config.plugins],
         evaluated: evaluated.of_request(config.headers.as_ref()),
+        guest_team: crate::share::guest_team(route, host.session.map(AsRef::as_ref)),
         ip: &request.peer.ip,
         forwarded_for: (forwarded == Some(Forwarded::Set)).then_some(&request.peer.ip),
         keeps_forwarded: forwarded == Some(Forwarded::Transparent),

@@ -10,7 +10,7 @@ use octelium_plugins::{
 };
 use tokio::time::{Instant, timeout};
 
-use crate::{Proxy, upstream::outbound::Outbound};
+use crate::{Proxy, decision::approval::Requirement, upstream::outbound::Outbound};
 
 /// The time limit for a request, with the wait for its turn.
 const TIMEOUT: Duration = Duration::from_secs(6);
@@ -40,6 +40,24 @@ impl ScriptClient for Proxy {
                 FetchError::Timeout(_) => FetchError::Timeout(TIMEOUT).to_string(),
                 other => other.to_string(),
             })
+        })
+    }
+}
+
+/// The client for a request that is approved once. A script's own request may be what carries it out.
+pub struct Approved(pub Rc<dyn ScriptClient>, pub Rc<Requirement>);
+
+impl ScriptClient for Approved {
+    fn fetch<'a>(
+        &'a self,
+        fetch: Fetch,
+        destinations: &'a Arc<Destinations>,
+        account: &'a Rc<Account>,
+        reservation: Box<dyn Reservation>,
+    ) -> Fetching<'a> {
+        Box::pin(async move {
+            self.1.consume().await.map_err(|rejection| rejection.cause)?;
+            self.0.fetch(fetch, destinations, account, reservation).await
         })
     }
 }

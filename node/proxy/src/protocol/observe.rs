@@ -1,5 +1,7 @@
 //! What a protocol adds to records, spans and metrics.
 
+use std::borrow::Cow;
+
 use octelium_actors::traffic::Ending;
 use octelium_telemetry::{
     Recorder,
@@ -8,6 +10,7 @@ use octelium_telemetry::{
 
 use super::Protocol;
 use crate::{
+    exchange::Request,
     llm, mcp,
     observe::{
         access_log::{members::Members, record::Record},
@@ -39,6 +42,15 @@ pub(crate) fn record(out: &mut impl Members, record: &Record<'_>) {
             record.http(out);
             mcp::record::write(out, record, call);
         }),
+    }
+}
+
+/// The model, tool or operation of a request, as a team's share would list it. Empty if it has none, or wasn't read so far.
+pub(crate) fn shared_item(request: &Request) -> Cow<'_, str> {
+    match &request.protocol {
+        Protocol::Llm(call) => call.prompt.get().map_or("", |prompt| &prompt.model).into(),
+        Protocol::Mcp(call) => mcp::record::tool(call),
+        Protocol::Http | Protocol::Grpc(_) => request.operation().map_or("", |(_, operation)| &operation.id).into(),
     }
 }
 

@@ -8,6 +8,8 @@ use super::Owner;
 const SLOTS: usize = 2048;
 /// For each of [`Owner::accounts`], what a record costs of [`BURST`] and [`PER_SECOND`].
 const COSTS: [u16; 3] = [2, 1, 1];
+/// The same for its account within a team.
+const INNER_COST: u16 = 4;
 const BURST: u16 = 512;
 const PER_SECOND: u16 = 32;
 
@@ -32,6 +34,13 @@ impl Rates {
         if slots.iter().any(|slot| self.levels[*slot] >= BURST) {
             return true;
         }
+        if let Some(inner) = owner.inner {
+            let level = &mut self.levels[inner.get() as usize % SLOTS];
+            if *level >= BURST {
+                return true;
+            }
+            *level += INNER_COST;
+        }
         for (slot, cost) in slots.into_iter().zip(COSTS) {
             self.levels[slot] += cost;
         }
@@ -55,7 +64,7 @@ mod tests {
     fn a_busy_caller_leaves_others_their_rate() {
         let mut rates = Rates::default();
         let usual = |rates: &mut Rates, caller: u64, service: u64| {
-            let owner = Owner { caller, service: service << 32 | service << 1 };
+            let owner = Owner::new(caller, service << 32 | service << 1);
             (0..1000).filter(|_| !rates.is_excess(owner)).count()
         };
         assert_eq!([1, 2, 3].map(|caller| usual(&mut rates, caller, 16)), [256, 256, 0]);

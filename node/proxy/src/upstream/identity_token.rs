@@ -102,6 +102,8 @@ impl IdentityTokens {
 }
 
 /// What the token says. Without a block, it names no Group.
+///
+/// A team's upstream gets it too, so it must say nothing that [`octelium_policy::Value::abridged`] leaves out.
 pub(crate) fn claims(
     session: &SessionEntry,
     block: Option<&IdentityToken>,

@@ -50,14 +50,16 @@ pub(super) async fn take(
     let is_limited = exchange.outcome.decision.as_ref().is_some_and(|it| matches!(it.reason, Reason::PerResource));
     if !is_administrative || is_limited {
         permit.make_regular().map_err(|limit| Rejection::new(Code::Overloaded, limit.setting()))?;
-        let is_read = descriptor::is_read(path) && !is_administrative;
+        // A call that waits for a change uses no thread meanwhile.
+        let is_read = descriptor::is_read(path) && !path.contains("/WaitFor");
         count(exchange)?;
-        // Lists for Users are made on few threads, for which each User has only a few calls in the queue.
-        return Ok(if is_read { share::turn(Owner { caller: user, service: !user }).await } else { Vec::new() });
+        // Lists and reports are made on few threads, for which each team or other User has only a few calls in the queue.
+        let caller = exchange.request.owner().caller;
+        return Ok(if is_read { share::turn(Owner::new(caller, !caller)).await } else { Vec::new() });
     }
     permit.set_admin(user);
     // Methods have shares as Services do, so that calls which wait for a change leave room for those that make one.
-    let owner = Owner { caller: user, service: share::key(path) };
+    let owner = Owner::new(user, share::key(path));
     if let Err(full) = count(exchange) {
         exchange.request.permit = Some(permit.admin_call(owner).ok_or(full)?);
     }

@@ -68,7 +68,9 @@ kind: Policy
 metadata: {{name: ai-users}}
 spec:
   rules:
-  - {{name: all-models, effect: ALLOW, condition: {{match: '"ai-users" in ctx.user.spec.groups'}}}}
+  - name: all-models
+    effect: ALLOW
+    condition: {{match: '"ai-users" in ctx.user.spec.groups && ctx.service.spec.mode in ["LLM", "MCP"]'}}
 ---
 {budget}kind: Service
 metadata: {{name: ai}}

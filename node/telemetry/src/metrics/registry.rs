@@ -95,7 +95,7 @@ struct Tables {
 struct Table {
     instrument: &'static Instrument,
     series: HashMap<Arc<[u8]>, Series>,
-    /// The number of series by the value of their first label.
+    /// The number of series by their [`owner`].
     by_owner: HashMap<Box<[u8]>, usize>,
     is_enabled: bool,
 }
@@ -213,8 +213,11 @@ fn unreserved(series_max: usize) -> usize {
     series_max - series_max / 8
 }
 
+/// The first label. A team can make any number of names, so all in one Namespace count together, unless that is the default one.
 fn owner(key: &[u8]) -> &[u8] {
-    key.split(|byte| *byte == SEPARATOR).next().unwrap_or_default()
+    let name = key.split(|byte| *byte == SEPARATOR).next().unwrap_or_default();
+    let namespace = name.iter().rposition(|byte| *byte == b'.').map(|dot| &name[dot..]);
+    namespace.filter(|namespace| *namespace != b".default").unwrap_or(name)
 }
 
 impl Table {

@@ -121,6 +121,13 @@ async fn an_owner_publishes_an_api_and_manages_its_key_and_budget() {
     let first = &spec.exceptions[0];
     assert_eq!((&*spec.per_end_user, spec.exceptions.len(), &*first.user, &*first.amount), ("3", 21, "u11", "9"));
 
+    for (typed, name, user) in [("ann", "member", "ann"), ("shop", "program", "shop.payments")] {
+        let fields = [("for", "user"), ("subject", typed), ("total", "5"), ("name", name)];
+        assert_eq!(send(&ann, &visit(&ann, "/budget").await, &fields).await.status, 200);
+        let budget = api.core().get_budget(by_name(&format!("{name}.payments"))).await.unwrap().into_inner();
+        assert_eq!(manifest::to_json(&Object::from(budget))["spec"]["for"]["user"], user);
+    }
+
     // The administrator's Budget for the team isn't the team's own.
     double_click(&administrator, &visit(&administrator, "/budget?team=payments").await, &[("total", "500")]).await;
     assert_eq!(visit(&ann, "/budget?name=payments").await.status, 403);

@@ -40,7 +40,7 @@ async fn a_user_leaves_requests_for_other_users_and_services() {
         let (alice, bob) = (cluster.api.caller("alice").await, cluster.api.caller("bob").await);
         let (held, refused) = fill(cluster.http, &upstream, &get("slow", "/hang").token(&alice)).await;
         assert_eq!((held.len(), refused.short()), (30, (503, "OVERLOADED")), "{setting}");
-        let cause = format!("{setting}: this caller or Service has used up its share");
+        let cause = format!("{setting}: this caller or Service has used up its share, or its team has");
         assert_eq!(cluster.record_of(&refused).await["error"]["cause"], cause);
         for (name, token) in [("slow", &bob), ("fast", &alice)] {
             assert_eq!(cluster.call(&get(name, "/").token(token)).await.status, 200, "{setting}, {name}");

@@ -197,7 +197,7 @@ async fn a_keys_budget_outlasts_its_rotation_and_goes_with_it() {
     assert_eq!(gateway.ask(&call()).await.status, 200);
     ctl.run("delete key ci").await;
     assert_eq!(ctl.run("get budget -o name").await, "written\n");
-    assert_eq!(admitted(&gateway, &call().by(ctl.run(create).await.trim())).await, 0);
+    assert_eq!(admitted(&gateway, &call().by(ctl.run(create).await.trim())).await, 2, "it is another key");
     gateway.api.core().delete_user(deletion("ann")).await.unwrap();
     assert_eq!(ctl.run("get budget -o name").await, "written\n");
 }

@@ -5,7 +5,7 @@ mod background;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use octelium_api::control::{ListBatchesRequest, PendingBatch, SummarizeUsageRequest, Usage};
+use octelium_api::control::{ListBatchesRequest, PendingBatch, SetLockRequest, SummarizeUsageRequest, Usage};
 use serde_json::{Value, json};
 
 use crate::{
@@ -308,6 +308,21 @@ async fn batches_of_a_disabled_user_are_cancelled_and_files_of_a_deleted_one_rem
     // Bob's file and batch, and OpenAI's batch, which can't be deleted.
     until("the deletions", async || (account.objects().len() == 3).then_some(())).await;
     assert_eq!(account.files(), ["bob's"]);
+}
+
+#[tokio::test]
+async fn batches_of_a_locked_user_or_team_are_cancelled() {
+    let Setup { gateway, .. } = &Setup::new(Gateway::start().await, json!({}), DAY).await;
+    let team = json!({ "team": { "members": { "users": ["ann"] }, "sharedServices": [{ "name": "ai" }] } });
+    gateway.apply(&[resource("Namespace", "red", team)]).await;
+    for token in [&gateway.ann, &gateway.bob] {
+        assert_eq!(gateway.call(inline().token(token)).await.status, 200);
+    }
+    for (kind, name, left) in [("User", "bob", 1), ("Namespace", "red", 0)] {
+        let r#ref = Some(octelium_api::meta::ObjectReference { name: name.to_owned(), ..Default::default() });
+        gateway.api.control().set_lock(SetLockRequest { kind: kind.to_owned(), r#ref, is_locked: true }).await.unwrap();
+        pending_until(&gateway.api, |all| all.len() == left).await;
+    }
 }
 
 #[tokio::test]

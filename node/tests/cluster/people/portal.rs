@@ -11,6 +11,7 @@ use crate::{
         provider::Provider,
     },
     support::{
+        api::deletion,
         http::Connection,
         llm::{Gateway, budget, model, with},
         manifest::{inline, only, resource, rule, secret},
@@ -287,4 +288,30 @@ async fn a_person_sees_every_budget_that_applies_and_which_one_refuses() {
     let page = until("the refusing budget", refusing).await;
     assert_eq!(budgets(&page)[0], "of-team: team lab");
     assert_eq!(after(&page, r#"<span class="effect">"#), ["Used up: it refuses requests"]);
+}
+
+#[tokio::test]
+async fn a_member_sees_what_her_team_pays_and_her_namesake_sees_none_of_it() {
+    let (gateway, provider, upstream) =
+        (Gateway::serving(json!({})).await, Provider::start().await, application().await);
+    let team = json!({ "owners": { "groups": ["red"] }, "members": { "groups": ["staff"] }, "sharedServices": [{ "name": "ai" }] });
+    let more = vec![
+        resource("Namespace", "lab", json!({ "team": team })),
+        resource("Budget", "lab", json!({ "for": { "team": "lab" }, "every": "DAY", "total": 9, "perUser": 2 })),
+        resource("Budget", "company", json!({ "every": "DAY", "total": 777 })),
+    ];
+    gateway.apply(&[manifests(&provider, &upstream), more].concat()).await;
+    provider.script().person = person("alice");
+    for _ in 0..2 {
+        let node = gateway.nodes[0].process();
+        let alice = Browser::new(&[node.https], &node.ca_file());
+        assert_eq!(alice.log_in(PORTAL).await.status, 200);
+        let page = open(&alice, "/usage").await;
+        assert!(page.text().contains("$2.00 left of $2.00") && page.text().contains("team lab"), "{page:?}");
+        assert!(!page.text().contains("gpt-ok") && !page.text().contains("$777"), "{page:?}");
+        assert_eq!(chat(&alice, "ai.default", "gpt-ok").await.0, TEXT);
+        until("the usage", async || open(&alice, "/usage").await.text().contains("paid by team lab").then_some(()))
+            .await;
+        gateway.api.core().delete_user(deletion("alice")).await.unwrap();
+    }
 }

@@ -77,7 +77,7 @@ async fn a_team_divides_its_budget_and_cannot_raise_it() {
 }
 
 #[tokio::test]
-async fn a_teams_own_prices_and_counters_spend_nobody_elses_money() {
+async fn a_teams_own_prices_and_counters_spend_none_of_the_companys_money() {
     let (gateway, lead) = with_team(json!({})).await;
     gateway
         .apply(&[
@@ -108,7 +108,7 @@ async fn a_teams_own_prices_and_counters_spend_nobody_elses_money() {
     .await;
     lead.apply(&[own(counter("all.payments"))]).await;
     assert_eq!(gateway.ask(&chat("gpt-ok").max(50).at("ai.payments")).await.status, 200);
-    for (name, spent) in [("company", "0"), ("ann", "0"), ("payments", "0.0006")] {
+    for (name, spent) in [("company", "0"), ("ann", "0.0006"), ("payments", "0.0006")] {
         let status = gateway.api.core().get_budget(by_name(name)).await.unwrap().into_inner().status.unwrap();
         assert_eq!(status.total.unwrap().spent, spent, "{name}");
     }

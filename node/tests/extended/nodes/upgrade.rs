@@ -2,22 +2,31 @@
 
 use std::fs;
 
-use octelium_api::level::Level;
+use octelium_api::{
+    control::{SetLockRequest, SummarizeUsageRequest},
+    level::Level,
+    meta::ObjectReference,
+};
 use serde_json::json;
+use tonic::{Code, Status};
 
 use super::levels::{empty, start_old};
 use crate::{
     LAST_RELEASE,
-    fixtures::nodes::{
-        Member,
-        budgets::{Caller, counted},
-        everywhere, voters,
+    fixtures::{
+        nodes::{
+            Member,
+            budgets::{Caller, DOLLAR, counted},
+            everywhere, nodes, voters,
+        },
+        teams::{key, team},
     },
     ports::free,
     support::{
-        api::Api,
+        api::{Api, by_name},
         cluster::DOMAIN,
         http::{Connection, get},
+        llm::person,
         manifest::{resource, service},
         mcp::{
             self, Client, LEGACY,
@@ -110,4 +119,69 @@ async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade(
         let highest = if versions.contains(&Version::Old) { LEVEL } else { Level::CURRENT };
         assert!((LEVEL..=highest).contains(&Level(cluster.level)), "{versions:?}: {cluster:?}");
     }
+}
+
+/// Tries each thing that needs [`Level::MEMBERS`].
+async fn use_members(api: &Api) -> Vec<Result<(), Status>> {
+    let end = (chrono::Utc::now() + chrono::Days::new(1)).to_rfc3339();
+    let mut results = Vec::new();
+    for document in [
+        team("red", json!({ "members": { "users": ["lea"] } })),
+        team("red", json!({ "sharedServices": [{ "name": "tools", "tools": ["read"] }] })),
+        team("red", json!({ "sharedServices": [{ "name": "orders", "operations": ["list"] }] })),
+        resource("Credential", "for-red", json!({ "type": "API_KEY", "user": "lea", "expiresAt": end, "team": "red" })),
+        resource(
+            "Credential",
+            "plain",
+            json!({ "type": "API_KEY", "user": "lea", "expiresAt": end, "withoutRoles": true }),
+        ),
+        resource("ClusterConfig", "default", json!({ "authorization": { "explicitAdministrators": true } })),
+    ] {
+        results.push(api.try_apply(&document.to_string()).await.map(drop));
+    }
+    let r#ref = Some(ObjectReference { name: "red".to_owned(), ..Default::default() });
+    let lock = SetLockRequest { kind: "Namespace".to_owned(), r#ref, is_locked: true };
+    results.push(api.control().set_lock(lock).await.map(drop));
+    results
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_wait_for_the_last_old_node_while_a_team_keeps_one_bill() {
+    let Some(release) = tool(LAST_RELEASE) else { return };
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let (new, mut old) = (Member::start(&[]).await, empty());
+    start_old(&release, &mut old, &["--join", &new.invitation("10m").await]).await.unwrap();
+    let api = new.api(&new).await;
+    let mut caller = Caller::new(&api, 30).await;
+    let lea = api.with(&person(&api, "lea", &["red-leads"]).await);
+    api.apply(&[team("red", json!({ "sharedServices": [{ "name": "ai" }] }))]).await;
+    caller.key = key(&lea, "bot.red", json!({})).await.unwrap();
+    let budget = json!({ "for": { "team": "red" }, "every": "MONTH", "total": 100, "perUser": 50 });
+    everywhere(&api, &api.apply(&[resource("Budget", "red", budget)]).await).await;
+
+    let call_both = async |other: &Member, dollars: u64| {
+        assert_eq!([caller.status(&new).await, caller.status(other).await], [200; 2]);
+        until(&format!("{dollars} dollars in the team's usage and Budget"), async || {
+            let request = SummarizeUsageRequest { team: "red".to_owned(), ..Default::default() };
+            let usage = lea.control().summarize_usage(request).await.ok()?.into_inner().total?;
+            let budget = lea.core().get_budget(by_name("red")).await.ok()?.into_inner().status?;
+            let spent = Vec::from_iter(budget.total.into_iter().chain(budget.users).map(|it| it.spent));
+            (usage.micro_dollars == dollars * DOLLAR && spent == vec![dollars.to_string(); 2]).then_some(())
+        })
+        .await;
+    };
+    call_both(&old, 2).await;
+    for (index, result) in use_members(&api).await.into_iter().enumerate() {
+        let names_node = |it: &Status| it.code() == Code::FailedPrecondition && it.message().contains(&old.id());
+        assert!(result.as_ref().is_err_and(names_node), "{index}: {result:?}");
+    }
+    assert!(Level(nodes(&api).await.level) <= LEVEL);
+
+    old.process.take().unwrap().signal("TERM").await;
+    old.restart(&[]).await;
+    let members = team("red", json!({ "sharedServices": [{ "name": "ai" }], "members": { "users": ["ann"] } }));
+    everywhere(&api, &until("the upgrade", async || api.try_apply(&members.to_string()).await.ok()).await).await;
+    call_both(&old, 4).await;
+    let results = use_members(&api).await;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
 }

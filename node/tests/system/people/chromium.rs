@@ -1,6 +1,11 @@
-//! Chromium and `oidc-provider` against a node. The cases are in `node/tests/browser/cases.mjs`.
+//! Chromium and `oidc-provider` against a node. The cases are in `cases.mjs` and `members.mjs` of `node/tests/browser`.
 
-use crate::support::{browser::run_script, process::Process, tool};
+use crate::support::{
+    browser::run_script,
+    process::Process,
+    provider::{Provider, Vendor},
+    tool,
+};
 
 #[tokio::test]
 async fn a_real_browser_logs_in_through_a_real_provider_and_with_passkeys() {
@@ -11,4 +16,14 @@ async fn a_real_browser_logs_in_through_a_real_provider_and_with_passkeys() {
     // It waits for the root User's token.
     node.api().await;
     run_script("cases.mjs", &node, "").await;
+}
+
+#[tokio::test]
+async fn a_member_is_charged_to_her_team_and_leaves_nothing_to_her_namesake() {
+    let directory = tempfile::tempdir().unwrap();
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let provider = Provider::start(Vendor::Own).await;
+    let node = Process::start(directory.path(), &[], &[]).await.unwrap();
+    node.api().await;
+    run_script("members.mjs", &node, &provider.url()).await;
 }

@@ -1,4 +1,4 @@
-//! Real git, pip and boto3 run the commands of `docs/src/tools.md`.
+//! Real git, pip and boto3 run the commands of `docs/src/tools.md`, and boto3 and curl repeat approved requests.
 
 use std::{
     fs,
@@ -9,6 +9,9 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use octelium_api::user::{
+    DecideApprovalRequest, GetApprovalRequest, ListApprovalRequest, decide_approval_request::Decision,
+};
 use serde_json::json;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_bidirectional},
@@ -19,7 +22,8 @@ use tokio::{
 use crate::support::{
     cluster::{Cluster, DOMAIN},
     http::{Call, full, get},
-    manifest::{resource, secret, service},
+    llm::{person, with},
+    manifest::{only, resource, secret, service},
     process::client_program,
     shell::{Run, Shell, shell},
     skip, tool,
@@ -219,6 +223,50 @@ async fn boto3_sends_a_token_as_its_session_token() {
     // Without a signature beside it, the header is no credential.
     let unsigned = get("s3", "/reports/a").header("X-Amz-Security-Token", &terminal.token);
     assert_eq!(cluster.call(&unsigned).await.short(), (401, "UNAUTHENTICATED"));
+}
+
+#[tokio::test]
+async fn botocore_and_curls_forms_each_use_an_approval_once() {
+    let cluster = Cluster::start().await;
+    let Some(terminal) = Terminal::open(&cluster).await else { return };
+    let upstream = Upstream::start(|_| answer("200 OK", &[], "")).await;
+    let fay = cluster.api.with(&person(&cluster.api, "fay", &["finance"]).await);
+    let asks =
+        only(&[json!({ "effect": "ALLOW", "condition": { "matchAny": true }, "approval": { "group": "finance" } })]);
+    let sigv4 = json!({
+        "accessKeyID": "AKIDREAL", "secretAccessKey": { "fromSecret": "aws" }, "region": "us-east-1", "service": "s3",
+    });
+    let signed = with(asks.clone(), json!({ "config": { "http": { "auth": { "sigv4": sigv4 } } } }));
+    let url = upstream.url();
+    cluster
+        .api
+        .apply(&[secret("aws", "real-secret"), service("s3", &url, signed), service("orders", &url, asks)])
+        .await;
+
+    let put = r#"python -c 'import boto3; boto3.client("s3").put_object(Bucket="reports", Key="a", Body=b"figures")'"#;
+    let form = format!(
+        r#"echo figures > a.txt; curl -fsS --cacert "$OCTELIUM_CA_FILE" --oauth2-bearer {} -F amount=5 -F file=@a.txt https://orders.{DOMAIN}"#,
+        terminal.token
+    );
+    for (script, changing) in [(block("AWS tools") + put, "amz-sdk-invocation-id"), (form, "content-type")] {
+        let ask = async || {
+            let run = terminal.run(&script).await;
+            assert!(run.code != 0 && run.errors.contains("403") && upstream.seen().is_empty(), "{}", run.errors);
+            fay.user().list_approval(ListApprovalRequest::default()).await.unwrap().into_inner().items.remove(0)
+        };
+        let id = ask().await.id;
+        let shown =
+            fay.user().get_approval(GetApprovalRequest { id: id.clone() }).await.unwrap().into_inner().call.unwrap();
+        let decision =
+            DecideApprovalRequest { id: id.clone(), decision: Decision::Approve.into(), reason: String::new() };
+        fay.user().decide_approval(decision).await.unwrap();
+        terminal.run(&script).await.ok();
+        let seen = upstream.only();
+        assert!(seen.body == shown.content && seen.text().contains("figures"), "{seen:?}");
+        assert!(shown.headers.contains(&format!("{changing}: {}", seen.header(changing).unwrap())), "{seen:?}");
+        let again = ask().await;
+        assert!(again.id != id && again.last_used_at.is_some());
+    }
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use octelium_api::{Object, budget::Subject, core};
 
-use super::CompiledBudget;
+use super::{CompiledBudget, Spender};
 use crate::{router::Route, sessions::SessionEntry};
 
 /// Each list is ordered by name, so that all nodes name the same Budget in a refusal.
@@ -28,35 +28,55 @@ impl Index {
         self.by_name.get(name)
     }
 
-    /// The Group that pays for a request, if any, and the Budgets that count it, the narrowest first.
+    /// As [`Self::select_for`], where no request has chosen a configuration.
     pub fn select<'a>(
         &'a self,
         session: Option<&'a SessionEntry>,
+        route: &'a Route,
+        model: &str,
+    ) -> (&'a str, Vec<&'a CompiledBudget>) {
+        let may_be_lent = route.models().filter_map(|models| models.find(model)).any(|it| it.has_lent_target());
+        self.select_for(Spender::of(session, route, model), route, model, may_be_lent)
+    }
+
+    /// The Group that pays for a request unless a team does, and the Budgets that count it, the narrowest first.
+    pub fn select_for<'a>(
+        &'a self,
+        Spender { session, team }: Spender<'a>,
         route: &Route,
         model: &str,
+        may_be_lent: bool,
     ) -> (&'a str, Vec<&'a CompiledBudget>) {
         if self.by_name.is_empty() {
             return (session.map_or("", |session| session.payer(|_| false).group), Vec::new());
         }
-        let (service, team) = (route.reference.name.as_str(), route.team());
-        let covering = |lists: &'a Lists, name: &str| {
-            let all = lists.get(name).into_iter().flatten().map(Arc::as_ref);
-            all.filter(move |budget| budget.covers(service, model) && team.is_none_or(|team| budget.trusts(team)))
+        let (service, team) = (route.reference.name.as_str(), team.map(|team| team.name));
+        let is_at_team = route.team().is_some();
+        let counts = move |budget: &&CompiledBudget| {
+            let is_paid_by_owner = budget.owner().is_none_or(|owner| Some(owner) == team);
+            let trusts_prices = !is_at_team || may_be_lent || !budget.needs_cluster_prices;
+            is_paid_by_owner && trusts_prices && budget.covers(service, model)
         };
+        let covering =
+            |lists: &'a Lists, name: &str| lists.get(name).into_iter().flatten().map(Arc::as_ref).filter(counts);
+        let of_team = || team.into_iter().flat_map(|team| covering(&self.by_team, team));
         let (mut paying_group, mut found) = ("", Vec::new());
         if let Some(session) = session {
             if let Some(key) = session.status().and_then(|status| status.credential_ref.as_ref()) {
                 found.extend(covering(&self.by_key, &key.name));
             }
-            found.extend(covering(&self.by_user, &session.user.reference.name));
-            let payer = session.payer(|group| covering(&self.by_group, group).any(|it| it.has_total && !it.is_shadow));
+            found.extend(covering(&self.by_user, &session.principal.user().name));
+            let payer = session.payer(|group| covering(&self.by_group, group).any(CompiledBudget::has_enforced_total));
+            // Joining a team that no administrator has limited is no way out of a Group's total.
+            let is_team_limited = of_team().any(|it| it.has_enforced_total() && it.owner().is_none());
+            let is_replaced = |it: &CompiledBudget| is_team_limited && (!is_at_team || it.services.is_empty());
             for group in session.user.group_names() {
-                found.extend(covering(&self.by_group, group).filter(|it| !it.has_total || payer.counts_for(group)));
+                let all = covering(&self.by_group, group);
+                found.extend(all.filter(|it| !it.has_total || payer.counts_for(group) && !is_replaced(it)));
             }
             paying_group = payer.group;
         }
-        let of_caller = session.and_then(|session| session.user.team()).filter(|own| Some(*own) != team);
-        found.extend(of_caller.into_iter().chain(team).flat_map(|team| covering(&self.by_team, team)));
+        found.extend(of_team());
         found.extend(covering(&self.by_service, service).chain(covering(&self.by_service, "")));
         (paying_group, found)
     }

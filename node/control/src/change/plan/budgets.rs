@@ -12,6 +12,7 @@ use octelium_api::{
     budget::{Subject, last_day},
     core::{User, budget::Spec},
     kubernetes, name,
+    team::Team,
 };
 
 use super::{Id, Plan, Step};
@@ -60,7 +61,8 @@ impl Plan {
             let new_payer = paying_group(spec).filter(|group| old.and_then(paying_group) != Some(*group));
             let overlap = new_payer.and_then(|group| (*overlaps).get(group).cloned());
             let of_change = old.and_then(|old| restart(old, spec)).into_iter().chain(overlap);
-            let all = of_change.chain(self.unknown_names(spec)).chain(self.ended_exceptions(spec));
+            let all =
+                of_change.chain(self.unknown_names(self.team_of(&put.object), spec)).chain(self.ended_exceptions(spec));
             Some((id.clone(), all.take(WARNINGS_MAX).collect()))
         };
         self.steps.iter().filter_map(of_step).collect()
@@ -101,10 +103,24 @@ impl Plan {
         ended.map(|(index, _)| format!("spec.exceptions[{index}].until: has passed, so this has no effect")).collect()
     }
 
-    fn unknown_names(&self, spec: &Spec) -> Vec<String> {
+    fn is_member(&self, team: Team<'_>, name: &str) -> bool {
+        let Some(Object::User(mut user)) = self.by_name(Kind::User, name).cloned() else { return false };
+        login::add_groups(&self.state, &mut user);
+        team.has_member(name, &user.spec.unwrap_or_default().groups)
+    }
+
+    /// A team isn't told which other Users exist.
+    fn unknown_names(&self, owner: Option<Team<'_>>, spec: &Spec) -> Vec<String> {
         let mut warnings = Vec::new();
         let mut check = |member: &str, kind: Kind, name: &str| {
-            if self.by_name(kind, name).is_none() {
+            if let Some(team) = owner.filter(|team| kind == Kind::User && !team.owns(name)) {
+                if !self.is_member(team, name) {
+                    let team = team.name;
+                    warnings.push(format!(
+                        "spec.{member}: `{name}` is no member of team `{team}`; this counts only what the team pays for"
+                    ));
+                }
+            } else if self.by_name(kind, name).is_none() {
                 warnings.push(format!("spec.{member}: there is no {kind} `{name}`, so this has no effect yet"));
             }
         };
@@ -136,11 +152,12 @@ fn paying_group(spec: &Spec) -> Option<&str> {
 /// A warning if the new version counts in accounts that the old one didn't have.
 fn restart(old: &Spec, new: &Spec) -> Option<String> {
     let [old_zone, new_zone] = [old, new].map(|spec| if spec.zone.is_empty() { "UTC" } else { &spec.zone });
+    let has_holder = |spec: &Spec| !matches!(Subject::of(spec), Subject::Everyone | Subject::Group(_));
     let changes = [
         ("every", old.every != new.every),
         ("zone", old_zone != new_zone),
         ("isShadow", old.is_shadow != new.is_shadow),
-        ("for", old.r#for != new.r#for && !new.total.is_empty()),
+        ("for", old.r#for != new.r#for && (!new.total.is_empty() || has_holder(old) || has_holder(new))),
         ("total", old.total.is_empty() && !new.total.is_empty()),
         ("perUser", old.per_user.is_empty() && !new.per_user.is_empty()),
         ("perEndUser", old.per_end_user.is_empty() && !new.per_end_user.is_empty()),

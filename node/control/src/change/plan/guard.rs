@@ -45,6 +45,8 @@ impl Plan {
                     self.references(&put.path, &put.object, &mut required, &mut found);
                     self.validate_put(&put.path, before, &put.object, &mut found);
                     found.extend(self.check_payer(&put.path, before, &put.object));
+                    found.extend(self.check_team_of_key(&put.path, before, &put.object));
+                    required.extend(self.namespace_of_key(&put.object));
                 }
                 Some(Step::Delete(delete)) if !delete.cascaded => {
                     self.validate_delete(&delete.path, &delete.before.object, &mut found);
@@ -323,14 +325,14 @@ impl Plan {
 
 /// Finds the resources that may refer to what is deleted. Few of a hundred thousand do, and reading all references of
 /// each would take long.
-struct ReferrerSearch {
+pub(super) struct ReferrerSearch {
     kinds: HashSet<Kind>,
     /// `None`: too many to search for.
     names: Option<Vec<Finder<'static>>>,
 }
 
 impl ReferrerSearch {
-    fn new<'a>(ids: impl ExactSizeIterator<Item = &'a Id> + Clone) -> Self {
+    pub(super) fn new<'a>(ids: impl ExactSizeIterator<Item = &'a Id> + Clone) -> Self {
         // A Service may be named without its Namespace.
         let written = |(kind, name): &'a Id| {
             if *kind == Kind::Service { octelium_api::name::split_service(name).0 } else { name }
@@ -366,6 +368,11 @@ impl ReferrerSearch {
         if by_policy_alone && object.attached_policies().is_empty() && object.inline_policies().is_empty() {
             return false;
         }
+        self.may_contain(object)
+    }
+
+    /// The same for a name in any field.
+    pub(super) fn may_contain(&self, object: &Object) -> bool {
         self.names.as_ref().is_none_or(|names| {
             let bytes = object.encode();
             names.iter().any(|name| name.find(&bytes).is_some())

@@ -10,11 +10,13 @@ use octelium_consensus::{Expected, Requirement, SealingKey, Stored, Write, state
 use octelium_tokens::seal;
 use uuid::Uuid;
 
-use super::{Delete, Id, Plan, Put, Step};
-use crate::change::{admission, lockout, operation, rejection::Rejection, revision::rings};
+use super::{Delete, Id, Plan, Put, Step, Warnings};
+use crate::change::{admission, lockout, operation, rejection::Rejection, revision::rings, rights::accidental};
 
 /// The approximate size of a [`Carry`].
 const CARRY_BYTES: usize = 384;
+/// Of the warnings about one resource's name.
+const WARNINGS_MAX: usize = 20;
 
 /// What became of one resource.
 #[derive(Debug, Clone)]
@@ -82,8 +84,11 @@ impl Plan {
     /// Everything that is wrong with the change; last, that it would shut its author out.
     pub fn into_proposal(mut self, sealing: &SealingKey) -> Result<Proposal, Rejection> {
         self.cascade();
-        self.delete_budgets_of_keys();
         self.authorize_steps();
+        self.rank_locks();
+        let mut of_names = Warnings::new();
+        self.delete_keys_of_teams(&mut of_names);
+        self.delete_budgets_of_keys();
         self.derive();
         self.follow_credentials();
         let requires = self.validate();
@@ -91,37 +96,42 @@ impl Plan {
         let of_documents = self.check_configs(sealing);
         self.checked()?;
         self.expect_rollouts(sealing);
+        self.assign_ledger_uids();
+        self.reset_plugins_of_deleted_teams();
         let mut warnings = self.budget_warnings();
         warnings.extend(self.team_warnings());
+        self.share_warnings().into_iter().for_each(|(id, more)| warnings.entry(id).or_default().extend(more));
         of_documents.into_iter().for_each(|(id, more)| warnings.entry(id).or_default().extend(more));
+        // Before the grants end, so that an owner's deletion stays in the team's history.
         let ring = self.ring();
+        self.end_grants(&mut of_names);
+        self.renew_grants(&mut of_names);
+        self.warn_of_namesakes(&mut of_names);
+        of_names.into_iter().for_each(|(id, more)| warnings.entry(id).or_default().extend(abridged(more)));
         let mut proposal = Proposal { revision: std::mem::take(&mut self.revision), ring, ..Proposal::default() };
         let counts = self.counts();
         // Deletions first: a new resource may have the name of a deleted one.
-        let mut puts = Vec::new();
+        let (mut puts, mut deleted_namespaces) = (Vec::new(), Vec::new());
         for id in std::mem::take(&mut self.order) {
             match self.steps.remove(&id) {
                 Some(Step::Put(put)) => puts.push((id, put)),
                 Some(Step::Delete(Delete { before, cascaded, .. })) => {
                     if id.0 == Kind::Namespace {
-                        self.keys.extend(rings::forget_team(&self.state, sealing, before.object.name()));
+                        deleted_namespaces.push(before.object.name().to_owned());
                     }
                     let expected = Expected::Version(before.object.resource_version().to_owned());
                     proposal.writes.push(Write::Delete { kind: id.0, uid: id.1.clone(), expected });
+                    let warnings = warnings.remove(&id).unwrap_or_default();
                     proposal.touched.insert(
                         id,
-                        Touched {
-                            before: Some(before),
-                            after: None,
-                            changed: true,
-                            is_asked_for: !cascaded,
-                            warnings: Vec::new(),
-                        },
+                        Touched { before: Some(before), after: None, changed: true, is_asked_for: !cascaded, warnings },
                     );
                 }
                 None => {}
             }
         }
+        let deleted_namespaces: Vec<_> = deleted_namespaces.iter().map(String::as_str).collect();
+        self.keys.extend(rings::retire_teams(&self.state, sealing, &deleted_namespaces));
         for (id, put) in puts {
             let (mut touched, write) = self.stamp(*put, sealing);
             touched.warnings.extend(warnings.remove(&id).unwrap_or_default());
@@ -133,6 +143,9 @@ impl Plan {
             proposal.requires = requires;
         }
         lockout::check(&self.state, &proposal, &self.actor, self.now, &self.domain)?;
+        if !self.is_restore {
+            accidental::warn(&self.state, &mut proposal, self.now, &self.domain);
+        }
         proposal.writes.append(&mut self.keys);
         Ok(proposal)
     }
@@ -201,4 +214,12 @@ impl Plan {
         let write = Write::Put { object: object.clone(), expected, sealed };
         (Touched { before, after: Some(object), changed: true, is_asked_for, warnings: Vec::new() }, Some(write))
     }
+}
+
+fn abridged(mut warnings: Vec<String>) -> Vec<String> {
+    warnings.dedup();
+    let more = warnings.len().saturating_sub(WARNINGS_MAX);
+    warnings.truncate(WARNINGS_MAX);
+    warnings.extend((more > 0).then(|| format!("{more} more such warnings are left out")));
+    warnings
 }

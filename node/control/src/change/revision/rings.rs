@@ -21,6 +21,8 @@ pub const GAP: &str = "history/unsent/-";
 const TEAMS_PREFIX: &str = "history/teams/";
 /// Stands for the team of an owner's change to several.
 pub const SEVERAL_TEAMS: &str = "-";
+/// Stands for all teams that were deleted. Like [`SEVERAL_TEAMS`], it is no valid name.
+const DELETED_TEAMS: &str = "-deleted";
 /// The author of what Kubernetes' routes change.
 pub const ROUTES_AUTHOR: &str = "routes";
 
@@ -55,9 +57,22 @@ impl Kept<'_> {
         self.position.rsplit('-').next().unwrap_or_default()
     }
 
+    /// Whether it was planned before the log had this index.
+    pub fn is_before(&self, index: u64) -> bool {
+        *self.position < *format!("{index:016x}")
+    }
+
     /// `None` if it is damaged.
     pub fn open(&self, sealing: &SealingKey) -> Option<Revision> {
         open(sealing, self.name, self.sealed)
+    }
+
+    fn mark(&self) -> String {
+        mark(self.position, self.name.strip_prefix(TEAMS_PREFIX).and_then(|rest| rest.split('/').next()))
+    }
+
+    fn deletion(&self) -> [Write; 2] {
+        [self.name.to_owned(), self.mark()].map(|name| Write::DeleteKey { name })
     }
 }
 
@@ -67,7 +82,8 @@ impl Ring {
     }
 
     fn of_team(team: &str) -> Self {
-        Self { prefix: format!("{TEAMS_PREFIX}{team}/").into(), revisions_max: 200, bytes_max: 2 << 20 }
+        let (revisions_max, bytes_max) = if team == DELETED_TEAMS { (1_000, 4 << 20) } else { (200, 2 << 20) };
+        Self { prefix: format!("{TEAMS_PREFIX}{team}/").into(), revisions_max, bytes_max }
     }
 
     fn of(revision: &Revision) -> Self {
@@ -81,6 +97,16 @@ impl Ring {
             Source::Scim => DIRECTORIES,
             Source::SelfService => PEOPLE,
         }
+    }
+
+    /// How many at the start of `kept` must go, so that the rest fit beside new ones of these sizes.
+    fn surplus(&self, kept: &[Kept<'_>], new: &[usize]) -> usize {
+        let mut bytes: usize = new.iter().sum();
+        let fitting = kept.iter().rev().take(self.revisions_max - new.len()).take_while(|kept| {
+            bytes += kept.sealed.len();
+            bytes <= self.bytes_max
+        });
+        kept.len() - fitting.count()
     }
 
     /// The oldest first.
@@ -110,9 +136,9 @@ fn of_cluster(state: &State) -> impl Iterator<Item = Kept<'_>> {
 pub fn newest_first<'s>(state: &'s State, teams: Option<&[&str]>) -> Vec<Kept<'s>> {
     let mut all: Vec<_> = of_cluster(state).collect();
     match teams {
-        Some(teams) => {
-            all.extend(teams.iter().chain(&[SEVERAL_TEAMS]).flat_map(|team| Ring::of_team(team).list(state)))
-        }
+        Some(teams) => all.extend(
+            teams.iter().chain(&[SEVERAL_TEAMS, DELETED_TEAMS]).flat_map(|team| Ring::of_team(team).list(state)),
+        ),
         None => all.extend(below(state, TEAMS_PREFIX)),
     }
     all.sort_by(|one, other| other.position.cmp(one.position));
@@ -157,27 +183,36 @@ pub fn keep(state: &State, sealing: &SealingKey, revision: &mut Revision, team: 
     let name = format!("{}{position}", ring.prefix);
     let sealed = seal::seal_key(sealing, &name, &revision.encode_to_vec());
     let mut earlier = ring.list(state);
-    let (mut count, mut bytes) =
-        (earlier.len() + 1, sealed.len() + earlier.iter().map(|kept| kept.sealed.len()).sum::<usize>());
-    earlier.retain(|oldest| {
-        let must_go = count > ring.revisions_max || bytes > ring.bytes_max;
-        (count, bytes) = (count - 1, bytes - oldest.sealed.len());
-        must_go
-    });
+    earlier.truncate(ring.surplus(&earlier, &[sealed.len()]));
     let writes = [Write::PutKey { name, sealed }, put_mark(sealing, mark(&position, team))];
-    writes.into_iter().chain(forget(state, sealing, &earlier, team)).collect()
+    writes.into_iter().chain(forget(state, sealing, &earlier)).collect()
 }
 
-/// The writes that remove a team's ring, so that another team of that name doesn't inherit it.
-pub fn forget_team(state: &State, sealing: &SealingKey, team: &str) -> Vec<Write> {
-    forget(state, sealing, &Ring::of_team(team).list(state), Some(team))
+/// The writes that move the revisions of these teams to the ring of deleted ones, where no later team can push them out.
+pub fn retire_teams(state: &State, sealing: &SealingKey, teams: &[&str]) -> Vec<Write> {
+    let mut moving: Vec<_> = teams.iter().flat_map(|team| Ring::of_team(team).list(state)).collect();
+    if moving.is_empty() {
+        return Vec::new();
+    }
+    moving.sort_by_key(|kept| kept.position);
+    let ring = Ring::of_team(DELETED_TEAMS);
+    let all = [ring.list(state), moving].concat();
+    let (surplus, rest) = all.split_at(ring.surplus(&all, &[]));
+    let mut writes = forget(state, sealing, surplus);
+    for kept in rest.iter().filter(|kept| !kept.name.starts_with(&*ring.prefix)) {
+        writes.extend(kept.deletion());
+        let Some(plain) = seal::open_key(sealing, kept.name, kept.sealed) else { continue };
+        let name = format!("{}{}", ring.prefix, kept.position);
+        writes.push(Write::PutKey { sealed: seal::seal_key(sealing, &name, &plain), name });
+        writes.extend(state.key(&kept.mark()).map(|_| put_mark(sealing, mark(kept.position, Some(DELETED_TEAMS)))));
+    }
+    writes
 }
 
-fn forget(state: &State, sealing: &SealingKey, revisions: &[Kept<'_>], team: Option<&str>) -> Vec<Write> {
-    let names = revisions.iter().flat_map(|kept| [kept.name.to_owned(), mark(kept.position, team)]);
-    let leaves_gap = revisions.iter().any(|kept| state.key(&mark(kept.position, team)).is_some());
+fn forget(state: &State, sealing: &SealingKey, revisions: &[Kept<'_>]) -> Vec<Write> {
+    let leaves_gap = revisions.iter().any(|kept| state.key(&kept.mark()).is_some());
     let gap = (leaves_gap && state.key(GAP).is_none()).then(|| put_mark(sealing, GAP.to_owned()));
-    names.map(|name| Write::DeleteKey { name }).chain(gap).collect()
+    revisions.iter().flat_map(Kept::deletion).chain(gap).collect()
 }
 
 /// A backup of release 0.2.0 opens every key, so a mark is sealed too.
@@ -215,6 +250,29 @@ mod tests {
         let ids = ["approved", "rejected", "approved", "approved", CANCELLED, CANCELLED].map(&mut decide);
         assert_eq!(ids.map(|id| find(&state, &id).is_some()), [false, true, true, true, false, true]);
         assert_eq!(ADMINISTRATORS.list(&state).iter().map(Kept::id).collect::<Vec<_>>(), [change]);
+    }
+
+    #[test]
+    fn deleted_teams_share_one_bounded_ring_and_still_reach_the_audit_trail() {
+        let (mut state, sealing) = (State::default(), SealingKey::generate());
+        let apply = |state: &mut State, writes| {
+            let index = state.index() + 1;
+            state::apply(state, index, &Command::new(0, writes));
+        };
+        let teams = ["a", "b", "c", "d", "e"];
+        let ids = teams.map(|team| {
+            let mut revision = Revision { author: "x".repeat(1 << 20), ..Revision::default() };
+            let writes = keep(&state, &sealing, &mut revision, Some(team));
+            apply(&mut state, writes);
+            revision.id
+        });
+        for deleted in [&teams[..1], &teams[1..]] {
+            let writes = retire_teams(&state, &sealing, deleted);
+            apply(&mut state, writes);
+        }
+        assert_eq!((below(&state, TEAMS_PREFIX).len(), Ring::of_team(DELETED_TEAMS).list(&state).len()), (3, 3));
+        let marked = unsent(&state).filter_map(|mark| open_marked(&state, &sealing, mark));
+        assert_eq!(marked.map(|revision| revision.id).collect::<Vec<_>>(), ids[2..]);
     }
 
     #[test]

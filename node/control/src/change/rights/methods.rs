@@ -30,12 +30,15 @@ pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
             CONTROL,
             "ReadAccessLog" | "SummarizeAccessLog" | "SummarizeUsage" | "GetTraffic" | "ListServiceHealth"
             | "ListTargets" | "ListRateLimits" | "GetCacheStats" | "ListPrices" | "ListBatches" | "ExplainDecision"
-            | "ExplainRequest",
+            | "ExplainRequest" | "ListAccess",
         ) => Need::Report(Role::Viewer),
         (CONTROL, "PurgeCache" | "ResetRateLimits" | "ReleaseRateLimits" | "PreviewTools" | "CheckModels") => {
             Need::Report(Role::Owner)
         }
-        (CONTROL, "CheckNotifier" | "ReadCallContent" | "ReplayAccessLog") => Need::Report(Role::Owner),
+        (CONTROL, "CheckNotifier" | "ReadCallContent" | "ReplayAccessLog" | "CompareAccess") => {
+            Need::Report(Role::Owner)
+        }
+        (CONTROL, "ListTeamMembers" | "GetOffboarding") => Need::Report(Role::Viewer),
         (CONTROL, "ListPermissions" | "ListEvents") => Need::Session,
         _ => return None,
     })

@@ -1,5 +1,7 @@
 //! Restores usage, what budgets have spent, and the records of files and batches. A cluster never gets its own back.
 
+mod holders;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use octelium_actors::{router::models::series, stored::RecordKind};
@@ -57,7 +59,13 @@ impl Ledger {
         resources: &[&Object],
     ) -> Result<u64, Rejection> {
         let mut index = self.restore_stored(inner, actor, head).await?;
-        for import in self.imports(inner, head, resources) {
+        let state = inner.store.state();
+        let uids = holders::Uids::new(resources, &state);
+        for mut import in self.imports(inner, head, resources) {
+            if let Some(uids) = &uids {
+                uids.replace_in_spending(&mut import.spending);
+                import.blocks.iter_mut().for_each(|block| uids.replace_in_usage(block));
+            }
             let done = inner.store.change(actor, |plan| {
                 plan.key(Write::Import(import.clone()));
                 Ok::<_, Rejection>(())

@@ -58,6 +58,13 @@ impl Case {
             let foreign = rule.as_ref().filter(|rule| rule.effect != "ALLOW" && !rights.scope.has(&rule.resource));
             words::advise_team(&mut all, foreign, has_service);
         }
+        let is_unruled_call = all.service == octelium_api::name::API_SERVICE && all.reason == "NO_POLICY_MATCH";
+        if let Some(cause) =
+            self.session.as_ref().filter(|_| is_unruled_call).and_then(|it| it.principal.why_no_roles())
+            && censor.shows("Session")
+        {
+            all.advice = format!("Mind that {cause}.");
+        }
         self.advise_on_route(&mut all);
         all.withheld = censor.withheld;
         all

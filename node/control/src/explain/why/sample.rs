@@ -12,7 +12,7 @@ use octelium_api::{
     Kind, Object,
     control::{SampleCaller, SampleRequest},
     name::{self, API_SERVICE},
-    origin, team,
+    origin,
 };
 use octelium_policy::{OwnedRequest, Value};
 use tonic::Code;
@@ -117,7 +117,7 @@ impl World {
     }
 
     /// # Errors
-    /// Unless the sample is for a Service of these teams, or is their User's for one that is shared with its team. It is the same
+    /// Unless the sample is for a Service of these teams, or is made for one of them at a Service that is shared with it. It is the same
     /// error if no Service has the host.
     pub(super) fn require_within(
         &self,
@@ -125,15 +125,19 @@ impl World {
         caller: &SampleCaller,
         sample: &SampleRequest,
     ) -> Result<(), Rejection> {
-        let Scope::Teams(teams) = scope else { return Ok(()) };
-        let service =
-            self.locate(&mut url(&sample.url)?, sample).map_or("", |(route, _)| route.reference.name.as_str());
-        let named = [(Kind::User, &caller.user), (Kind::Credential, &caller.key), (Kind::Session, &caller.session)];
-        let team =
-            named.into_iter().find_map(|(kind, name)| team::namespace_of(&self.state.by_name(kind, name)?.object));
-        let team = team.filter(|team| teams.contains(*team)).and_then(|team| self.state.team(team));
-        let mut shared = team.iter().flat_map(|team| &team.spec.shared_services);
-        if scope.has(service) || shared.any(|shared| name::canonical_service(&shared.name) == service) {
+        if *scope == Scope::All {
+            return Ok(());
+        }
+        let route = self.locate(&mut url(&sample.url)?, sample).map(|(route, _)| route);
+        let is_shared = |route: &Route| {
+            let named = [(Kind::User, &caller.user), (Kind::Credential, &caller.key), (Kind::Session, &caller.session)];
+            let object = &named.into_iter().find_map(|(kind, name)| self.state.by_name(kind, name))?.object;
+            let session = self.assumed(object.uid(), route, Vec::new());
+            let of_member = session.iter().flat_map(|session| session.principal.teams());
+            let mut teams = self.state.team_of(object).into_iter().chain(of_member);
+            Some(teams.any(|team| scope.has_team(team.uid) && team.share(&route.reference.name).is_some()))
+        };
+        if route.is_some_and(|route| scope.has(&route.reference.name) || is_shared(route) == Some(true)) {
             return Ok(());
         }
         Err(refusal(

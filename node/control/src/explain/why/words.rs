@@ -264,6 +264,14 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
         }
         Code::Denied if all.reason.is_empty() => (Cause::Login, "The log-in was refused.".to_owned(), see()),
         Code::Denied | Code::AccessWithdrawn => (Cause::Policy, sentence, see()),
+        Code::TeamLocked => {
+            let team = octelium_api::name::split_service(service).1;
+            (
+                Cause::Gate,
+                sentence,
+                format!("An administrator can lift the lock: `octeliumctl unlock namespace {team}`."),
+            )
+        }
         Code::RateLimited => (
             Cause::RateLimit,
             format!("{} is used up.", the("rate limit")),

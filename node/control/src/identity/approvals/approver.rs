@@ -1,13 +1,15 @@
 //! Who may see an approval, and who may agree to it. No Session agrees that the asking one could have got for itself.
 
-use octelium_actors::{login::with_groups, sessions::SessionEntry};
+use octelium_actors::{
+    login::with_groups,
+    sessions::{Maker, SessionEntry, Standing},
+};
 use octelium_api::{
     Kind, Object,
     core::{
         session::status::{Type, authentication::info::Details},
         user,
     },
-    name,
     team::Role,
     user::{
         Approval,
@@ -17,7 +19,6 @@ use octelium_api::{
 use octelium_consensus::State;
 
 use super::record::{Asker, Record};
-use crate::identity::auth::session;
 
 /// Why a Session can't approve. People read these.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +62,10 @@ fn check_person(session: &SessionEntry) -> Result<(), Obstacle> {
 /// Refuses a Session that the holder of the asking one could have started.
 fn check_apart(state: &State, asker: &Asker, session: &SessionEntry) -> Result<(), Obstacle> {
     let status = session.status().ok_or(Obstacle::Program)?;
+    // Whoever can use a person's portal can also let a command line in there, and approve its requests.
+    if asker.is_from_portal {
+        return Ok(());
+    }
     if session.reference.uid == asker.session {
         return Err(Obstacle::SameSession);
     }
@@ -85,25 +90,38 @@ fn is_in(session: &SessionEntry, group: &str) -> bool {
     session.user.group_names().any(|own| own == group)
 }
 
-/// Whether the request may be this person's own. A team's User acts for the maker of its token, or else for any owner of the team.
+/// Whether this User has made any token of the Credential that may still be in use.
+fn has_made_token(state: &State, asker: &Asker, uid: &str) -> bool {
+    let sessions = state.owned_by(Kind::Session, &asker.credential);
+    let tokens = state.get(Kind::Credential, &asker.credential).into_iter().chain(sessions);
+    let mut makers = tokens.filter_map(|stored| Maker::all_of(state, &stored.object)).flatten();
+    asker.makers.split(' ').any(|maker| maker == uid) || makers.any(|maker| &*maker.uid == uid)
+}
+
+/// Whether the request may be this person's own. A key acts for its makers, or else for any owner of its team.
 fn is_own(state: &State, record: &Record, session: &SessionEntry) -> bool {
-    let (Asker { user, maker, .. }, person) = (&record.asker, &session.user.reference);
-    let team = name::suffix(&record.approval.user).filter(|_| maker.is_empty()).and_then(|team| state.team(team));
+    let (asker, person) = (&record.asker, &session.user.reference);
+    let user = state.get(Kind::User, &asker.user).filter(|_| asker.makers.is_empty());
+    let team = user.and_then(|user| state.team_of(&user.object));
     let mut owners = team.into_iter().flat_map(|team| team.roles()).filter(|(role, _)| *role == Role::Owner);
-    person.uid == *user
-        || person.uid == *maker
+    person.uid == asker.user
+        || has_made_token(state, asker, &person.uid)
         || owners.any(|(_, it)| it.users.contains(&person.name) || it.groups.iter().any(|group| is_in(session, group)))
 }
 
 /// Whether the Session may see and reject it: any of the caller's User, and the own log-ins of those who are asked.
 pub fn may_see(record: &Record, session: &SessionEntry) -> bool {
-    session.user.reference.uid == record.asker.user
+    // A key for one team must not show its User's other work.
+    let credential = session.status().and_then(|status| status.credential_ref.as_ref());
+    let is_within_key =
+        session.credential.team.is_empty() || credential.is_some_and(|by| by.uid == record.asker.credential);
+    session.user.reference.uid == record.asker.user && is_within_key
         || check_person(session).is_ok() && record.approval.steps.iter().any(|step| is_in(session, &step.group))
 }
 
 /// Whether it is a person who decides, and not a program that takes its request back.
 pub fn is_person(record: &Record, session: &SessionEntry) -> bool {
-    check_person(session).is_ok() && session.reference.uid != record.asker.session
+    check_person(session).is_ok() && (record.asker.is_from_portal || session.reference.uid != record.asker.session)
 }
 
 /// The positions of the steps that still wait, and that the Session can agree to. There is at least one.
@@ -147,5 +165,5 @@ pub fn still_counts(state: &State, step: &Step, uid: &str) -> bool {
     let is_asked = |spec: &user::Spec| {
         spec.r#type() == user::spec::Type::Human && (step.group.is_empty() || spec.groups.contains(&step.group))
     };
-    !session::is_off(user) && user.spec.as_ref().is_some_and(is_asked)
+    Standing::of(state, uid).is_good() && user.spec.as_ref().is_some_and(is_asked)
 }

@@ -170,7 +170,7 @@ impl Logins {
         let challenge = is_browser.then(|| self.begin_approving(session, id)).flatten();
         let (mut approval, steps) = self.judge(&state, &kept.record, session, challenge.is_some());
         match kept.call(&state, &self.0.store.sealing) {
-            Some(call) => approval.call = Some(call),
+            Some((call, _)) => approval.call = Some(call),
             // Nobody may take the abridged call for all that they approve.
             None if approval.state() == Stage::Pending => return Err(DecisionError::NotFound),
             None => {}

@@ -1,7 +1,7 @@
 //! An approval as the state holds it: two sealed keys, so that neither lists nor decisions touch a large call.
 //!
 //! `approval/TEAM/USER/REQUEST` has the [`Record`]. `REQUEST` stands for all that the approval is bound to, so repeats find it, and
-//! simultaneous ones compete for one key. The same name with `/ID` has the whole call, until it is used or rejected.
+//! simultaneous ones compete for one key. The same name with `/ID` has the whole call and its headers, until it is used or rejected.
 
 use octelium_actors::sessions::UserEntry;
 use octelium_api::{
@@ -38,6 +38,36 @@ pub struct Record {
     pub life_seconds: i64,
     #[prost(bytes = "vec", tag = "5")]
     pub digest: Vec<u8>,
+    /// Empty below level 14.
+    #[prost(message, required, tag = "6")]
+    pub parties: Parties,
+}
+
+/// The uids of what an approval names beside its caller. It ends with any of them, so no namesake sees or decides it.
+#[derive(Clone, Message)]
+pub struct Parties {
+    #[prost(string, repeated, tag = "1")]
+    pub services: Vec<String>,
+    #[prost(string, repeated, tag = "2")]
+    pub groups: Vec<String>,
+    /// Those whose rules ask.
+    #[prost(string, repeated, tag = "3")]
+    pub teams: Vec<String>,
+}
+
+impl Parties {
+    fn exist(&self, state: &State) -> bool {
+        let all = [(Kind::Service, &self.services), (Kind::Group, &self.groups), (Kind::Namespace, &self.teams)];
+        all.into_iter().all(|(kind, uids)| uids.iter().all(|uid| state.get(kind, uid).is_some()))
+    }
+}
+
+/// Follows the [`Call`] in its key, as a field that a `Call` skips: it may have credentials, which no approver gets.
+#[derive(Clone, Message)]
+pub struct Unshown {
+    /// Set if the approval is bound to the content alone. Since level 14.
+    #[prost(bytes = "vec", optional, tag = "1000")]
+    pub headers: Option<Vec<u8>>,
 }
 
 /// Who asks, by uids.
@@ -51,22 +81,25 @@ pub struct Asker {
     /// The Credential that has made the Session, if one has.
     #[prost(string, tag = "3")]
     pub credential: String,
-    /// For a team's User: who has made that Credential's token, if that is known.
+    /// Who has made its token, with spaces between them. Empty if that may be any owner of its team.
     #[prost(string, tag = "4")]
-    pub maker: String,
+    pub makers: String,
     /// For a browser: when it has logged in.
     #[prost(int64, optional, tag = "5")]
     pub browser_since_unix: Option<i64>,
+    /// Whether the person has sent it from the playground. Since level 14.
+    #[prost(bool, tag = "6")]
+    pub is_from_portal: bool,
 }
 
 impl Record {
-    /// Whether it has expired, or its caller is gone.
+    /// Whether it has expired, or its caller or another party is gone.
     pub fn is_over(&self, state: &State, now: Now) -> bool {
         let has_caller = match state.get(Kind::Session, &self.asker.session).map(|stored| &stored.object) {
             Some(Object::Session(session)) => session::is_live(session, now),
             _ => self.asker.session.is_empty() && state.get(Kind::User, &self.asker.user).is_some(),
         };
-        !has_caller || self.approval.expires_at.is_none_or(|at| at.seconds <= now.unix())
+        !has_caller || !self.parties.exist(state) || self.approval.expires_at.is_none_or(|at| at.seconds <= now.unix())
     }
 
     /// As it counts at `state`: without the agreements of those who could no longer give them.
@@ -156,10 +189,10 @@ impl Kept {
     }
 
     /// The whole call; `None` once it is used or rejected.
-    pub fn call(&self, state: &State, sealing: &SealingKey) -> Option<Call> {
+    pub fn call(&self, state: &State, sealing: &SealingKey) -> Option<(Call, Unshown)> {
         let name = self.call_name();
         let bytes = seal::open_key(sealing, &name, state.key(&name)?).filter(|bytes| !bytes.is_empty())?;
-        Call::decode(bytes.as_slice()).ok()
+        Call::decode(bytes.as_slice()).ok().zip(Unshown::decode(bytes.as_slice()).ok())
     }
 
     /// The write that stores the record, unless another has come first. Each sealing has its own nonce, so no two writes are equal.
@@ -169,12 +202,10 @@ impl Kept {
     }
 
     /// The write that stores the call. With `None` it forgets the call, and the key stays for [`Self::by_id`].
-    pub fn put_call(&self, sealing: &SealingKey, call: Option<&Call>) -> Write {
+    pub fn put_call(&self, sealing: &SealingKey, call: Option<(&Call, &Unshown)>) -> Write {
+        let bytes = call.map(|(call, unshown)| [call.encode_to_vec(), unshown.encode_to_vec()].concat());
         let name = self.call_name();
-        Write::PutKey {
-            sealed: seal::seal_key(sealing, &name, &call.map(Call::encode_to_vec).unwrap_or_default()),
-            name,
-        }
+        Write::PutKey { sealed: seal::seal_key(sealing, &name, &bytes.unwrap_or_default()), name }
     }
 
     /// The writes that delete it. The first one fails if this node lags, and the key belongs to a newer approval.

@@ -1,13 +1,14 @@
 //! The request path's side: finds the approval of a request, asks for one, or uses it up.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeSet};
 
-use octelium_actors::approval::Wanted;
+use octelium_actors::approval::{Found, Wanted};
 use octelium_api::{
     Kind,
     core::user::spec::Type,
-    duration, kubernetes,
-    team::{self, TOKEN_MAKER},
+    duration,
+    level::Level,
+    name, team,
     user::{
         Approval,
         approval::{State as Stage, Step},
@@ -22,7 +23,7 @@ use tokio::time::timeout;
 
 use super::{
     TURN_WITHIN, actor, catch_up,
-    record::{self, Asker, Kept, Record},
+    record::{self, Asker, Kept, Parties, Record, Unshown},
     too_slow, with_url,
 };
 use crate::{
@@ -72,21 +73,18 @@ impl From<Rejection> for RequestError {
     }
 }
 
-/// The approval of a request. It is USED only for the one call that has used it up.
-pub struct Found {
-    pub approval: Approval,
-    /// Whether this call has asked for it.
-    pub is_new: bool,
-}
-
 /// A request, with what its rules ask for.
 struct Request<'a> {
     inner: &'a Inner,
     wanted: &'a Wanted,
     steps: Vec<Step>,
     life_seconds: i64,
-    /// That of its record.
-    name: String,
+    /// That of its record, if that is bound to the headers too.
+    exact_name: String,
+    /// That of its record otherwise.
+    content_name: Option<String>,
+    /// The ID of the approval that it may use up.
+    to_use: Option<&'a str>,
 }
 
 /// What a request has to do, by one state.
@@ -99,7 +97,7 @@ enum Next {
 }
 
 impl<'a> Request<'a> {
-    fn new(inner: &'a Inner, wanted: &'a Wanted) -> Self {
+    fn new(inner: &'a Inner, wanted: &'a Wanted, to_use: Option<&'a str>) -> Self {
         let requirement = |step: &Step| (step.group.clone(), step.allow_self, step.require_passkey);
         let blocks = || wanted.rules.iter().filter_map(|rule| Some((rule, rule.approval.as_ref()?)));
         let steps = blocks().map(|(rule, block)| Step {
@@ -116,17 +114,28 @@ impl<'a> Request<'a> {
         let lives = blocks().map(|(_, block)| block.expires_in.as_ref().and_then(duration::to_std));
         let lives = lives.map(|life| life.map_or(LIFE_DEFAULT_SECONDS, |life| life.as_secs().cast_signed()));
         let life_seconds = lives.min().unwrap_or(LIFE_DEFAULT_SECONDS);
-        // All bearer JWTs of one issuer and subject have the same Session uid.
-        let mut bound = [&wanted.session.uid.to_be_bytes()[..], &wanted.digest, &life_seconds.to_be_bytes()].concat();
-        for Step { group, allow_self, require_passkey, .. } in &steps {
-            bound.extend(format!("{group} {allow_self} {require_passkey}\n").bytes());
-        }
-        let name = record::user_prefix(&wanted.session.user) + &derive("approval", &bound);
-        Self { inner, wanted, steps, life_seconds, name }
+        let name_of = |digest: &[u8; 32]| {
+            // All bearer JWTs of one issuer and subject have the same Session uid.
+            let mut bound = [&wanted.session.uid.to_be_bytes()[..], digest, &life_seconds.to_be_bytes()].concat();
+            for Step { group, allow_self, require_passkey, .. } in &steps {
+                bound.extend(format!("{group} {allow_self} {require_passkey}\n").bytes());
+            }
+            record::user_prefix(&wanted.session.user) + &derive("approval", &bound)
+        };
+        let (exact_name, content_name) = (name_of(&wanted.digest), wanted.content_digest.as_ref().map(name_of));
+        Self { inner, wanted, steps, life_seconds, exact_name, content_name, to_use }
+    }
+
+    /// Older nodes know only the exact name, and what was asked under it counts until it is used.
+    fn name(&self, state: &State, now: Now) -> &str {
+        let exact = Kept::open(state, &self.inner.store.sealing, &self.exact_name);
+        let is_open =
+            exact.is_some_and(|it| !it.record.is_over(state, now) && it.record.approval.state() != Stage::Used);
+        self.content_name.as_ref().filter(|_| !is_open && state.level() >= Level::MEMBERS).unwrap_or(&self.exact_name)
     }
 
     fn next(&self, state: &State, now: Now) -> Next {
-        match Kept::open(state, &self.inner.store.sealing, &self.name) {
+        match Kept::open(state, &self.inner.store.sealing, self.name(state, now)) {
             Some(kept) if !kept.record.is_over(state, now) => match kept.record.present(state) {
                 present if present.state() == Stage::Approved => Next::Use(kept),
                 present if present.state() == Stage::Used => Next::Ask(Some(kept)),
@@ -137,23 +146,28 @@ impl<'a> Request<'a> {
     }
 
     /// The answer by this state, and the writes that must be committed before it holds.
-    fn plan(&self, state: &State, now: Now) -> Result<(Found, Vec<Write>), RequestError> {
+    fn plan(&self, state: &State, now: Now) -> Result<(Approval, Vec<Write>), RequestError> {
         let sealing = &self.inner.store.sealing;
         match self.next(state, now) {
-            Next::Tell(approval) => Ok((Found { approval, is_new: false }, Vec::new())),
+            Next::Tell(approval) => Ok((approval, Vec::new())),
+            // The request doesn't have this one's headers.
+            Next::Use(kept) if self.to_use != Some(&kept.record.approval.id) => {
+                Ok((kept.record.present(state), Vec::new()))
+            }
             Next::Use(mut kept) => {
                 kept.record.approval.set_state(Stage::Used);
                 kept.record.approval.last_used_at = Some(now.timestamp());
                 let writes = vec![kept.put(sealing), kept.put_call(sealing, None)];
-                Ok((Found { approval: kept.record.approval, is_new: false }, writes))
+                Ok((kept.record.approval, writes))
             }
             Next::Ask(earlier) => {
                 let last_used_at = earlier.and_then(|kept| kept.record.approval.last_used_at);
-                let kept =
-                    Kept { name: self.name.clone(), version: None, record: self.record(state, now, last_used_at) };
-                let mut writes = self.make_room(state, now, &kept.record)?;
-                writes.extend([kept.put(sealing), kept.put_call(sealing, Some(&self.wanted.call))]);
-                Ok((Found { approval: kept.record.approval, is_new: true }, writes))
+                let name = self.name(state, now).to_owned();
+                let unshown = Unshown { headers: (name != self.exact_name).then(|| self.wanted.headers.clone()) };
+                let kept = Kept { name, version: None, record: self.record(state, now, last_used_at) };
+                let mut writes = self.make_room(state, now, &kept)?;
+                writes.extend([kept.put(sealing), kept.put_call(sealing, Some((&self.wanted.call, &unshown)))]);
+                Ok((kept.record.approval, writes))
             }
         }
     }
@@ -161,8 +175,12 @@ impl<'a> Request<'a> {
     fn record(&self, state: &State, now: Now, last_used_at: Option<Timestamp>) -> Record {
         let Wanted { session, address, call, digest, .. } = self.wanted;
         let credential = session.status().and_then(|status| status.credential_ref.as_ref());
-        let stored = credential.and_then(|by| state.get(Kind::Credential, &by.uid));
-        let maker = stored.and_then(|stored| kubernetes::system_label(&stored.object, TOKEN_MAKER));
+        let is_upgraded = state.level() >= Level::MEMBERS;
+        let makers = &session.principal.makers;
+        // A team's User may itself act for any of the team's owners. Older nodes read only one maker.
+        let is_known =
+            makers.last().is_some_and(|it| name::suffix(&it.name).is_none()) && (is_upgraded || makers.len() == 1);
+        let makers: Vec<_> = makers.iter().filter(|_| is_known).map(|maker| &*maker.uid).collect();
         let client = session.status().and_then(|status| status.oauth_client.as_ref());
         let approval = Approval {
             id: random::alphanumeric(ID_CHARACTERS),
@@ -183,22 +201,40 @@ impl<'a> Request<'a> {
             user: session.user.reference.uid.clone(),
             session: if session.bearer.is_some() { String::new() } else { session.reference.uid.clone() },
             credential: credential.map(|by| by.uid.clone()).unwrap_or_default(),
-            maker: maker.unwrap_or_default().to_owned(),
+            makers: makers.join(" "),
+            is_from_portal: self.wanted.is_from_portal && is_upgraded,
             browser_since_unix: session.status().filter(|status| status.is_browser).map(|_| session.began_unix()),
         };
         let approvers = vec![String::new(); self.steps.len()];
-        Record { approval, approvers, asker, life_seconds: self.life_seconds, digest: digest.to_vec() }
+        let parties = if is_upgraded { self.parties(state) } else { Parties::default() };
+        Record { approval, approvers, asker, life_seconds: self.life_seconds, digest: digest.to_vec(), parties }
+    }
+
+    fn parties(&self, state: &State) -> Parties {
+        let Wanted { call, rules, .. } = self.wanted;
+        let uid = |kind, name: &str| Some(state.by_name(kind, name)?.object.uid().to_owned());
+        let authors = rules.iter().filter_map(|rule| match &*rule.origin {
+            Origin::Named(policy) => state.get(Kind::Policy, &policy.uid),
+            Origin::Inline { owner, .. } => state.get(owner.kind.parse().ok()?, &owner.uid),
+            Origin::BuiltIn(_) => None,
+        });
+        let teams: BTreeSet<_> = authors.filter_map(|author| Some(state.team_of(&author.object)?.uid)).collect();
+        Parties {
+            services: [&call.service, &call.mcp_service].iter().filter_map(|name| uid(Kind::Service, name)).collect(),
+            groups: self.steps.iter().filter_map(|step| uid(Kind::Group, &step.group)).collect(),
+            teams: teams.into_iter().map(str::to_owned).collect(),
+        }
     }
 
     /// The writes that delete what the User no longer needs, with the record that `new` replaces. Requests at several nodes at once
     /// exceed the limits by one each.
-    fn make_room(&self, state: &State, now: Now, new: &Record) -> Result<Vec<Write>, RequestError> {
+    fn make_room(&self, state: &State, now: Now, new: &Kept) -> Result<Vec<Write>, RequestError> {
         let (sealing, user) = (&self.inner.store.sealing, &self.wanted.session.user);
         let prefix = record::user_prefix(user);
         let (mut open, mut rejected, mut used, mut gone) = (0, 0, Vec::new(), Vec::new());
         for kept in record::names(state, &prefix).filter_map(|name| Kept::open(state, sealing, name)) {
             match kept.record.approval.state() {
-                _ if kept.name == self.name || kept.record.is_over(state, now) => gone.push(kept),
+                _ if kept.name == new.name || kept.record.is_over(state, now) => gone.push(kept),
                 Stage::Used => used.push(kept),
                 Stage::Rejected => rejected += 1,
                 _ => open += 1,
@@ -207,7 +243,8 @@ impl<'a> Request<'a> {
         used.sort_by_key(|kept| Reverse(kept.record.approval.last_used_at.map(|at| (at.seconds, at.nanos))));
         gone.extend(used.into_iter().skip(USED_MAX));
         let freed: usize = gone.iter().map(|kept| record::bytes(state, &kept.name)).sum();
-        let added = record::charged(new.encoded_len()) + record::charged(self.wanted.call.encoded_len());
+        let added = record::charged(new.record.encoded_len())
+            + record::charged(self.wanted.call.encoded_len() + self.wanted.headers.len());
         let exceeds = |prefix: &str, bytes_max: usize| record::bytes(state, prefix) + added > bytes_max + freed;
         if open >= OPEN_MAX || open + rejected >= OPEN_AND_REJECTED_MAX || exceeds(&prefix, USER_BYTES_MAX) {
             Err(RequestError::UserLimit)
@@ -249,14 +286,21 @@ impl<'a> Request<'a> {
         }
     }
 
-    async fn settle(&self) -> Result<Found, RequestError> {
+    fn find(&self) -> Option<Found> {
+        let (store, state) = (&self.inner.store, self.inner.store.state());
+        let (approval, headers) = match self.next(&state, store.now()) {
+            Next::Ask(_) => return None,
+            Next::Tell(approval) => (approval, None),
+            Next::Use(kept) => {
+                let (call, Unshown { headers }) = kept.call(&state, &store.sealing)?;
+                (Approval { call: Some(call), ..kept.record.present(&state) }, headers)
+            }
+        };
+        Some(Found { approval: with_url(self.inner, approval), headers })
+    }
+
+    async fn settle(&self) -> Result<Approval, RequestError> {
         let store = &self.inner.store;
-        // A rejection is final, and a first request meets any other in the log. All else may be outdated here.
-        match self.next(&store.state(), store.now()) {
-            Next::Tell(approval) if approval.state() == Stage::Rejected => {}
-            Next::Ask(_) => {}
-            Next::Tell(_) | Next::Use(_) => catch_up(self.inner).await?,
-        }
         let answer = || {
             let (found, writes) = self.plan(&store.state(), store.now())?;
             Ok::<_, RequestError>(writes.is_empty().then_some(found))
@@ -280,33 +324,38 @@ impl<'a> Request<'a> {
 }
 
 impl Control {
-    /// Uses up the approval of a request. Otherwise it returns the one that is pending or rejected, and makes it if there is none.
+    /// The approval of a request, unless it is used up. It waits for at most the request's `patience` while that is pending.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn find_approval(&self, wanted: &Wanted) -> Result<Option<Found>, RequestError> {
+        let (request, mut feed) = (Request::new(&self.inner, wanted, None), self.watch());
+        request.check_possible(&self.logins())?;
+        let is = |stage| request.find().is_some_and(|found| found.approval.state() == stage);
+        // A rejection is final. All else may be outdated here.
+        if !is(Stage::Rejected) {
+            catch_up(&self.inner).await?;
+        }
+        if !wanted.patience.is_zero() {
+            let deciding = async { while is(Stage::Pending) && feed.changed().await.is_ok() {} };
+            timeout(wanted.patience, deciding).await.ok();
+        }
+        Ok(request.find())
+    }
+
+    /// Uses up the approval of a request if it has the ID `to_use`, and only then returns one that is USED. Otherwise it returns
+    /// the request's present approval, and makes it if there is none.
     ///
     /// # Errors
     /// See [`RequestError`]. After `Unavailable` the approval may be used up, and the request must not pass.
-    pub async fn approval(&self, wanted: &Wanted) -> Result<Found, RequestError> {
-        let request = Request::new(&self.inner, wanted);
+    pub async fn approval(&self, wanted: &Wanted, to_use: Option<&str>) -> Result<Approval, RequestError> {
+        let (request, store) = (Request::new(&self.inner, wanted, to_use), &self.inner.store);
         request.check_possible(&self.logins())?;
-        let found = request.settle().await?;
-        Ok(Found { approval: with_url(&self.inner, found.approval), ..found })
-    }
-
-    /// Waits for at most the request's `patience` until its approval is no longer pending. Returns whether it is so.
-    pub async fn is_approval_decided(&self, wanted: &Wanted) -> bool {
-        let (request, mut feed) = (Request::new(&self.inner, wanted), self.watch());
-        let deciding = async {
-            loop {
-                let state = feed.borrow_and_update().clone();
-                if !matches!(request.next(&state, self.inner.store.now()), Next::Tell(it) if it.state() == Stage::Pending)
-                {
-                    return true;
-                }
-                drop(state);
-                if feed.changed().await.is_err() {
-                    return false;
-                }
-            }
-        };
-        timeout(wanted.patience, deciding).await.unwrap_or(false)
+        let may_raise = to_use.is_none() && store.state().level() < Level::MEMBERS;
+        let unavailable = |error: octelium_consensus::Error| RequestError::Unavailable(error.to_string());
+        if may_raise && store.replica.try_require(Level::MEMBERS).await.map_err(unavailable)? {
+            store.catch_up().await?;
+        }
+        Ok(with_url(&self.inner, request.settle().await?))
     }
 }

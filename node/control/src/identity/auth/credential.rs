@@ -63,7 +63,7 @@ pub async fn log_in(
         .map_err(LoginError::invalid_credentials)?;
     let done = inner.store.change(actor, |plan| {
         let verified = verify_credential(plan, &token, presented)?;
-        if session::is_off(&verified.user) {
+        if session::has_left(plan.state(), &verified.user) {
             return Err(LoginError::UserDisabled);
         }
         session::check_team(plan.state(), &verified.user).map_err(LoginError::InvalidCredentials)?;

@@ -11,15 +11,13 @@ use octelium_api::{
         credential_token::{self, AccessToken, AuthenticationToken, OAuth2Credentials},
     },
     meta::ObjectReference,
-    name,
-    team::TOKEN_MAKER,
 };
 use octelium_tokens::{Token, TokenKeys, TokenKind};
 use prost_types::Timestamp;
 use tonic::{Code, Status};
 use uuid::{Builder, Uuid};
 
-use super::{LoginError, credential, session};
+use super::{LoginError, credential, makers, session};
 use crate::{
     ClientInfo, Inner,
     change::{
@@ -123,11 +121,8 @@ pub async fn credential_token(
             let latest = sessions.max_by_key(|session| session.created_index);
             latest.map_or(new.as_str(), |session| session.object.uid()).clone_into(&mut status.counted_session_uid);
         }
-        if let Some(id) = plan.edit(&stored, credential.clone()).filter(|_| name::suffix(&spec.user).is_some()) {
-            // A team's User may itself act for any of the team's owners.
-            let is_known = !actor.user_uid.is_empty() && name::suffix(&actor.author.name).is_none();
-            plan.set_system_label(&id, TOKEN_MAKER, is_known.then_some(&actor.user_uid));
-        }
+        plan.edit(&stored, credential.clone());
+        makers::record(plan, &stored, made.as_ref())?;
         Ok((credential, made.map_or(Made::Token, Made::Session)))
     });
     let done = done.await?;
@@ -260,7 +255,7 @@ fn access_session(plan: &mut Plan, credential: &Credential) -> Result<Id, Reject
 fn owner(plan: &Plan, spec: &core::credential::Spec) -> Result<User, Rejection> {
     let refuse = |reason: &str| Err(Rejection::at("credentialRef", format!("its User `{}` is {reason}", spec.user)));
     match plan.by_name(Kind::User, &spec.user) {
-        Some(Object::User(user)) if session::is_off(user) => refuse("disabled or locked"),
+        Some(Object::User(user)) if session::has_left(plan.state(), user) => refuse("disabled or locked"),
         Some(Object::User(user)) => Ok(user.clone()),
         _ => refuse("gone"),
     }

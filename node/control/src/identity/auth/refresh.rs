@@ -112,7 +112,7 @@ pub async fn renew(
         }
         let user = status.user_ref.as_ref().and_then(|user| plan.get(Kind::User, &user.uid));
         match user {
-            Some(Object::User(user)) if session::is_off(user) => return Err(LoginError::UserDisabled),
+            Some(Object::User(user)) if session::has_left(plan.state(), user) => return Err(LoginError::UserDisabled),
             Some(Object::User(_)) => {}
             _ => return Err(LoginError::UserNotFound),
         }

@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use octelium_actors::login::{last_used_unix, settings as cluster_config};
+use octelium_actors::{
+    login::{last_used_unix, settings as cluster_config},
+    sessions::Standing,
+};
 use octelium_api::{
     Kind, Object,
     core::{
@@ -27,7 +30,7 @@ use octelium_tokens::{Token, TokenKeys, TokenKind};
 use prost_types::Timestamp;
 use uuid::Uuid;
 
-use super::LoginError;
+use super::{LoginError, makers};
 use crate::{
     ClientInfo,
     change::{
@@ -148,7 +151,7 @@ pub fn make(plan: &Plan, new: New) -> Result<Session, LoginError> {
         refresh_token_duration: Some(duration::from_std(refresh)),
     };
     let authorization = credential.and_then(|credential| credential.spec.as_ref()?.authorization.clone());
-    Ok(Session {
+    let mut session = Session {
         metadata: Some(Metadata { name: session_name(plan, new.user), ..Metadata::default() }),
         spec: Some(session::Spec {
             expires_at: Some(now.later(life)),
@@ -170,7 +173,11 @@ pub fn make(plan: &Plan, new: New) -> Result<Session, LoginError> {
             ..session::Status::default()
         }),
         ..Session::default()
-    })
+    };
+    if let Some(credential) = credential {
+        makers::pass_on(plan.state(), credential, &mut session);
+    }
+    Ok(session)
 }
 
 /// [`make`] for a person who has proven who they are. At their limit, the least recently used of such Sessions ends.
@@ -343,11 +350,9 @@ pub fn is_blocked(session: &Session) -> bool {
         || session.spec.as_ref().is_none_or(|spec| spec.state() == session::spec::State::Rejected)
 }
 
-/// Whether an administrator disabled the User, the cluster locked it or a provider deactivated it.
-pub fn is_off(user: &User) -> bool {
-    user.spec.as_ref().is_none_or(|spec| spec.is_disabled)
-        || user.status.as_ref().is_some_and(|status| status.is_locked)
-        || octelium_api::login::is_deactivated(user)
+/// Whether the User gets no new Session or token.
+pub fn has_left(state: &State, user: &User) -> bool {
+    !Standing::of_user(state, user).is_good()
 }
 
 /// Refuses a person of a team that may no longer have people. They get no new log-in, token or key.

@@ -13,11 +13,18 @@ use octelium_actors::{
     context_of,
     router::{
         Access, Route, Routes,
-        models::{Models, TokenLimit, budget::USER},
+        models::{
+            Models, TokenLimit,
+            budget::{Spender, USER},
+        },
     },
     sessions::{SessionEntry, gate, scope},
 };
-use octelium_api::{Kind, Object, budget::Subject, core::budget::Spec};
+use octelium_api::{
+    Kind, Object,
+    budget::{Subject, readable_key},
+    core::budget::Spec,
+};
 use octelium_consensus::{State, Stored, state::grants::CounterDigest};
 use octelium_policy::{Context, Value};
 use uuid::Uuid;
@@ -46,7 +53,7 @@ pub struct Allowance {
     pub services: BTreeSet<String>,
     /// The names of models that it is limited to.
     pub models: Vec<String>,
-    /// Whether the person is a team's User, and that team may not read this Budget. Then no amount may be shown.
+    /// Whether it limits only the person's work for teams that may not read it. Then no amount may be shown.
     pub is_foreign: bool,
     pub is_money: bool,
     pub limit: u64,
@@ -76,8 +83,10 @@ struct Use<'a> {
     session: Option<&'a SessionEntry>,
     /// The name of that Session's API key.
     key: Option<&'a str>,
-    /// The team whose User the person is.
-    team: Option<&'a str>,
+    /// The model that is asked for.
+    model: &'a str,
+    /// Whether the person is a team's User.
+    is_of_team: bool,
 }
 
 fn spec_of(stored: &Stored) -> Option<&Spec> {
@@ -107,7 +116,13 @@ impl Moment {
             for (session, key) in std::iter::once((own, None)).chain(of_keys) {
                 if scope::reaches(&session.scopes, &route.reference.name, None) {
                     let session = Some(&**session).filter(|_| route.access == Access::Session);
-                    let one = Use { route, session, key: key.map(|key| key.name.as_str()), team: own.user.team() };
+                    let one = Use {
+                        route,
+                        session,
+                        key: key.map(|key| key.name.as_str()),
+                        model: "",
+                        is_of_team: own.user.team().is_some(),
+                    };
                     route.models().for_each(|models| self.add_all(&mut found, one, models, &patterns));
                 }
             }
@@ -126,7 +141,7 @@ impl Moment {
         // The Budgets and plugins that were added.
         let (mut budgets, mut plugins) = (BTreeSet::new(), BTreeSet::new());
         for name in models.routes.iter().map(|model| &*model.name).chain(served) {
-            let model = Value::string(name);
+            let (one, model) = (Use { model: name, ..one }, Value::string(name));
             let context = if name.ends_with('*') { any_model } else { Context { model: Some(&model), ..any_model } };
             let (_, mut selected) = self.routes.budgets.select(session, route, name);
             selected.retain(|budget| !budget.is_shadow && !budgets.contains(&budget.name));
@@ -139,11 +154,10 @@ impl Moment {
                 budgets.insert(budget.name.clone());
                 let spec = self.state.by_name(Kind::Budget, &budget.name).and_then(|stored| spec_of(stored));
                 let (Some(spec), Ok(amounts)) = (spec, &budget.amounts) else { continue };
-                let user = session.map(|session| session.user.reference.name.as_str());
-                amounts.select(user, "", self.unix_nanos, |limit, key| {
+                amounts.select(Spender::of(session, route, name), "", self.unix_nanos, |limit, key| {
                     let sharers = match Subject::of(spec) {
                         Subject::Key(name) => Sharers::Key(self.label_of(name)),
-                        _ if key.starts_with(USER) && user.is_some() => Sharers::Person,
+                        _ if readable_key(key).starts_with(USER) && session.is_some() => Sharers::Person,
                         Subject::User(_) => Sharers::Person,
                         Subject::Group(name) => Sharers::Group(name.to_owned()),
                         Subject::Team(name) => Sharers::Team(name.to_owned()),
@@ -171,11 +185,13 @@ impl Moment {
     fn add(
         &self,
         found: &mut Found,
-        Use { route, team, .. }: Use<'_>,
+        Use { route, session, model, is_of_team, .. }: Use<'_>,
         (limit, key): (&TokenLimit, Option<&str>),
         sharers: Sharers,
         spec: Option<&Spec>,
     ) {
+        // At an anonymous Service, the limit doesn't know who asks.
+        let is_foreign = limit.is_foreign(session, route, model) || is_of_team && session.is_none() && spec.is_some();
         let terms = &limit.budget;
         let id = terms.account_id(&route.uid, key.unwrap_or_default(), self.unix_nanos);
         let allowance = found.entry(id).or_insert_with(|| Allowance {
@@ -183,7 +199,7 @@ impl Moment {
             sharers,
             services: BTreeSet::new(),
             models: spec.map(|spec| spec.models.clone()).unwrap_or_default(),
-            is_foreign: spec.is_some() && team.is_some_and(|team| limit.team.as_deref() != Some(team)),
+            is_foreign: true,
             is_money: limit.is_money(),
             limit: terms.limit,
             used: (key.is_some() && !terms.is_local)
@@ -191,6 +207,7 @@ impl Moment {
             period: terms.period.clone(),
             renews_in: terms.period.reset_after(self.unix_nanos),
         });
+        allowance.is_foreign &= is_foreign;
         // Plugins that share an account each have their own limit.
         allowance.limit = allowance.limit.min(terms.limit);
         let is_hidden = route.service.stored().object.metadata().is_some_and(|metadata| metadata.is_user_hidden);

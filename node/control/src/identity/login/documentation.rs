@@ -18,6 +18,7 @@ use super::{Logins, Reason, Refusal};
 use crate::identity::caller_view::{self, CallerView};
 
 const PLACES_MAX: usize = 32;
+const PLACES_OF_TEAM_MAX: usize = 16;
 const PLACES_OF_USER_MAX: usize = 4;
 const TURN_WITHIN: Duration = Duration::from_secs(20);
 
@@ -40,36 +41,47 @@ impl Documentation<'_> {
 
 #[derive(Default)]
 pub(super) struct Queue {
-    /// The uid of the User at each place.
-    places: Arc<Mutex<Vec<String>>>,
+    places: Arc<Mutex<Vec<Reader>>>,
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Counts against its User until it is dropped. Kept with a response, it also bounds what slow readers hold in memory.
 pub struct Place {
-    places: Arc<Mutex<Vec<String>>>,
+    places: Arc<Mutex<Vec<Reader>>>,
+    reader: Reader,
+}
+
+/// The uids of who has a place.
+#[derive(Clone, PartialEq)]
+struct Reader {
     user: String,
+    team: Option<String>,
 }
 
 impl Queue {
-    fn enter(&self, user: &str) -> Result<Place, Refusal> {
+    fn enter(&self, user: &str, team: Option<&str>) -> Result<Place, Refusal> {
         let mut places = self.places.lock();
-        if places.iter().filter(|taken| *taken == user).count() >= PLACES_OF_USER_MAX {
+        if places.iter().filter(|taken| taken.user == user).count() >= PLACES_OF_USER_MAX {
             let cause = format!("the User has {PLACES_OF_USER_MAX} requests for documentation under way");
+            return Err(Reason::TooManyAttempts.because(cause));
+        }
+        if team.is_some() && places.iter().filter(|taken| taken.team.as_deref() == team).count() >= PLACES_OF_TEAM_MAX {
+            let cause = format!("the team has {PLACES_OF_TEAM_MAX} requests for documentation under way");
             return Err(Reason::TooManyAttempts.because(cause));
         }
         if places.len() >= PLACES_MAX {
             return Err(Reason::Unavailable.because(format!("{PLACES_MAX} requests for documentation are under way")));
         }
-        places.push(user.to_owned());
-        Ok(Place { places: self.places.clone(), user: user.to_owned() })
+        let reader = Reader { user: user.to_owned(), team: team.map(str::to_owned) };
+        places.push(reader.clone());
+        Ok(Place { places: self.places.clone(), reader })
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
         let mut places = self.places.lock();
-        if let Some(at) = places.iter().position(|user| *user == self.user) {
+        if let Some(at) = places.iter().position(|reader| *reader == self.reader) {
             places.swap_remove(at);
         }
     }
@@ -84,7 +96,7 @@ impl Logins {
         work: impl FnOnce(&Documentation<'_>) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<(T, Place), Refusal> {
         let queue = &self.0.login.documentation;
-        let place = queue.enter(&session.user.reference.uid)?;
+        let place = queue.enter(&session.user.reference.uid, session.principal.only_team().map(|team| team.uid))?;
         let turn = timeout(TURN_WITHIN, queue.turn.clone().lock_owned()).await;
         let turn = turn.map_err(|_| Reason::Unavailable.because("other requests for documentation take too long"))?;
         let (logins, view) = (self.clone(), CallerView::of(&self.0, session.clone()));
@@ -121,12 +133,12 @@ mod tests {
     #[test]
     fn a_user_takes_only_a_few_places() {
         let queue = Queue::default();
-        let refusal = |user: &str| queue.enter(user).err().map(|refusal| refusal.reason);
-        let mut taken: Vec<_> = (0..PLACES_OF_USER_MAX).map(|_| queue.enter("ann").unwrap()).collect();
+        let refusal = |user: &str| queue.enter(user, None).err().map(|refusal| refusal.reason);
+        let mut taken: Vec<_> = (0..PLACES_OF_USER_MAX).map(|_| queue.enter("ann", None).unwrap()).collect();
         assert_eq!((refusal("ann"), refusal("bob")), (Some(Reason::TooManyAttempts), None));
         taken.pop();
         assert_eq!(refusal("ann"), None);
-        taken.extend((taken.len()..PLACES_MAX).map(|number| queue.enter(&number.to_string()).unwrap()));
+        taken.extend((taken.len()..PLACES_MAX).map(|number| queue.enter(&number.to_string(), None).unwrap()));
         assert_eq!(refusal("bob"), Some(Reason::Unavailable));
     }
 }

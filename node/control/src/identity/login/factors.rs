@@ -287,7 +287,10 @@ impl Holder {
         if entry.status().map(|status| status.step_ups) != session.status.as_ref().map(|status| status.step_ups) {
             return Err(Reason::Expired.because("the Session has stepped up meanwhile"));
         }
-        if gate::closed_beside_factors(entry).is_some() || session::is_blocked(&session) || session::is_off(&user) {
+        if gate::closed_beside_factors(entry).is_some()
+            || session::is_blocked(&session)
+            || session::has_left(plan.state(), &user)
+        {
             return Err(Reason::Blocked.because("the Session or its User is pending, locked or disabled"));
         }
         Ok(Self { factors: Factor::all_of(plan.state(), stored_user.object.uid()), stored, session, stored_user, user })

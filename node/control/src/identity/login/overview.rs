@@ -73,7 +73,7 @@ impl Logins {
         let turn = self.0.listings.acquire().await.map_err(|error| Reason::Unavailable.because(error))?;
         let time = |unix| jiff::Timestamp::from_second(unix).unwrap_or_default();
         let now = time(self.now_unix());
-        // Usage is kept by name, and a deleted User's name can be given to another person.
+        // Only the day tells apart two namesakes that older versions have created.
         let made = session.user.resource().and_then(|user| user.metadata.as_ref()?.created_at).unwrap_or_default();
         let request = SummarizeUsageRequest {
             by: ["service", "model", "payer"].map(str::to_owned).into(),
@@ -81,7 +81,7 @@ impl Logins {
             user: session.user.reference.name.clone(),
             ..SummarizeUsageRequest::default()
         };
-        let summary = usage::get(&self.0, &crate::reports::scope::Scope::All, request).await?;
+        let summary = usage::of_user(&self.0, session.principal.ledger_uid(), request).await?;
         drop(turn);
         // Only now, since the summary has made the nodes report what was spent.
         let (store, inner, session) = (&self.0.store, self.0.clone(), session.clone());

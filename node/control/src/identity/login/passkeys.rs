@@ -109,7 +109,9 @@ fn check_user(plan: &Plan, user: &User) -> Result<(), Refusal> {
     let name = user.metadata.as_ref().map_or("", |metadata| &metadata.name);
     if !has_passkey_login(plan.state()) {
         Err(Reason::NotOffered.because("`authenticator.enablePasskeyLogin` isn't set"))
-    } else if session::is_off(user) || user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Human) {
+    } else if session::has_left(plan.state(), user)
+        || user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Human)
+    {
         Err(Reason::Blocked.because(format!("User `{name}` is disabled, locked or not HUMAN")))
     } else if let Err(cause) = session::check_team(plan.state(), user) {
         Err(Reason::Blocked.because(cause))

@@ -94,7 +94,9 @@ pub(super) fn admit(
         Some(Object::User(user)) => user.clone(),
         _ => account.new_user(plan, stored),
     };
-    if session::is_off(&user) || user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Human) {
+    if session::has_left(plan.state(), &user)
+        || user.spec.as_ref().is_some_and(|spec| spec.r#type() != user::spec::Type::Human)
+    {
         return Err(Reason::Blocked.because(format!("the User of {account} is disabled, locked or not HUMAN")));
     }
     if origin == Origin::Created && found.as_ref().is_none_or(|stored| kubernetes::owner(&stored.object).is_none()) {

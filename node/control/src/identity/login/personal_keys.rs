@@ -10,6 +10,7 @@ use octelium_api::{
         scope::{self, service::Filter},
     },
     duration,
+    level::Level,
     meta::Metadata,
     name,
 };
@@ -51,19 +52,23 @@ impl Logins {
         keys_of(&self.0.store.state(), session)
     }
 
-    /// Returns the key's token. `services` are stored names, and `payer` is a Group or empty.
+    /// Returns the key's token. `services` are stored names, `payer` is a Group or empty, and `team` one of the User's or empty.
     pub async fn create_key(
         &self,
         session: &SessionEntry,
         label: &str,
         services: &[&str],
         payer: &str,
+        team: &str,
     ) -> Result<String, Refusal> {
         if !(1..=SERVICES_MAX).contains(&services.len()) || !services.iter().all(|service| name::is_service(service)) {
             return Err(Reason::Invalid.because(format!("a key needs 1 to {SERVICES_MAX} Services")));
         }
         if !payer.is_empty() && session.user.group_names().all(|group| group != payer) {
             return Err(Reason::Invalid.because("the payer must be one of the User's Groups"));
+        }
+        if !team.is_empty() && session.principal.teams().all(|own| own.name != team) {
+            return Err(Reason::Invalid.because("the team must be one of the User's"));
         }
         let done = self.change(|plan| {
             let life =
@@ -77,14 +82,18 @@ impl Logins {
                 credential::Status { scopes: services.iter().copied().map(scope_of).collect(), ..Default::default() };
             generate::renew(&mut status, plan);
             // That of a team's person is the team's, whose owners see it and whose quota counts it.
-            let team = name::suffix(&session.user.reference.name).map(|team| format!(".{team}")).unwrap_or_default();
-            let (name, uid) = (format!("personal-{}{team}", random::alphanumeric(10)), Uuid::new_v4().to_string());
+            let name =
+                name::Derived::new("personal").beside(&session.user.reference.name).with(&random::alphanumeric(10));
+            let uid = Uuid::new_v4().to_string();
             let mut credential = Credential {
                 metadata: Some(Metadata { name, uid, display_name: display_name(label), ..Metadata::default() }),
                 spec: Some(credential::Spec {
                     r#type: credential::spec::Type::ApiKey.into(),
                     user: session.user.reference.name.clone(),
                     payer: payer.to_owned(),
+                    team: team.to_owned(),
+                    // Its scopes keep it from the control API anyway, also on older nodes.
+                    without_roles: plan.state().level() >= Level::MEMBERS,
                     expires_at: Some(plan.now().later(life)),
                     ..credential::Spec::default()
                 }),

@@ -19,7 +19,7 @@ use crate::{
     identity::auth::{
         LoginError,
         credential::{PresentedToken, count_use, session_of, verify_credential},
-        scope, session,
+        makers, scope, session,
     },
 };
 
@@ -98,7 +98,7 @@ fn issue(
         .into());
     }
     let is_workload = verified.user.spec.as_ref().is_some_and(|spec| spec.r#type() == user::spec::Type::Workload);
-    if session::is_off(&verified.user) || !is_workload {
+    if session::has_left(plan.state(), &verified.user) || !is_workload {
         return Err(LoginError::UserDisabled.into());
     }
     if scope.len() > SCOPE_BYTES_MAX {
@@ -122,7 +122,8 @@ fn issue(
         }
         if let Some(status) = session.status.as_ref().filter(|status| status.scopes == scopes) {
             let found = (stored.clone(), session.clone());
-            if has_room(status, plan.now().unix()) {
+            let has_other_makers = makers::differ(plan.state(), &verified.stored.object, &stored.object);
+            if has_room(status, plan.now().unix()) && !has_other_makers {
                 same = Some(found);
             } else {
                 let newest = status.authentication.as_ref().and_then(|newest| newest.set_at.as_ref());
@@ -156,6 +157,12 @@ fn issue(
     };
     let info = session::info_of_credential(plan.state(), &verified.credential, client);
     session::reauthenticate(&mut session, info, plan.now());
+    if makers::differ(plan.state(), &verified.stored.object, &stored.object) {
+        // Its earlier tokens would pass for those of the new makers.
+        let status = session.status.get_or_insert_default();
+        status.last_authentications.iter_mut().for_each(|earlier| earlier.token_id.clear());
+        makers::pass_on(plan.state(), &verified.credential, &mut session);
+    }
     plan.edit(&stored, session).ok_or_else(|| LoginError::InvalidCredentials("the Session is gone".to_owned()).into())
 }
 

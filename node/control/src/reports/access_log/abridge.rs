@@ -1,4 +1,4 @@
-//! What a team sees of its own User's request to a Service of others: what the caller has sent and was told, and what decided.
+//! What a team sees of a request that was made for it at a Service of others: what the caller has sent and was told, and what decided.
 //! A member that isn't listed here is left out, so a new one can't show by accident.
 
 use std::borrow::Cow;
@@ -23,7 +23,7 @@ const OF_HTTP: [Kept; 3] = [
     ("/response", "code contentType bodyBytes"),
 ];
 const OF_RECORD: [Kept; 10] = [
-    ("", "apiVersion kind metadata grpcStatus isAborted clientAddress host plugin versions requestId traceId"),
+    ("", "apiVersion kind metadata team grpcStatus isAborted clientAddress host plugin versions requestId traceId"),
     ("/error", "code"),
     ("/refusedRequest", "service id"),
     ("/approval", "id state"),

@@ -22,6 +22,9 @@ const ID_END_BYTES: usize = 128;
 pub struct Record<'a> {
     pub service: &'a str,
     pub user: &'a str,
+    /// The uids of the Service's Namespace, and of the team for which the request was made.
+    namespace: &'a str,
+    team: &'a str,
     pub code: &'a str,
     pub is_denied: bool,
     pub has_failed: bool,
@@ -57,7 +60,7 @@ impl Selection {
 
     /// The line of a record that matches, as far as it may be seen.
     pub fn shown<'l>(&self, record: &Record<'_>, line: &'l [u8]) -> Cow<'l, [u8]> {
-        match self.scope.has(record.service) {
+        match self.scope.has_team(record.namespace) {
             true => without_foreign_budgets(line, &self.scope),
             false => abridged(line, &self.scope).into(),
         }
@@ -85,9 +88,9 @@ impl Selection {
             "" => record.service != API_SERVICE || record.is_denied || *shadow || self.is_of_decision(),
             service => record.service == service,
         };
-        let is_whole = self.scope.has(record.service);
+        let is_whole = self.scope.has_team(record.namespace);
         is_of_service
-            && (is_whole || self.scope.has(record.user))
+            && (is_whole || self.scope.has_team(record.team))
             && (user.is_empty() || record.user == user)
             && (!denied || record.is_denied)
             && (!failed || record.has_failed || record.has_failed_attempt && is_whole)
@@ -98,7 +101,7 @@ impl Selection {
 
 /// Reads a line; `None` if it isn't a whole record.
 pub fn parse(line: &[u8]) -> Option<Record<'_>> {
-    let Line { entry: Entry { common, info }, error, grpc_status, shadow } = serde_json::from_slice(line).ok()?;
+    let Line { entry: Entry { common, info }, team, error, grpc_status, shadow } = serde_json::from_slice(line).ok()?;
     let time = |text| DateTime::parse_from_rfc3339(text).ok().map(SystemTime::from);
     let (started, ended) = (time(common.started_at)?, time(common.ended_at)?);
     let Llm { http, usage, cost, time_to_first_token, attempts } = info.llm;
@@ -111,6 +114,8 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
     Some(Record {
         service: common.service_ref.map_or("", |service| service.name),
         user: common.user_ref.map_or("", |user| user.name),
+        namespace: common.namespace_ref.map_or("", |namespace| namespace.uid),
+        team: team.map_or("", |team| team.uid),
         has_failed: !is_denied && (error.is_some() || grpc_status.is_some() || status >= failures_from),
         has_failed_attempt: attempts.iter().any(|attempt| attempt.cause == Some(Cause::Other)),
         has_shadow: shadow.is_some(),
@@ -141,6 +146,7 @@ pub(crate) fn refused_request(record: &serde_json::Value) -> Option<(&str, &str)
 struct Line<'a> {
     #[serde(borrow)]
     entry: Entry<'a>,
+    team: Option<Named<'a>>,
     error: Option<Coded<&'a str>>,
     grpc_status: Option<u32>,
     shadow: Option<serde::de::IgnoredAny>,
@@ -161,6 +167,7 @@ struct Common<'a> {
     status: &'a str,
     service_ref: Option<Named<'a>>,
     user_ref: Option<Named<'a>>,
+    namespace_ref: Option<Named<'a>>,
     sequence: Option<u8>,
 }
 
@@ -221,7 +228,10 @@ struct Http {
 
 #[derive(Deserialize)]
 struct Named<'a> {
+    #[serde(default)]
     name: &'a str,
+    #[serde(default)]
+    uid: &'a str,
 }
 
 #[derive(Deserialize)]

@@ -1,7 +1,11 @@
 //! The newest access records of one node, in memory.
+//!
+//! Each team is a *party*, and all other traffic is one. Half of the ring is divided equally among the parties that have records, and
+//! none loses a record while it is within its part. Otherwise the oldest go first.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
     time::{Duration, Instant},
 };
 
@@ -19,17 +23,20 @@ pub struct Ring {
 
 #[derive(Default)]
 struct Lines {
-    /// By position. There are gaps where excess chunks were dropped.
-    chunks: VecDeque<Chunk>,
+    /// By position. There are gaps where chunks were dropped before older ones.
+    chunks: BTreeMap<u64, Bytes>,
+    /// By the key of the team.
+    parties: BTreeMap<Option<u64>, Party>,
     end: u64,
     bytes: u64,
-    excess_bytes: u64,
 }
 
-struct Chunk {
-    start: u64,
-    bytes: Bytes,
-    is_excess: bool,
+/// Both fields are for its usual chunks, and for its excess ones.
+#[derive(Default)]
+struct Party {
+    /// The oldest first.
+    positions: [VecDeque<u64>; 2],
+    bytes: [u64; 2],
 }
 
 /// Some lines of a ring. `end` is the position after the ring's newest line.
@@ -48,21 +55,21 @@ impl Ring {
 
     /// Adds whole lines, and drops the oldest to make room. Lines that are above the rate of their callers or Services
     /// (`is_excess`) can't displace the others from their half of the ring.
-    pub fn push(&self, lines: &[u8], is_excess: bool) {
-        let (bytes, length) = (Bytes::copy_from_slice(lines), lines.len() as u64);
-        let all = &mut *self.lines.lock();
-        all.chunks.push_back(Chunk { start: all.end, bytes, is_excess });
-        all.end += length;
-        all.bytes += length;
-        all.excess_bytes += if is_excess { length } else { 0 };
-        while all.bytes > self.bytes_max
-            && let spares_others = all.excess_bytes > self.bytes_max / 2
-            && let Some(index) = all.chunks.iter().position(|chunk| chunk.is_excess || !spares_others)
-            && let Some(oldest) = all.chunks.remove(index)
-        {
-            all.bytes -= oldest.bytes.len() as u64;
-            all.excess_bytes -= if oldest.is_excess { oldest.bytes.len() as u64 } else { 0 };
+    /// `of_teams` has the key of the team and the place of each line that counts towards one, in the order of `lines`.
+    pub fn push(&self, lines: &[u8], is_excess: bool, of_teams: &[(u64, Range<usize>)]) {
+        let (mut parts, mut next) = (BTreeMap::<_, Vec<&[u8]>>::new(), 0);
+        for (team, place) in of_teams {
+            parts.entry(None).or_default().push(&lines[next..place.start]);
+            parts.entry(Some(*team)).or_default().push(&lines[place.clone()]);
+            next = place.end;
         }
+        parts.entry(None).or_default().push(&lines[next..]);
+        let chunks: Vec<_> = parts.into_iter().map(|(team, parts)| (team, Bytes::from(parts.concat()))).collect();
+        let mut all = self.lines.lock();
+        for (team, chunk) in chunks.into_iter().filter(|(_, chunk)| !chunk.is_empty()) {
+            all.add(team, chunk, usize::from(is_excess));
+        }
+        while all.bytes > self.bytes_max && all.evict(self.bytes_max).is_some() {}
     }
 
     /// How long it has been taking records.
@@ -73,15 +80,17 @@ impl Ring {
     /// What is left of the lines from `position` on, until the chunk in which `bytes` of them are reached.
     pub(super) fn read(&self, position: u64, bytes: usize) -> Span {
         let all = self.lines.lock();
-        let first = all.chunks.partition_point(|chunk| chunk.end() <= position);
+        let around = all.chunks.range(..=position).next_back();
+        let first =
+            around.filter(|(start, chunk)| end(**start, chunk) > position).map_or(position, |(start, _)| *start);
         let (mut chunks, mut read) = (Vec::new(), 0);
-        for chunk in all.chunks.range(first..) {
+        for (&start, chunk) in all.chunks.range(first..) {
             if read >= bytes {
                 break;
             }
-            let rest = chunk.bytes.slice(position.saturating_sub(chunk.start) as usize..);
+            let rest = chunk.slice(position.saturating_sub(start) as usize..);
             read += rest.len();
-            chunks.push((chunk.start.max(position), rest));
+            chunks.push((start.max(position), rest));
         }
         Span { start: chunks.first().map_or(all.end, |(start, _)| *start), end: all.end, chunks }
     }
@@ -93,16 +102,44 @@ impl Ring {
             .chunks
             .iter()
             .rev()
-            .fold(all.end, |start, chunk| if chunk.end() == start { chunk.start } else { start });
+            .fold(all.end, |whole, (&start, chunk)| if end(start, chunk) == whole { start } else { whole });
         let start = whole.max(all.end.saturating_sub(bytes as u64));
         drop(all);
         self.read(start, bytes)
     }
 }
 
-impl Chunk {
-    fn end(&self) -> u64 {
-        self.start + self.bytes.len() as u64
+fn end(start: u64, chunk: &Bytes) -> u64 {
+    start + chunk.len() as u64
+}
+
+impl Lines {
+    fn add(&mut self, team: Option<u64>, chunk: Bytes, class: usize) {
+        let (party, length) = (self.parties.entry(team).or_default(), chunk.len() as u64);
+        party.positions[class].push_back(self.end);
+        party.bytes[class] += length;
+        self.chunks.insert(self.end, chunk);
+        self.end += length;
+        self.bytes += length;
+    }
+
+    /// Drops one chunk.
+    fn evict(&mut self, bytes_max: u64) -> Option<()> {
+        let part = bytes_max / 2 / self.parties.len() as u64;
+        let above = || self.parties.iter().filter(|(_, party)| party.bytes.iter().sum::<u64>() > part);
+        let [usual, excess] = [0, 1].map(|class| above().map(|(_, party)| party.bytes[class]).sum::<u64>());
+        let oldest = |class: usize| {
+            above().filter_map(|(team, party)| Some((*party.positions[class].front()?, *team, class))).min()
+        };
+        let (position, team, class) = if excess >= usual { oldest(1) } else { (0..2).filter_map(oldest).min() }?;
+        let (party, length) = (self.parties.get_mut(&team)?, self.chunks.remove(&position)?.len() as u64);
+        party.positions[class].pop_front();
+        party.bytes[class] -= length;
+        if party.bytes == [0; 2] {
+            self.parties.remove(&team);
+        }
+        self.bytes -= length;
+        Some(())
     }
 }
 
@@ -126,7 +163,7 @@ mod tests {
     fn excess_lines_do_not_displace_the_others() {
         let ring = Ring::new(8);
         for line in ["a\n", "B\n", "c\n", "D\n", "E\n", "F\n", "G\n"] {
-            ring.push(line.as_bytes(), line < "a");
+            ring.push(line.as_bytes(), line < "a", &[]);
         }
         let lines = |span: Span| span.lines().map(|(at, line)| (at, char::from(line[0]))).collect::<Vec<_>>();
         assert_eq!(lines(ring.read(0, 99)), [(0, 'a'), (4, 'c'), (10, 'F'), (12, 'G')]);
@@ -134,9 +171,17 @@ mod tests {
     }
 
     #[test]
+    fn a_team_displaces_neither_another_nor_the_cluster() {
+        let ring = Ring::new(12);
+        ring.push(b"r\nc\nb\nr\n", false, &[(1, 0..2), (2, 4..6), (1, 6..8)]);
+        (0..100).for_each(|round| ring.push(b"r\n", round % 2 == 0, &[(1, 0..2)]));
+        assert_eq!(ring.read(0, 99).lines().map(|(_, line)| char::from(line[0])).collect::<String>(), "cbrrrr");
+    }
+
+    #[test]
     fn the_oldest_lines_go_and_positions_stay_valid() {
         let ring = Ring::new(8);
-        ["a\nb\n", "c\nd\n", "e\n"].into_iter().for_each(|lines| ring.push(lines.as_bytes(), false));
+        ["a\nb\n", "c\nd\n", "e\n"].into_iter().for_each(|lines| ring.push(lines.as_bytes(), false, &[]));
         let read = |position, bytes| {
             let span = ring.read(position, bytes);
             (span.start, span.lines().map(|(_, line)| char::from(line[0])).collect::<String>())

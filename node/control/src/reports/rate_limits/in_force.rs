@@ -28,12 +28,13 @@ pub(crate) fn in_force(
 ) -> Result<Vec<RateLimit>, Rejection> {
     let state = inner.store.replica.state();
     let selector = Selector::of(&state, scope.clone(), request.selector.as_ref())?;
+    let limited = Limited::parse(&state, &request.applies_to)?;
     // What limits a User outside the scope would tell that User's Groups and keys.
     let is_in_scope = match request.applies_to.split_once('/') {
+        Some(("user", _)) if limited.as_ref().is_some_and(|user| user.works_for(scope)) => true,
         Some(("user" | "key", name)) => scope.has(name),
         _ => true,
     };
-    let limited = Limited::parse(&state, &request.applies_to)?;
     if !is_in_scope {
         return Ok(Vec::new());
     }

@@ -5,7 +5,10 @@ use std::{
     collections::{HashMap, HashSet},
 };
 
-use octelium_actors::traffic::{OTHER, RESOLUTIONS, Row, Tally, Traffic};
+use octelium_actors::{
+    router::Routes,
+    traffic::{OTHER, RESOLUTIONS, Row, Source, Tally, Traffic},
+};
 use prost::Message;
 
 use crate::reports::scope::Scope;
@@ -115,10 +118,22 @@ impl Report {
         (Self { steps: vec![Tally::default(); steps], ..Self::default() }, Sums { all: HashMap::new(), steps })
     }
 
-    pub fn of_node(traffic: &Traffic, scope: &Scope, question: &Question) -> Self {
+    pub fn of_node(traffic: &Traffic, routes: &Routes, scope: &Scope, question: &Question) -> Self {
         let (mut report, mut sums) = Self::empty(question);
         let wanted: HashSet<&str> = question.services.iter().map(String::as_str).collect();
-        let is_wanted = |row: &Row| scope.has(&row.service) && (wanted.is_empty() || wanted.contains(&*row.service));
+        let teams: Option<HashSet<_>> = match scope {
+            Scope::All => None,
+            Scope::Teams(teams) => Some(teams.0.values().map(|uid| Source::team_key(uid)).collect()),
+        };
+        let is_visible = |row: &Row| match &teams {
+            Some(teams) => teams.contains(&row.team),
+            // Health becomes events, which go to the team that has the name now.
+            None if question.is_about_health => {
+                routes.service(&row.service).map_or(0, |route| Source::of(route).team) == row.team
+            }
+            None => true,
+        };
+        let is_wanted = |row: &Row| is_visible(row) && (wanted.is_empty() || wanted.contains(&*row.service));
         for (time, step) in traffic.steps(question.resolution as usize, question.since) {
             let index = ((time - question.since) / question.step_seconds()) as usize;
             let Some(total) = report.steps.get_mut(index) else { continue };

@@ -3,13 +3,13 @@
 use std::{borrow::Cow, ops::RangeInclusive, sync::Arc};
 
 use jiff::{ToSpan, civil::Date};
-use octelium_api::{control::SummarizeUsageRequest, name};
+use octelium_api::{control::SummarizeUsageRequest, name, usage::TEAM_PAYER};
 use octelium_consensus::{
     State,
     state::usage::{Labels, OTHER, Selection, Span, month_of},
 };
 
-use super::excerpt::Excerpt;
+use super::{excerpt::Excerpt, sight::Sight};
 use crate::{change::rejection::Rejection, reports::scope::Scope};
 
 const EPOCH: Date = Date::constant(1970, 1, 1);
@@ -63,8 +63,9 @@ impl Column {
             Self::EndUser => &labels.end_user,
             // One team for each row, so that the rows add up.
             Self::Team => {
+                // Rows of older versions name no team as their payer.
                 let of_service = || name::suffix(&labels.service).filter(|team| state.team(team).is_some());
-                name::suffix(&labels.user).or_else(of_service).unwrap_or_default()
+                labels.team().or_else(of_service).unwrap_or_default()
             }
         })
     }
@@ -91,6 +92,8 @@ pub(super) struct Query {
     pub is_paged: bool,
     pub excerpt: Excerpt,
     pub scope: Scope,
+    /// Leaves out the namesakes of the User that is asked for.
+    pub user_uid: Option<String>,
     /// Tells which Namespaces are teams.
     pub state: Arc<State>,
 }
@@ -109,7 +112,7 @@ impl Query {
             "" | OTHER => request.service.clone(),
             service => name::canonical_service(service).to_string(),
         };
-        let payer = match request.payer.strip_prefix("team:").filter(|team| !team.is_empty()) {
+        let payer = match request.payer.strip_prefix(TEAM_PAYER).filter(|team| !team.is_empty()) {
             Some(team) => (Column::Team, team.to_owned()),
             None => (Column::Payer, request.payer.clone()),
         };
@@ -134,6 +137,7 @@ impl Query {
             is_paged: request.is_paged,
             excerpt: Excerpt::new(request)?,
             scope: Scope::All,
+            user_uid: None,
             state: Arc::default(),
         })
     }
@@ -159,27 +163,30 @@ impl Query {
             |wanted: Column| self.filters.iter().find(|(column, _)| *column == wanted).map(|(_, name)| name);
         let payer = of_filter(Column::Payer).and_then(|payer| payer.strip_prefix("user:"));
         let name = [Column::EndUser, Column::Key, Column::User].into_iter().find_map(of_filter).map(String::as_str);
+        let of_team = |team: &str| [format!(".{team}"), format!("{TEAM_PAYER}{team}")];
         match (name.or(payer), of_filter(Column::Team), &self.scope) {
             (Some(name), ..) => vec![name.to_owned()],
-            (None, Some(team), _) => vec![format!(".{team}")],
-            (None, None, Scope::Teams(teams)) => teams.iter().map(|team| format!(".{team}")).collect(),
+            (None, Some(team), _) => of_team(team).into(),
+            (None, None, Scope::Teams(teams)) => teams.iter().flat_map(|team| of_team(team)).collect(),
             (None, None, Scope::All) => Vec::new(),
         }
     }
 
-    /// What may be seen of a row. At a Service of others, a team sees its Users' rows without their provider.
+    /// What may be seen of a row. At a Service of others, a team sees neither the provider nor its members' Groups.
     pub fn within_scope<'a>(&self, labels: &'a Labels) -> Option<Cow<'a, Labels>> {
-        if self.scope.has(&labels.service) {
-            return Some(Cow::Borrowed(labels));
-        }
-        self.scope.has(&labels.user).then(|| Cow::Owned(Labels { provider: String::new(), ..labels.clone() }))
+        Some(match Sight::of(labels, &self.scope, &self.state)? {
+            Sight::Whole => Cow::Borrowed(labels),
+            Sight::AsPayer => Cow::Owned(Labels { provider: String::new(), groups: Vec::new(), ..labels.clone() }),
+        })
     }
 
     pub fn selects(&self, labels: &Labels) -> bool {
-        self.filters.iter().all(|(column, wanted)| match column {
-            Column::Group => labels.groups.contains(wanted),
-            _ => column.cell(labels, Span::Day, "", &self.state) == *wanted,
-        })
+        let is_namesake = self.user_uid.as_ref().is_some_and(|uid| *uid != labels.user_uid);
+        !is_namesake
+            && self.filters.iter().all(|(column, wanted)| match column {
+                Column::Group => labels.groups.contains(wanted),
+                _ => column.cell(labels, Span::Day, "", &self.state) == *wanted,
+            })
     }
 
     /// The Groups under which a selected row is listed. There is at least one, which may be empty.

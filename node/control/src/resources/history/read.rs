@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use octelium_api::{
     Kind,
-    control::{ListRevisionsRequest, ListRevisionsResponse, Revision, RevisionChange},
-    name, team,
+    control::{ListRevisionsRequest, ListRevisionsResponse, Revision, RevisionChange, result::Operation},
+    name,
+    team::{self, Role},
 };
+use octelium_consensus::{SealingKey, State};
 use prost::Message;
 use tonic::Code;
 
@@ -17,7 +19,7 @@ use crate::{
         plan::Actor,
         rejection::Rejection,
         revision::{Subject, describe, rings},
-        rights::{Action, CONTROL, CORE, Rights, Verb},
+        rights::{Action, CONTROL, CORE, Rights, Scope, Verb},
         store::Store,
     },
 };
@@ -38,6 +40,8 @@ pub struct Selection {
     /// Those of `kinds` of which the caller may read only some resources, and what decides which.
     limited: Vec<Kind>,
     rights: Arc<Rights>,
+    /// Whose decisions about approvals the caller may read.
+    approvals: Scope,
 }
 
 impl Selection {
@@ -53,11 +57,12 @@ impl Selection {
         }
         let is_service = kind == Kind::Service.name() && !name.is_empty();
         let name = if is_service { name::canonical_service(name) } else { name.to_owned() };
-        Ok(Self { kinds, name, limited: Vec::new(), rights: Arc::default() })
+        Ok(Self { kinds, name, limited: Vec::new(), rights: Arc::default(), approvals: Scope::All })
     }
 
     /// The same without what the caller may not read.
     pub fn within(mut self, rights: &Arc<Rights>) -> Self {
+        let approvals = rights.scope(Subject::Approval.names().1, Role::Viewer);
         self.kinds.retain(|kind| match kind.parse::<Kind>() {
             Ok(kind) if rights.may_read(kind) => true,
             Ok(kind) if rights.lists_by_role(kind) && rights.teams().next().is_none() => false,
@@ -65,9 +70,10 @@ impl Selection {
                 self.limited.push(kind);
                 true
             }
+            Err(()) if is_approval(kind) => approvals != Scope::of_teams([]),
             Err(()) => Subject::ALL.iter().any(|it| it.names().0 == *kind && rights.may(CONTROL, it.names().1)),
         });
-        Self { rights: rights.clone(), ..self }
+        Self { rights: rights.clone(), approvals, ..self }
     }
 
     pub fn has(&self, change: &RevisionChange) -> bool {
@@ -76,13 +82,35 @@ impl Selection {
             && self.may_read(change)
     }
 
+    /// Whether the caller may read only some changes of this kind.
+    fn is_limited(&self, kind: &str) -> bool {
+        self.limited.iter().any(|it| it.name() == kind) || is_approval(kind) && self.approvals != Scope::All
+    }
+
     fn may_read(&self, change: &RevisionChange) -> bool {
+        if is_approval(&change.kind) && self.approvals != Scope::All {
+            return user_and_service(change).any(|name| self.approvals.has(name));
+        }
         let Some(kind) = self.limited.iter().find(|kind| kind.name() == change.kind) else { return true };
         let may = |action| self.rights.allows_by(CORE, &Verb::List.method(*kind), action);
         match change.manifests() {
             (None, None) => may(Action::named(Verb::List, *kind, &change.name)),
             (before, after) => before.iter().chain(&after).all(|manifest| may(Action::reading(Verb::List, manifest))),
         }
+    }
+
+    /// Opens a revision, without what it changed of earlier teams that had the names of the caller's.
+    fn open(&self, state: &State, sealing: &SealingKey, kept: rings::Kept<'_>) -> Option<Revision> {
+        let mut revision = kept.open(sealing)?;
+        let own = self.rights.teams().filter_map(|team| state.by_name(Kind::Namespace, team));
+        for namespace in own.filter(|it| kept.is_before(it.created_index)).map(|it| &it.object) {
+            let is_founding = namespace.metadata().is_some_and(|it| it.created_at == revision.created_at);
+            revision.changes.retain(|change| {
+                let is_of_name = self.is_limited(&change.kind) && is_of_team(change, namespace.name());
+                !is_of_name || is_founding && change.operation() == Operation::Created
+            });
+        }
+        Some(revision)
     }
 
     /// The teams whose rings can have what is selected; `None` for all.
@@ -105,7 +133,7 @@ impl Selection {
         revision.changes.retain(|change| self.has(change));
         let is_narrowed = !self.name.is_empty() && (has_all_names || !revision.changes.is_empty());
         for count in &mut revision.counts {
-            if is_narrowed || self.limited.iter().any(|kind| kind.name() == count.kind) {
+            if is_narrowed || self.is_limited(&count.kind) {
                 let its = revision.changes.iter().filter(|it| it.operation == count.operation && it.kind == count.kind);
                 count.count = its.count() as u32;
             }
@@ -113,6 +141,27 @@ impl Selection {
         revision.counts.retain(|count| count.count > 0);
         Some(revision).filter(|revision| revision.total() > 0)
     }
+}
+
+fn is_approval(kind: &str) -> bool {
+    kind == Subject::Approval.names().0
+}
+
+/// Those of a decision about an approval.
+fn user_and_service(change: &RevisionChange) -> impl Iterator<Item = &str> {
+    change.name.split('/').skip(1).take(2)
+}
+
+/// Whether a role in a team of this name would show the change.
+fn is_of_team(change: &RevisionChange, name: &str) -> bool {
+    let Ok(kind) = change.kind.parse::<Kind>() else {
+        return user_and_service(change).any(|it| name::suffix(it) == Some(name));
+    };
+    let (before, after) = change.manifests();
+    let by_name =
+        if kind == Kind::Namespace { Some(&*change.name) } else { team::namespace_by_name(kind, &change.name) };
+    let by_manifest = before.iter().chain(&after).flat_map(|it| [team::namespace_of(it), team::limited_by(it)]);
+    by_manifest.chain([by_name]).any(|team| team == Some(name))
 }
 
 pub async fn list(
@@ -137,7 +186,10 @@ pub async fn list(
             if !request.page_token.is_empty() && kept.position >= request.page_token.as_str() {
                 continue;
             }
-            let Some(mut revision) = kept.open(&store.sealing).and_then(|all| selection.apply(all)) else { continue };
+            let Some(mut revision) = selection.open(&state, &store.sealing, kept).and_then(|all| selection.apply(all))
+            else {
+                continue;
+            };
             if !mentions(&revision, &request.search) {
                 continue;
             }
@@ -165,7 +217,8 @@ fn mentions(revision: &Revision, text: &str) -> bool {
 
 pub async fn get(inner: &Arc<Inner>, actor: &Actor, id: String) -> Result<Revision, Rejection> {
     reading(inner, actor, move |store, rights| {
-        Selection::of("", "")?.within(rights).apply(open(store, &id)?).ok_or_else(|| missing(&id))
+        let readable = Selection::of("", "")?.within(rights);
+        readable.apply(open(store, &readable, &id)?).ok_or_else(|| missing(&id))
     })
     .await
 }
@@ -184,9 +237,10 @@ pub async fn reading<T: Send + 'static>(
     reading.await.map_err(|_| interrupted())?
 }
 
-/// The whole revision, whoever asks.
-pub fn open(store: &Store, id: &str) -> Result<Revision, Rejection> {
-    rings::find(&store.state(), id).and_then(|kept| kept.open(&store.sealing)).ok_or_else(|| missing(id))
+/// The revision, also with what the caller may not read, but not with what is of their teams' predecessors.
+pub fn open(store: &Store, readable: &Selection, id: &str) -> Result<Revision, Rejection> {
+    let state = store.state();
+    rings::find(&state, id).and_then(|kept| readable.open(&state, &store.sealing, kept)).ok_or_else(|| missing(id))
 }
 
 /// The same sentence for a revision of which the caller may read nothing.

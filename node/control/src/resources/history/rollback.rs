@@ -49,7 +49,7 @@ pub async fn rollback(
     let (store, id) = (&inner.store, request.id.clone());
     let preparing = read::reading(inner, actor, move |store, rights| {
         let readable = Selection::of("", "")?.within(rights);
-        let changes = choose(read::open(store, &id)?, &selection, &readable)?;
+        let changes = choose(read::open(store, &readable, &id)?, &selection, &readable)?;
         check_rights(&store.state(), &changes, rights)?;
         let undos = prepare(store, changes, linter.as_deref())?;
         check_unchanged(&store.state(), &undos, Some((store, &id)))?;

@@ -25,9 +25,13 @@ pub fn owner_namespace(resource: &Object) -> Option<&str> {
 }
 
 impl TeamNamespace {
-    /// The team, unless it has lost the namespace.
+    /// The team, unless it has lost the namespace or is suspended.
     fn team<'s>(&self, state: &'s State) -> Result<team::Team<'s>, Refusal> {
         let team = state.team(&self.team).filter(|team| team.spec.kubernetes_namespaces.contains(&self.namespace));
+        if team.is_some_and(|team| team.is_locked) {
+            let message = format!("team `{}` is suspended, until an administrator unlocks its Namespace", self.team);
+            return Err(Refusal::NotPermitted(message));
+        }
         team.ok_or_else(|| Refusal::NotPermitted(format!("team `{}` no longer has this namespace", self.team)))
     }
 

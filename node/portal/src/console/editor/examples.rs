@@ -15,7 +15,8 @@ pub fn of(kind: Kind) -> (&'static str, &'static str) {
         ),
         Kind::Policy => (
             "A Policy has rules that allow or deny requests. Services, Users and Groups name the Policies that apply to them.",
-            "spec:\n  rules:\n  - effect: ALLOW\n    condition:\n      match: '\"developers\" in ctx.user.spec.groups'\n",
+            "spec:\n  rules:\n  - effect: ALLOW\n    condition:\n      \
+             match: '\"developers\" in ctx.user.spec.groups && ctx.namespace.metadata.name != \"octelium-api\"'\n",
         ),
         Kind::User => {
             ("A User is a person or a program that makes requests.", "spec:\n  type: WORKLOAD   # or HUMAN\n")

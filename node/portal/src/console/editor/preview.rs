@@ -8,7 +8,9 @@ use octelium_api::{
     revision::verb,
 };
 
-use super::{Editor, Item, draft::Draft, impact::Impact, link, list_link, off_runtime, subject, title};
+use super::{
+    Editor, Item, access::AccessChanges, draft::Draft, impact::Impact, link, list_link, off_runtime, subject, title,
+};
 use crate::{
     Response,
     console::{
@@ -26,6 +28,7 @@ const WARNINGS_MAX: usize = 20;
 struct Preview {
     differences: Vec<Difference>,
     is_cut: bool,
+    access: AccessChanges,
     impact: Impact,
     is_deletion: bool,
     fields: Html,
@@ -54,11 +57,13 @@ pub async fn show(console: &Console, draft: Draft, items: &[Item], mut results: 
         changes.iter().map(|(title, change)| Difference::of(title, change, usize::MAX, &mut room)).collect::<Vec<_>>()
     });
     let replaying = Impact::of(console, items.iter().map(Item::change).collect());
-    let (differences, impact) = tokio::join!(comparing, replaying);
+    let reviewing = AccessChanges::of(console, items.iter().map(Item::change).collect());
+    let (differences, access, impact) = tokio::join!(comparing, reviewing, replaying);
     let differences = differences?;
     let page = Preview {
         is_cut: differences.iter().any(|difference| difference.is_cut),
         differences,
+        access,
         impact,
         is_deletion: items.iter().any(|item| item.document.is_none()),
         fields: draft.fields(console),

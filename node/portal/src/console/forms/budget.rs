@@ -70,8 +70,11 @@ async fn create(console: &Console) -> Outcome {
     let choices = if place.is_team() { &of_team[..] } else { &of_cluster[..] };
     let shown = if place.is_team() && member == "team" { "" } else { &subject };
     let member = form.add(Field::select("for", "For", choices.iter().copied()).value(member));
-    let hint =
-        if place.is_team() { "Of the person, program or key." } else { "Of the person, program, key, Group or team." };
+    let hint = if place.is_team() {
+        "Of the person, program or key. Only a member's calls for the team count."
+    } else {
+        "Of the person, program, key, Group or team."
+    };
     let typed = form.add(Field::text("subject", "Whose name is").conditional().value(shown).hint(hint));
     let is_whole = member == choices[0].0;
     if is_whole != typed.is_empty() {
@@ -80,7 +83,13 @@ async fn create(console: &Console) -> Outcome {
             if is_whole { "leave this empty, or choose above whose name it is" } else { "fill this in" },
         );
     }
-    let subject = if is_whole { place.team.clone() } else { place.name(&typed) };
+    let subject = match place.name(&typed) {
+        _ if is_whole => place.team.clone(),
+        // A member's name doesn't end with the team's.
+        _ if member == "user" && typed == subject => typed,
+        own if member == "user" && own != typed && console.find(Kind::User, &own).await.is_none() => typed,
+        own => own,
+    };
     let mut spec =
         Spec { warn_at: vec![WARN_AT], services: access::list(&console.parameter("service")), ..Spec::default() };
     add_amounts(&mut form, &mut spec);

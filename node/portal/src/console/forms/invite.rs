@@ -61,7 +61,7 @@ pub async fn answer(console: &Console) -> Outcome {
         .take(6)
         .collect();
     let invitation = json!({
-        "metadata": { "name": place.derived(&user, &format!("-invite-{}", mark.to_ascii_lowercase())) },
+        "metadata": { "name": place.derived(&user, &format!("invite-{}", mark.to_ascii_lowercase())) },
         "spec": { "type": "INVITATION", "user": user, "expiresAt": end.to_string() },
     });
     form.create(Kind::Credential, &invitation, &[("expiresAt", "days"), ("", "name")]);
@@ -138,19 +138,26 @@ async fn add_role(form: &mut Form<'_>, user: &str) {
     teams.retain(|namespace| Team::of(namespace).is_some());
     let roles = teams.iter().map(Object::name).flat_map(|team| {
         [
+            (format!("members/{team}"), format!("Member of {team}")),
             (format!("owners/{team}"), format!("Owner of {team}")),
             (format!("viewers/{team}"), format!("Viewer of {team}")),
         ]
     });
     let field = Field::select("role", "Role in a team", [(String::new(), "None".to_owned())].into_iter().chain(roles));
-    let chosen = form.add(field.hint("An owner manages the team's Services, keys and budgets. A viewer only looks."));
+    let hint = "A member uses what is shared with the team, which pays. An owner also manages its Services, keys and budgets. A viewer only looks.";
+    let chosen = form.add(field.hint(hint));
     for stored in &teams {
         let version = form.add_version(stored);
         if let Some((role, _)) = chosen.split_once('/').filter(|(_, team)| *team == stored.name())
             && let Object::Namespace(mut wanted) = portable::object(stored)
         {
             let team = wanted.spec.get_or_insert_default().team.get_or_insert_default();
-            let members = if role == "owners" { &mut team.owners } else { &mut team.viewers }.get_or_insert_default();
+            let list = match role {
+                "owners" => &mut team.owners,
+                "members" => &mut team.members,
+                _ => &mut team.viewers,
+            };
+            let members = list.get_or_insert_default();
             if !members.users.iter().any(|member| member == user) {
                 members.users.push(user.to_owned());
             }

@@ -30,7 +30,8 @@ pub async fn create(console: &Console) -> Outcome {
     let known = console.parameter("user");
     let place = Place::of(console, Kind::Credential, &known).await?;
     let (users, groups) = tokio::join!(console.first(Kind::User, SUGGESTIONS_MAX), access::groups(console, &place));
-    let lead = "A key lets a program call Services and models. It can do whatever the person or program behind it may.";
+    let lead =
+        "A key lets a program call Services and models. It can do at most what the person or program behind it may.";
     let mut form = Form::new(console, "Create a key", "Create the key", lead).at(&place);
     let name = place.name(&form.add(place.name_field("Name of the key", "nightly-report")));
     let field = Field::text("user", "Whose key it is").value(&known);
@@ -52,6 +53,19 @@ pub async fn create(console: &Console) -> Outcome {
             form.add(field.hint("Which of its holder's Groups pays for its calls to models."))
         }
     };
+    let team = match place.is_team() || place.all.teams.is_empty() {
+        true => String::new(),
+        false => {
+            let field =
+                Field::text("only-team", "Only for the team").suggest(place.all.teams.iter().map(String::as_str));
+            form.add(
+                field.hint("One of its holder's teams. The key reaches only what that team does, and the team pays."),
+            )
+        }
+    };
+    let roles = [("", "Whatever its holder may"), ("none", "Nothing")];
+    let field = Field::select("roles", "What it may administer", roles);
+    let without_roles = !form.add(field.hint("A key that only calls Services and models needs nothing.")).is_empty();
 
     if user.is_empty() {
         let program = json!({ "metadata": { "name": name }, "spec": { "type": "WORKLOAD", "groups": chosen } });
@@ -60,8 +74,17 @@ pub async fn create(console: &Console) -> Outcome {
         form.refuse("groups", "somebody who exists keeps their Groups, so choose none");
     }
     let (user, end) = (if user.is_empty() { name.clone() } else { user }, form.in_days(&days));
-    let spec = json!({ "type": "API_KEY", "user": user, "payer": payer, "expiresAt": end.to_string() });
-    let paths = &[("spec.user", "user"), ("spec.payer", "payer"), ("expiresAt", "days"), ("", "name")];
+    let spec = json!({
+        "type": "API_KEY", "user": user, "payer": payer, "expiresAt": end.to_string(),
+        "team": team, "withoutRoles": without_roles,
+    });
+    let paths = &[
+        ("spec.user", "user"),
+        ("spec.payer", "payer"),
+        ("spec.team", "only-team"),
+        ("expiresAt", "days"),
+        ("", "name"),
+    ];
     form.create(Kind::Credential, &json!({ "metadata": { "name": name }, "spec": spec }), paths);
     if !total.is_empty() {
         let spec = json!({ "for": { "key": name }, "every": every, "total": total, "warnAt": [budget::WARN_AT], "autoDelete": true });

@@ -32,7 +32,7 @@ pub async fn answer(console: &Console) -> Outcome {
     let signing = form.add(field.hint("With it, the receiver can verify the header `webhook-signature`."));
     require_url(&mut form, "url", &address);
 
-    let secret = place.derived(&name, "-webhook");
+    let secret = place.derived(&name, "webhook");
     let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": address } });
     form.create(Kind::Secret, &manifest, &[("data", "url"), ("", "name")]);
     let mut webhook = json!({ "fromSecret": secret });
@@ -40,7 +40,7 @@ pub async fn answer(console: &Console) -> Outcome {
         webhook["format"] = json!(format);
     }
     if !signing.is_empty() {
-        let secret = place.derived(&name, "-signing");
+        let secret = place.derived(&name, "signing");
         let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": signing } });
         form.create(Kind::Secret, &manifest, &[("data", "signing"), ("", "name")]);
         webhook["signingSecret"] = json!({ "fromSecret": secret });

@@ -63,10 +63,9 @@ impl Place {
     }
 
     /// The name for a resource that goes with the one named `of`, like `orders-key`.
-    pub fn derived(&self, of: &str, end: &str) -> String {
-        let label = of.strip_suffix(&self.suffix()).unwrap_or(of).replace('.', "-");
-        let start: String = label.chars().take(name::PLAIN_BYTES_MAX - end.len()).collect();
-        [start.trim_end_matches('-'), end, &self.suffix()].concat()
+    pub fn derived(&self, of: &str, tail: &str) -> String {
+        let suffix = self.suffix();
+        name::Derived::new(of.strip_suffix(&suffix).unwrap_or(of)).beside(&suffix).with(tail)
     }
 
     /// The field for a new resource's name.

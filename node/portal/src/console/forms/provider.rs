@@ -65,7 +65,9 @@ pub async fn answer(console: &Console) -> Outcome {
     );
     let field = place.name_field("Name of a new Service", "ai").conditional();
     let new_name = form.add(field.value(if services.is_empty() { "ai" } else { "" }));
-    let policies = access::add_audience(&mut form, &place, "Whoever may use an existing Service still may.").await?;
+    let hint =
+        "This covers only this provider's models. Whoever may use every model of an existing Service gets these too.";
+    let audience = access::add_audience(&mut form, &place, hint).await;
     let field = Field::new(Control::Checkboxes, "record", "Debugging").choices([("yes", "Record prompts and answers")]);
     let hint = "The page of each call to this Service then shows them for up to a day, to those who have the right.";
     let records_content = !form.add_boxes(field.hint(hint)).is_empty();
@@ -95,7 +97,7 @@ pub async fn answer(console: &Console) -> Outcome {
     let secret = if key.is_empty() {
         String::new()
     } else {
-        place.derived(&format!("{prefix}-{}", words::service(&name)), "-key")
+        place.derived(&format!("{prefix}-{}", words::service(&name)), "key")
     };
     let is_known =
         kind != OTHER || ::url::Url::parse(&address).is_ok_and(|url| url.domain().and_then(Provider::at).is_some());
@@ -118,12 +120,20 @@ pub async fn answer(console: &Console) -> Outcome {
         let target = json!({ "config": prefix, "model": "*", "price": { "input": input, "output": output } });
         llm["models"] = json!([{ "name": format!("{prefix}/*"), "targets": [target] }]);
     }
+    let policies = audience.policies(Some(&prefix));
     let spec = json!({ "mode": "LLM", "isPublic": true, "config": { "llm": llm }, "authorization": { "inlinePolicies": policies } });
     let manifest = json!({ "metadata": { "name": name }, "spec": spec });
     match services.iter().zip(&versions).find(|(service, _)| service.name() == chosen) {
         None => form.create(Kind::Service, &manifest, PATHS),
         Some((stored, version)) => {
             if let Some(addition) = form.read(Kind::Service, &manifest, PATHS) {
+                if access::has_wider_rules(stored) {
+                    let service = words::service(&name);
+                    console.note(
+                        "warn",
+                        &format!("`{service}` has other rules, which may let more people use `{prefix}/*`"),
+                    );
+                }
                 form.update(stored, merged(stored, addition), version, &PATHS[1..]);
             }
         }

@@ -21,7 +21,7 @@ pub async fn answer(console: &Console) -> Outcome {
     let name = place.name(&form.add(place.name_field("Name", "orders")));
     let field = Field::text("url", "URL of the server").required();
     let address = form.add(field.hint("Where the gateway sends requests, such as `http://orders.internal:8000`."));
-    let policies = access::add_audience(&mut form, &place, "Others need a Policy that allows them.").await?;
+    let audience = access::add_audience(&mut form, &place, "Others need a Policy that allows them.").await;
     let field = Field::new(Control::Secret, "key", "Token for the server");
     let key =
         form.add(field.hint("The gateway adds it to each request. It is stored as a Secret, which callers never see."));
@@ -33,7 +33,7 @@ pub async fn answer(console: &Console) -> Outcome {
         .add(field.hint("YAML or JSON. People then get documentation, and requests that don't fit it are refused."));
 
     let mut config = json!({ "upstream": { "url": address } });
-    let secret = if key.is_empty() { String::new() } else { place.derived(&name, "-token") };
+    let secret = if key.is_empty() { String::new() } else { place.derived(&name, "token") };
     if !key.is_empty() {
         let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": key } });
         form.create(Kind::Secret, &manifest, &[("data", "key"), ("", "name")]);
@@ -45,13 +45,12 @@ pub async fn answer(console: &Console) -> Outcome {
         form.refuse("key", "fill this in, or leave its header empty");
     }
     if !document.is_empty() {
-        let stored = place.derived(&name, "-openapi");
+        let stored = place.derived(&name, "openapi");
         let manifest = json!({ "metadata": { "name": stored }, "spec": {}, "data": { "value": document } });
         form.create(Kind::Config, &manifest, &[("data", "openapi"), ("", "name")]);
         config["http"]["openapi"] = json!({ "fromConfig": stored });
     }
-    let spec =
-        json!({ "mode": "HTTP", "isPublic": true, "config": config, "authorization": { "inlinePolicies": policies } });
+    let spec = json!({ "mode": "HTTP", "isPublic": true, "config": config, "authorization": { "inlinePolicies": audience.policies(None) } });
     let paths = &[
         ("upstream", "url"),
         ("custom.header", "header"),

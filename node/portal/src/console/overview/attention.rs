@@ -23,18 +23,20 @@ pub const LIST_EVENTS: Method<ListEventsRequest, ListEventsResponse> =
     Method::new("/octelium.control.v1.ControlService/ListEvents");
 
 /// What the events of each type are about.
-pub const TYPES: [(Type, &str); 11] = [
+pub const TYPES: [(Type, &str); 13] = [
     (Type::BudgetWarning, "Budgets near their end"),
     (Type::BudgetSpent, "Spent budgets"),
     (Type::ProviderFailing, "Failing providers"),
     (Type::UpstreamFailing, "Failing Services"),
     (Type::KeyExpiring, "Expiring keys"),
+    (Type::KeyMakerLeft, "Keys of people who have left"),
     (Type::CertificateExpiring, "Expiring certificates"),
     (Type::NodeLost, "Lost nodes"),
     (Type::NodeUnhealthy, "Unhealthy nodes"),
     (Type::ExportFailing, "Failing exports"),
     (Type::ApprovalPending, "Pending approvals"),
     (Type::ToolChanged, "Changed tools"),
+    (Type::AccidentalAdministrator, "Accidental administrators"),
 ];
 /// Of each type. One more item counts the rest.
 const ITEMS_MAX: u32 = 4;

@@ -18,6 +18,9 @@ const GROUPS_MAX: usize = 100;
 pub async fn show(console: &Console) -> Outcome {
     let (name, user, mut profile) = super::open(console, Kind::User, "user").await?;
     profile.link(console, "Recent calls", "/console/traffic", &[("user", &name)]);
+    if console.may(super::offboard::GET_OFFBOARDING).await {
+        profile.links.push(Link::new("Off-board", "/console/offboard", &[("name", &name)]));
+    }
     if let Some(Object::User(user)) = user {
         profile.link(console, "Changes", "/console/changes", &[("kind", "User"), ("name", &name)]);
         describe(console, &mut profile, &name, &user);

@@ -4,7 +4,7 @@ use askama::Template;
 use futures_util::future::join_all;
 use octelium_api::{
     Kind, Object,
-    control::{ListRateLimitsRequest, RateLimit, RateLimitSelector, SummarizeUsageRequest},
+    control::{ListRateLimitsRequest, RateLimit, RateLimitSelector, SetLockRequest, SummarizeUsageRequest},
     core::{
         ListCredentialOptions, ListNamespaceOptions, ListServiceOptions, ListUserOptions, Namespace, NamespaceList,
         namespace::spec::{Team, team::Members},
@@ -20,9 +20,10 @@ use crate::{
         api::{self, Failure, Method},
         lists::{self, Pager, Search},
         models::budgets::{self, Budget, LIST_RATE_LIMITS},
-        people::rows::Row,
+        people::{Confirm, rows::Row},
         spending::{SUMMARIZE_USAGE, month::Month},
-        text::cut,
+        text::{State, cut, state},
+        url,
     },
     words::Dollars,
 };
@@ -30,6 +31,7 @@ use crate::{
 pub const LIST_NAMESPACE: Method<ListNamespaceOptions, NamespaceList> =
     Method::new("/octelium.api.main.core.v1.MainService/ListNamespace");
 const BUDGETS_MAX: u32 = 1000;
+const LOCKED: State = state("bad", "Locked");
 
 #[derive(Template)]
 #[template(path = "console/teams.html")]
@@ -46,6 +48,7 @@ struct Teams {
 struct TeamRow {
     name: Link,
     description: String,
+    state: Option<State>,
     owners: String,
     spent: String,
     /// The fullest of those for the whole team.
@@ -75,6 +78,7 @@ pub async fn list(console: &Console) -> Outcome {
         TeamRow {
             name: Link::named("/console/team", name),
             description: cut(namespace.metadata.as_ref().map_or("", |metadata| &metadata.description), 100),
+            state: is_locked(namespace).then_some(LOCKED),
             owners: cut(&Vec::from_iter(members(owners).map(|member| member.text)).join(", "), 160),
             spent: money.text(spent(name)),
             budget: budget(name).map(|budget| Budget::among(budget, money)),
@@ -114,15 +118,51 @@ fn is_total_of(budget: &RateLimit, team: &str) -> bool {
 }
 
 pub async fn show(console: &Console) -> Outcome {
+    let (action, name) = (console.parameter("action"), console.parameter("name"));
+    if action.is_empty() {
+        return page(console).await;
+    }
+    let (verb, effect) = describe(&action)?;
+    console.get(Kind::Namespace, &name).await?;
+    let (csrf, back) = (&console.surroundings.csrf, url("/console/team", &[("name", &name)]));
+    let page = Confirm { csrf, action: &action, verb, noun: "team", name: &name, effect, back };
+    Ok(console.page_every(0, &format!("{verb} a team"), &page))
+}
+
+/// The verb of an action, and what it does.
+fn describe(action: &str) -> Result<(&'static str, &'static str), Failure> {
+    let locking = "Its Services, Users and keys are refused, its members lose its shares, and its owners their roles, \
+                   until you unlock it. Its running batches are cancelled.";
+    match action {
+        "lock" => Ok(("Lock", locking)),
+        "unlock" => Ok(("Unlock", "Its Services, keys, shares and roles work again.")),
+        _ => Err(Failure::new(Code::InvalidArgument, "there is no such action")),
+    }
+}
+
+/// Does what was confirmed, and shows the team.
+pub async fn act(console: &Console) -> Outcome {
+    let (action, name) = (console.field("action"), console.field("name"));
+    describe(&action)?;
+    let r#ref = Some(ObjectReference { name: name.clone(), ..Default::default() });
+    let request = SetLockRequest { kind: Kind::Namespace.name().to_owned(), r#ref, is_locked: action == "lock" };
+    console.call(api::SET_LOCK, request).await?;
+    console.note("good", &format!("the team `{name}` is {action}ed"));
+    page(console).await
+}
+
+async fn page(console: &Console) -> Outcome {
     let (name, namespace, mut profile) = super::open(console, Kind::Namespace, "team").await?;
     profile.link(console, "Recent calls", "/console/traffic", &[("q", &format!(".{name}\""))]);
     if let Some(Object::Namespace(namespace)) = namespace {
         let no_team = || Failure::new(Code::NotFound, format!("the Namespace `{name}` belongs to no team"));
         let team = settings(&namespace).ok_or_else(no_team)?;
         let description = namespace.metadata.as_ref().map_or("", |metadata| &metadata.description);
+        profile.state = is_locked(&namespace).then_some(LOCKED);
         profile.fact("Description", [Link::plain(&cut(description, 2000))]);
         profile.fact("Owners", members(team.owners.as_ref()));
         profile.fact("Viewers", members(team.viewers.as_ref()));
+        profile.fact("Members", members(team.members.as_ref()));
         profile.fact("May call", team.shared_services.iter().map(|service| Link::plain(&service.name)));
         profile.fact("May reach", team.upstreams.iter().map(|upstream| Link::plain(upstream)));
 
@@ -138,6 +178,11 @@ pub async fn show(console: &Console) -> Outcome {
         }
         let edit = Link::new("Edit", "/console/edit", &[("kind", "Namespace"), ("name", &name)]);
         buttons.push((("update", Kind::Namespace, name.as_str()), edit));
+        if console.may(api::SET_LOCK).await {
+            let (text, action) = if is_locked(&namespace) { ("Unlock", "unlock") } else { ("Lock", "lock") };
+            let lock = Link::new(text, "/console/team", &[("name", &name), ("action", action)]);
+            buttons.push((("update", Kind::Namespace, name.as_str()), lock));
+        }
         let ((), lists) = tokio::join!(profile.offer(console, buttons), belongings(console, &name));
         profile.lists = lists;
     }
@@ -146,6 +191,10 @@ pub async fn show(console: &Console) -> Outcome {
 
 fn name_of(namespace: &Namespace) -> &str {
     namespace.metadata.as_ref().map_or("", |metadata| &metadata.name)
+}
+
+fn is_locked(namespace: &Namespace) -> bool {
+    namespace.status.as_ref().is_some_and(|status| status.is_locked)
 }
 
 fn settings(namespace: &Namespace) -> Option<&Team> {
@@ -161,7 +210,8 @@ fn members(members: Option<&Members>) -> impl Iterator<Item = Link> {
 async fn belongings(console: &Console, name: &str) -> Vec<List> {
     let (search, common, now) = (format!(".{name}"), || first_items(lists::BY_NAME), console.now_unix());
     let namespace_ref = Some(ObjectReference { name: name.to_owned(), ..Default::default() });
-    let (users, keys, services) = tokio::join!(
+    let (members, users, keys, services) = tokio::join!(
+        super::members::first(console, name),
         console.read(api::LIST_USER, ListUserOptions { common: common(), team: name.to_owned(), ..Default::default() }),
         console.read(
             api::LIST_CREDENTIAL,
@@ -183,5 +233,5 @@ async fn belongings(console: &Console, name: &str) -> Vec<List> {
         let items = metadata.map(|one| (Link::named("/console/services", &one.name), cut(&one.description, 100), None));
         List { title: "Services", more: (!list.items.is_empty()).then_some(more), items: items.collect() }
     });
-    [users, keys, services].into_iter().flatten().collect()
+    [members, users, keys, services].into_iter().flatten().collect()
 }

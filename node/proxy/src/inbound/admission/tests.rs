@@ -98,8 +98,7 @@ async fn an_administrator_keeps_a_spare_place_whatever_others_do() {
 #[tokio::test]
 async fn one_administrator_leaves_calls_for_the_others() {
     let connection = Node::new().connect("", false).unwrap();
-    let owner =
-        |user: &str, method: &str| Owner { caller: crate::share::key(user), service: crate::share::key(method) };
+    let owner = |user: &str, method: &str| Owner::new(crate::share::key(user), crate::share::key(method));
     let waiting: Vec<_> = std::iter::from_fn(|| connection.admin_call(owner("reader", "wait"))).collect();
     assert!(waiting.len() > 200 && connection.admin_call(owner("root", "delete")).is_some());
 }

@@ -58,6 +58,10 @@ impl Attempts {
             queued = Some(arrived.elapsed());
         }
 
+        if let Some(required) = self.exchange.request.approvals.as_ref().filter(|_| refusal.is_none()) {
+            Box::pin(required.consume()).await?;
+        }
+
         let endpoint = translated.as_ref().map(|route| route.endpoint);
         let (began, first_step) = (Instant::now(), self.exchange.request.timeline.len());
         let is_sent = refusal.is_none();

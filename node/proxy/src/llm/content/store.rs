@@ -1,7 +1,7 @@
 //! One node's recorded content, in memory.
 //!
 //! The Service that has the most makes room, so none loses anything to one that has more. It gives up its oldest call, or that of a
-//! caller who has more than an eighth of its content.
+//! caller who has more than an eighth of its content. On both levels, a team counts as one before its largest Service or caller is found.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 use super::read_request;
 use crate::{
     exchange,
-    share::{self, Holding, Owner, Pool},
+    share::{self, Holding, Owner, Pool, Sizes},
 };
 
 const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
@@ -46,6 +46,8 @@ pub(super) struct Key {
     name: String,
     /// Stands for that Service's uid, so that a later Service of the same name gets nothing.
     service: u64,
+    /// The User, or the address of a caller without a Session.
+    caller: u64,
 }
 
 #[derive(Clone)]
@@ -60,7 +62,7 @@ struct State {
     /// The Service and the number of each call, by its ID.
     places: BTreeMap<u128, (u64, u64)>,
     services: BTreeMap<u64, Partition>,
-    sizes: Sizes,
+    sizes: Sizes<u64>,
     next_number: u64,
 }
 
@@ -72,25 +74,19 @@ struct Partition {
     calls: BTreeMap<u64, Entry>,
     /// The same numbers, each after its caller.
     by_caller: BTreeSet<(u64, u64)>,
-    callers: Sizes,
+    callers: Sizes<u64>,
 }
 
 #[derive(Clone)]
 struct Entry {
     id: u128,
     caller: u64,
+    /// The parties of its caller and its Service.
+    owner: Owner,
     expires: Instant,
     request: Request,
     /// The answer and the notes, as an encoded [`CallContent`]. `None` while the call is under way.
     rest: Option<Bytes>,
-}
-
-/// How many bytes each owner has.
-#[derive(Default)]
-struct Sizes {
-    by_owner: BTreeMap<u64, usize>,
-    by_size: BTreeSet<(usize, u64)>,
-    total: usize,
 }
 
 impl Key {
@@ -99,6 +95,7 @@ impl Key {
         Self {
             id,
             owner: request.owner(),
+            caller: request.user.unwrap_or_else(|| share::address_key(&request.peer.ip)),
             name: route.reference.name.clone(),
             service: share::key(&route.reference.uid),
         }
@@ -123,8 +120,14 @@ impl Store {
     }
 
     pub(super) fn insert(&self, key: &Key, request: Request) {
-        let entry =
-            Entry { id: key.id, caller: key.owner.caller, expires: Instant::now() + RETENTION, request, rest: None };
+        let entry = Entry {
+            id: key.id,
+            caller: key.caller,
+            owner: key.owner,
+            expires: Instant::now() + RETENTION,
+            request,
+            rest: None,
+        };
         let mut state = self.state.lock();
         state.next_number += 1;
         let number = state.next_number;
@@ -187,19 +190,19 @@ impl State {
             .services
             .entry(key.service)
             .or_insert_with(|| Partition { name: key.name.clone(), ..Partition::default() });
-        partition.callers.change(entry.caller, entry.bytes(), 0);
+        partition.callers.change(entry.owner.caller, entry.caller, entry.bytes(), 0);
         partition.by_caller.insert((entry.caller, number));
-        self.sizes.change(key.service, entry.bytes(), 0);
+        self.sizes.change(entry.owner.service, key.service, entry.bytes(), 0);
         self.places.insert(entry.id, (key.service, number));
         partition.calls.insert(number, entry);
-        while self.sizes.total > bytes_max && self.evict().is_some() {}
+        while self.sizes.total() > bytes_max && self.evict().is_some() {}
     }
 
     fn evict(&mut self) -> Option<Entry> {
-        let &(_, service) = self.sizes.by_size.last()?;
+        let (_, service) = self.sizes.largest()?;
         let Partition { calls, by_caller, callers, .. } = self.services.get(&service)?;
-        let number = match callers.by_size.last().filter(|(bytes, _)| *bytes > callers.total / 8) {
-            Some(&(_, caller)) => by_caller.range((caller, 0)..).next()?.1,
+        let number = match callers.largest().filter(|(bytes, _)| *bytes > callers.total() / 8) {
+            Some((_, caller)) => by_caller.range((caller, 0)..).next()?.1,
             None => *calls.first_key_value()?.0,
         };
         self.remove(service, number)
@@ -208,12 +211,12 @@ impl State {
     fn remove(&mut self, service: u64, number: u64) -> Option<Entry> {
         let partition = self.services.get_mut(&service)?;
         let entry = partition.calls.remove(&number)?;
-        partition.callers.change(entry.caller, 0, entry.bytes());
+        partition.callers.change(entry.owner.caller, entry.caller, 0, entry.bytes());
         partition.by_caller.remove(&(entry.caller, number));
         if partition.calls.is_empty() {
             self.services.remove(&service);
         }
-        self.sizes.change(service, 0, entry.bytes());
+        self.sizes.change(entry.owner.service, service, 0, entry.bytes());
         self.places.remove(&entry.id);
         Some(entry)
     }
@@ -238,18 +241,6 @@ impl Entry {
     }
 }
 
-impl Sizes {
-    fn change(&mut self, owner: u64, more: usize, less: usize) {
-        let before = self.by_owner.remove(&owner).unwrap_or_default();
-        self.by_size.remove(&(before, owner));
-        self.total = self.total + more - less;
-        if let bytes @ 1.. = before + more - less {
-            self.by_owner.insert(owner, bytes);
-            self.by_size.insert((bytes, owner));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -258,9 +249,14 @@ mod tests {
     fn a_flood_displaces_only_its_own_calls_and_a_sweep_frees_all() {
         let (mut state, start) = (State::default(), Instant::now());
         let mut add = |id: u64, service, caller| {
-            let key = Key { id: id.into(), owner: Owner { caller, service }, name: String::new(), service };
+            let key = Key { id: id.into(), owner: Owner::new(caller, service), name: String::new(), service, caller };
             let (expires, request) = (start + Duration::from_secs(id), Request::Body(Bytes::new()));
-            state.add(&key, id, Entry { id: key.id, caller, expires, request, rest: None }, 100 * ENTRY_BYTES);
+            state.add(
+                &key,
+                id,
+                Entry { id: key.id, caller, owner: key.owner, expires, request, rest: None },
+                100 * ENTRY_BYTES,
+            );
         };
         // Two quiet callers, one who floods their Service, and a crowd at another Service.
         (0..2).for_each(|id| add(id, 1, id));
@@ -272,6 +268,6 @@ mod tests {
         state.sweep(start + Duration::from_secs(497), |service, _| service == 1);
         assert_eq!(kept(&state), [498, 499]);
         state.sweep(start + Duration::from_secs(499), |_, _| true);
-        assert!(state.services.is_empty() && state.sizes.by_size.is_empty() && state.sizes.total == 0);
+        assert!(state.services.is_empty() && state.sizes.largest().is_none() && state.sizes.total() == 0);
     }
 }

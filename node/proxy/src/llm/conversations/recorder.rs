@@ -148,7 +148,14 @@ impl Recorder {
                 Cow::Owned(item) => item.into(),
             });
             let key = scope.key(key).into();
-            let whole = Record { key, json, base: Vec::new(), items: items.collect(), expires_in_millis: u64::MAX };
+            let whole = Record {
+                key,
+                json,
+                base: Vec::new(),
+                items: items.collect(),
+                expires_in_millis: u64::MAX,
+                team: scope.team,
+            };
             store.put(scope.owner, &whole, Instant::now()).map(|added| (whole, added))
         };
         match body::offload(self.sharer, &self.request, put).await? {

@@ -7,7 +7,7 @@
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, HashSet},
     time::Duration,
 };
 
@@ -15,6 +15,8 @@ use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use crate::share::{self, Sizes};
 
 /// What an item or a response takes beside its JSON.
 const ENTRY_BYTES: usize = 256;
@@ -48,6 +50,9 @@ pub struct Record {
     /// Relative, because the clocks of nodes may differ.
     #[prost(uint64, tag = "5")]
     pub expires_in_millis: u64,
+    /// Stands for the team that has made its owner. Nodes below level 14 drop it, and then each owner has a share.
+    #[prost(fixed64, optional, tag = "6")]
+    pub team: Option<u64>,
 }
 
 impl Record {
@@ -75,14 +80,13 @@ pub struct Store {
 #[derive(Default)]
 struct State {
     partitions: BTreeMap<Hash, Partition>,
-    /// The owners, by their bytes.
-    by_size: BTreeSet<(usize, Hash)>,
-    bytes: usize,
+    sizes: Sizes<Hash>,
 }
 
 /// What one owner has stored.
 #[derive(Default)]
 struct Partition {
+    team: Option<u64>,
     responses: BTreeMap<Hash, Entry>,
     by_use: BTreeMap<u64, Hash>,
     items: BTreeMap<Hash, Item>,
@@ -123,7 +127,7 @@ impl Store {
         let mut state = self.state.lock();
         let known = state.change(owner, |partition| partition.insert(key, record, &hashes, expires, share))?;
         // Whoever has the most makes room, so nobody loses anything to one who has more.
-        while let Some(&(_, largest)) = state.by_size.last().filter(|_| state.bytes > self.bytes_max) {
+        while let Some((_, largest)) = state.sizes.largest().filter(|_| state.sizes.total() > self.bytes_max) {
             state.change(largest, Partition::evict);
         }
         drop(state);
@@ -165,13 +169,13 @@ impl Store {
 impl State {
     fn change<T>(&mut self, owner: Hash, change: impl FnOnce(&mut Partition) -> T) -> T {
         let mut partition = self.partitions.remove(&owner).unwrap_or_default();
-        if self.by_size.remove(&(partition.bytes, owner)) {
-            self.bytes -= OWNER_BYTES + partition.bytes;
+        let party = |partition: &Partition| partition.team.unwrap_or_else(|| share::key(owner));
+        if partition.bytes > 0 {
+            self.sizes.change(party(&partition), owner, 0, OWNER_BYTES + partition.bytes);
         }
         let result = change(&mut partition);
         if partition.bytes > 0 {
-            self.bytes += OWNER_BYTES + partition.bytes;
-            self.by_size.insert((partition.bytes, owner));
+            self.sizes.change(party(&partition), owner, OWNER_BYTES + partition.bytes, 0);
             self.partitions.insert(owner, partition);
         }
         result
@@ -210,6 +214,7 @@ impl Partition {
         self.responses.insert(key, Entry { json, last_item, expires, used: 0 });
         self.touch(key);
         self.bytes += added;
+        self.team = record.team.or(self.team);
         while self.bytes > bytes_max {
             self.evict();
         }
@@ -255,7 +260,14 @@ impl Partition {
         }
         items.reverse();
         let expires_in_millis = (entry.expires - now).as_millis() as u64;
-        Some(Record { key: key.into(), json: entry.json.clone(), base: base.into(), items, expires_in_millis })
+        Some(Record {
+            key: key.into(),
+            json: entry.json.clone(),
+            base: base.into(),
+            items,
+            expires_in_millis,
+            team: self.team,
+        })
     }
 }
 

@@ -62,10 +62,11 @@ impl Files {
     async fn start(
         &self,
         target: &Target,
-        Lines { notes, estimate, .. }: Lines<'_>,
+        Lines { notes, estimate, tally, .. }: Lines<'_>,
         (sender, last): (Sender<'_>, &[u8]),
         file_id: &str,
     ) -> Result<Response, Failed> {
+        Box::pin(tally.spend(self)).await?;
         let mut exchange = Exchange::child(self.exchange.request.copy(), self.exchange.caller.clone());
         let reserving =
             settlement::reserve(&self.proxy, &mut exchange, &self.route, estimate, file_id, notes.encode_to_vec());

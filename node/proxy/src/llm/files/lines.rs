@@ -15,6 +15,7 @@ use super::{
     line::{Checked, Checker},
     notes::Notes,
     provider::Sender,
+    rate_limits::Tally,
 };
 use crate::{
     Now,
@@ -39,6 +40,7 @@ pub(super) struct Lines<'a> {
     home: Option<Arc<Target>>,
     pub notes: Notes,
     pub estimate: Estimate,
+    pub tally: Tally,
 }
 
 impl<'a> Lines<'a> {
@@ -62,6 +64,7 @@ impl<'a> Lines<'a> {
                 ..Notes::default()
             },
             estimate: Estimate::default(),
+            tally: Tally::default(),
         }
     }
 
@@ -150,6 +153,7 @@ impl<'a> Lines<'a> {
         let Files { proxy, route, routes, .. } = self.files;
         let cx = ModelContext { proxy, route, routes, call: &call, models: &models, recognized: &recognized };
         self.estimate.add(cx, &exchange, &plan, &custom_id)?;
+        self.tally.add(route, exchange.outcome.config.as_ref(), &exchange)?;
         self.passed.push_back(pieces);
         Ok(())
     }

@@ -11,6 +11,7 @@ use octelium_actors::{
     stored::Part,
     usage::Sums,
 };
+use octelium_api::usage::TEAM_PAYER;
 use octelium_consensus::state::usage::{BATCH_ROWS_MAX, OTHER};
 use octelium_llm::{Endpoint, Recognized};
 
@@ -19,7 +20,7 @@ use crate::{
     exchange::Exchange,
     llm::{
         ModelContext,
-        budgets::need::Need,
+        budgets::{is_hidden, need::Need},
         plan::{Candidate, Plan},
         shadow,
     },
@@ -36,6 +37,8 @@ pub(super) struct Demand {
     pub limit: Arc<TokenLimit>,
     pub key: Rc<str>,
     pub amount: u64,
+    /// See [`TokenLimit::is_hidden`].
+    pub is_hidden: bool,
     /// The places of the parts that count in it.
     pub parts: Vec<u32>,
 }
@@ -88,7 +91,14 @@ impl Estimate {
         if custom_id.is_empty() || !self.hashes.insert(hash) {
             return Err(Rejection::new(Code::PromptInvalid, "`custom_id` must be a unique string that isn't empty"));
         }
-        self.first.get_or_insert_with(|| (plan.clone(), recognized.clone(), line.request.path().to_owned()));
+        let (first, ..) =
+            self.first.get_or_insert_with(|| (plan.clone(), recognized.clone(), line.request.path().to_owned()));
+        if first.payer.strip_prefix(TEAM_PAYER) != plan.payer.strip_prefix(TEAM_PAYER) {
+            let (one, other) = (&first.prompt.model, &plan.prompt.model);
+            let cause =
+                format!("a batch has one payer, but a team pays for only one of `{one}` and `{other}`; split it");
+            return Err(Rejection::new(Code::PromptInvalid, cause));
+        }
         let (endpoint, mut candidate) = (recognized.endpoint, plan.candidates[0].clone());
         if !plan.prompt.is_background {
             candidate.price = candidate.price.take().map(|price| Arc::new(price.in_batch(candidate.provider.known)));
@@ -102,13 +112,16 @@ impl Estimate {
             shadow::add_plugins(line, route, &models.shadow_limits, &mut shadows, |_, _| {});
         }
         let mut demands = Vec::new();
-        for (limit, key) in plan.limits.iter().chain(&shadows) {
+        for (limit, key) in
+            plan.limits.iter().chain(&shadows).filter(|(limit, _)| limit.counts(candidate.target.funding))
+        {
             let Some(place) = self.demand(limit, key) else { continue };
             // With a maximum, a default budget reserves the usual output, which many requests together come close to.
             let output_max = candidate.output_max.or(Some(limit.output_default));
             let need = Need::new(limit, &plan.prompt, &plan.model, endpoint);
             let most = need.most(&[Candidate { output_max, ..candidate.clone() }]);
             self.demands[place].amount = self.demands[place].amount.saturating_add(most);
+            self.demands[place].is_hidden = is_hidden(limit, line, route, plan);
             demands.push(place);
         }
         let end_user = call.end_user().to_owned();
@@ -130,7 +143,13 @@ impl Estimate {
         if known.is_some() || limit.is_shadow && (limit.budget.is_local || self.demands.len() >= DETAILED_MAX) {
             return known;
         }
-        self.demands.push(Demand { limit: limit.clone(), key: key.clone(), amount: 0, parts: Vec::new() });
+        self.demands.push(Demand {
+            limit: limit.clone(),
+            key: key.clone(),
+            amount: 0,
+            is_hidden: false,
+            parts: Vec::new(),
+        });
         Some(self.demands.len() - 1)
     }
 

@@ -6,10 +6,10 @@ use std::{rc::Rc, sync::Arc, time::Duration};
 
 use http::{Method, StatusCode};
 use octelium_actors::{
-    sessions::table,
+    sessions::{Standing, table},
     stored::{Pending, RecordKind},
 };
-use octelium_api::{Kind, Object};
+use octelium_api::Kind;
 use octelium_consensus::{State, Write};
 use octelium_llm::json::Json;
 use tokio::{
@@ -129,11 +129,13 @@ impl Poller {
         is_late || pending.is_unwanted || self.has_owner_left(pending)
     }
 
+    /// Also if the team that serves it or pays for it is suspended.
     fn has_owner_left(&self, pending: &Pending) -> bool {
-        match self.proxy.records.replica.state().get(Kind::User, &pending.origin.owner).map(|stored| &stored.object) {
-            Some(Object::User(user)) => user.spec.as_ref().is_some_and(|spec| spec.is_disabled),
-            _ => !pending.origin.owner.is_empty(),
-        }
+        let (state, origin) = (self.proxy.records.replica.state(), &pending.origin);
+        let of_service = state.by_name(Kind::Service, &origin.service).and_then(|it| state.team_of(&it.object));
+        let paying = pending.labels.team().and_then(|team| state.team(team));
+        let is_suspended = of_service.into_iter().chain(paying).any(|team| team.is_locked);
+        is_suspended || !origin.owner.is_empty() && !Standing::of(&state, &origin.owner).is_good()
     }
 
     fn is_overdue(&self, pending: &Pending) -> bool {

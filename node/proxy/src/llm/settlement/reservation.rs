@@ -6,6 +6,7 @@ use octelium_actors::{
     budgets::{self, Hold, Refused},
     router::{Route, models::OUTPUT_DEFAULT},
     stored::{self, Claim, Pending, Record, RecordKind},
+    usage::Names,
 };
 use octelium_api::core::service::spec::config::llm::plugin::token_rate_limit::Scope;
 use octelium_consensus::{
@@ -30,7 +31,7 @@ use crate::{
     decision::shadow::{Kind, Shadows},
     exchange::Exchange,
     llm::{
-        budgets::{amount, name},
+        budgets::{amount, name, without_amounts},
         meter::Account,
         shadow,
     },
@@ -77,6 +78,10 @@ pub(in crate::llm) async fn reserve(
     let (records, unix_nanos) = (&proxy.records, pending.created_unix_nanos);
     records.check_room(&pending.origin.owner).await?;
     stored::check_bounds(&records.replica.state(), PENDING_BATCHES, &pending.origin.owner)?;
+    if pending.labels.has_uids() {
+        // Without a leader, the booking below fails too.
+        Box::pin(records.replica.allow_ledger_uids()).await.ok();
+    }
     let mut reservation =
         Reservation { proxy: proxy.clone(), key: pending.key(), ending: Some(Ending::NotCreated), holds: Vec::new() };
     let mut held = Vec::new();
@@ -125,7 +130,7 @@ fn describe(proxy: &Rc<Proxy>, exchange: &Exchange, route: &Arc<Route>, all: Est
         unix: created_unix_nanos / SECOND_NANOS,
         protocol: recognized.protocol,
         endpoint: recognized.endpoint,
-        prompt: Rc::default(),
+        prompt: plan.prompt.clone(),
         model: plan.model,
     };
     Ok(Pending {
@@ -134,7 +139,7 @@ fn describe(proxy: &Rc<Proxy>, exchange: &Exchange, route: &Arc<Route>, all: Est
         session_uid: exchange.session().map(|session| session.reference.uid.clone()).unwrap_or_default(),
         created_unix_nanos,
         confirmed_unix: (proxy.records.confirmed_unix)(),
-        labels: account.names(candidate).to_labels(),
+        labels: Names { model: "", ..account.names(candidate) }.to_labels(),
         parts,
         checksum,
         path,
@@ -220,6 +225,7 @@ impl Demand {
                 return Rejection::new(Code::RateLimitUnavailable, format!("{start}, which can't be checked now"));
             }
         };
+        let cause = if self.is_hidden { without_amounts(limit, code) } else { cause };
         Rejection::new(code, cause).with_response(limit.refusal.clone(), pause)
     }
 }

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use http::Version;
 use octelium_actors::{access::Reason, router::Access, sessions::Gate, versions};
-use octelium_api::{Reference, kubernetes};
+use octelium_api::{Reference, kubernetes, team::Team};
 use octelium_http::Headers;
 use octelium_http1::MalformedRequest;
 use octelium_policy::{EvalError, Origin, RuleId};
@@ -30,8 +30,21 @@ pub struct Record<'a> {
     pub exchange: &'a Exchange,
     pub response: &'a ResponseSummary,
     pub region: Option<&'a Reference>,
+    /// The team for which the request was made.
+    pub team: Option<Team<'a>>,
     /// `None` in the opening record of a stream.
     pub ended: Option<SystemTime>,
+}
+
+/// The team for which a request was made. What a member does beyond its shares is their other work.
+#[inline]
+pub(super) fn team_of(exchange: &Exchange) -> Option<Team<'_>> {
+    let principal = &exchange.session()?.principal;
+    principal.teams().next()?;
+    principal.only_team().or_else(|| {
+        let route = exchange.request.route.as_ref()?;
+        principal.team_at(route, Some(&protocol::observe::shared_item(&exchange.request)))
+    })
 }
 
 impl Record<'_> {
@@ -49,6 +62,12 @@ impl Record<'_> {
             out.object("common", |out| self.common(out));
             out.object("info", |out| protocol::observe::record(out, self));
         });
+        if let Some(team) = self.team {
+            out.object("team", |out| {
+                out.text("name", team.name);
+                out.text("uid", team.uid);
+            });
+        }
         if let Some(rejection) = &outcome.rejection {
             error(out, rejection.code, &rejection.cause);
         }

@@ -5,7 +5,7 @@ use std::{cell::RefCell, sync::Arc};
 
 use octelium_actors::{
     router::Route,
-    traffic::{Cause, Ending, Latency, Row, Table, Traffic},
+    traffic::{Cause, Ending, Latency, Row, Source, Table, Traffic},
 };
 use octelium_api::name::API_SERVICE;
 use octelium_http1::clock;
@@ -229,12 +229,12 @@ impl Counter {
 /// Adds samples with the same route and verdict.
 fn add(table: &mut Table, alike: &[Sample]) {
     let Some(Sample { route, verdict, .. }) = alike.first() else { return };
-    let (service, ending) = (route.as_ref().map_or("", |route| &route.reference.name), verdict.ending());
+    let (source, ending) = (route.as_deref().map(Source::of).unwrap_or_default(), verdict.ending());
     // Whoever watches would mostly see their own calls.
-    if service == API_SERVICE && ending != Ending::Refused {
+    if source.service == API_SERVICE && ending != Ending::Refused {
         return;
     }
-    let (row, requests) = (table.service(service), alike.len() as u64);
+    let (row, requests) = (table.service(source), alike.len() as u64);
     row.tally.count(ending, requests);
     if let Some(code) = verdict.code() {
         row.blame(&Cause { code, is_error: ending == Ending::Error, requests });
@@ -248,8 +248,7 @@ fn add(table: &mut Table, alike: &[Sample]) {
 }
 
 fn add_call(table: &mut Table, call: &ToolCall) {
-    let Some(row) = table.tool(&call.route.reference.name, &call.tool.name, call.tool.is_listed, call.tool.ending)
-    else {
+    let Some(row) = table.tool(Source::of(&call.route), &call.tool.name, call.tool.is_listed, call.tool.ending) else {
         return;
     };
     row.tally.count(call.tool.ending, 1);

@@ -70,6 +70,11 @@ pub struct Connector<'a> {
     is_to_proxy: bool,
 }
 
+/// The uid of the team whose upstream it is.
+fn team_of(upstream: &Upstream) -> Option<&str> {
+    upstream.destinations.as_ref()?.holder()
+}
+
 impl Dialer {
     /// A dialer with the node's settings.
     pub fn new(egress: Egress) -> Self {
@@ -136,9 +141,12 @@ impl Dialer {
             (Some(addresses), _) if is_listed(upstream) => return Ok(addresses.to_vec()),
             (Some(addresses), _) => addresses.to_vec(),
             (None, Ok(address)) => vec![SocketAddr::new(address, port)],
-            (None, Err(_)) => {
-                RESOLVER.resolve(host).await?.iter().map(|address| SocketAddr::new(*address, port)).collect()
-            }
+            (None, Err(_)) => RESOLVER
+                .resolve_for(host, team_of(upstream))
+                .await?
+                .iter()
+                .map(|address| SocketAddr::new(*address, port))
+                .collect(),
         };
         permitted(upstream, addresses)
     }
@@ -277,7 +285,12 @@ impl Connect for Connector<'_> {
         if self.dialer.overridden(self.upstream).is_some() {
             return Ok((self.connect().await?, Lane::among(lanes_min, turn)));
         }
-        let all = RESOLVER.resolve(host).await?.iter().map(|ip| SocketAddr::new(*ip, *port)).collect();
+        let all = RESOLVER
+            .resolve_for(host, team_of(self.upstream))
+            .await?
+            .iter()
+            .map(|ip| SocketAddr::new(*ip, *port))
+            .collect();
         let all = permitted(self.upstream, all)?;
         let (addresses, reached) = (&self.dialer.addresses, Cell::new(None));
         let dial = async || {

@@ -57,26 +57,29 @@ struct Table {
     running: Vec<Lookup>,
 }
 
-/// A name to look up, with the keys of its [`zone`] and of that zone's last two labels.
+/// A name to look up, with the keys of its [`zone`], of that zone's last two labels, and of the team that has asked first.
 struct Lookup {
     host: Arc<str>,
     zone: u64,
     domain: u64,
+    team: Option<u64>,
 }
 
 impl Lookup {
-    fn new(host: &str) -> Self {
+    fn new(host: &str, team: Option<&str>) -> Self {
         let zone = zone(host);
         let domain = zone.rmatch_indices('.').nth(1).map_or(zone, |(dot, _)| &zone[dot + 1..]);
-        Self { host: host.into(), zone: share::key(zone), domain: share::key(domain) }
+        Self { host: host.into(), zone: share::key(zone), domain: share::key(domain), team: team.map(share::key) }
     }
 
     /// Whether it may join `others`. A zone gets half of the places and a domain three quarters: a Service may make any
-    /// number of names from what callers send, and their name server may be silent.
+    /// number of names from what callers send, and their name server may be silent. A team can choose its domains too,
+    /// and gets a quarter.
     fn fits(&self, others: &[Self], max: usize) -> bool {
         others.len() < max
             && others.iter().filter(|other| other.zone == self.zone).count() < max / 2
             && others.iter().filter(|other| other.domain == self.domain).count() < max / 4 * 3
+            && (self.team.is_none() || others.iter().filter(|other| other.team == self.team).count() < max / 4)
     }
 }
 
@@ -127,6 +130,11 @@ impl Resolver {
     /// # Errors
     /// If the system finds none, or too many names are being looked up.
     pub async fn resolve(self: &Arc<Self>, host: &str) -> io::Result<Addresses> {
+        self.resolve_for(host, None).await
+    }
+
+    /// The same within the share of the team with this uid.
+    pub(super) async fn resolve_for(self: &Arc<Self>, host: &str, team: Option<&str>) -> io::Result<Addresses> {
         let now = Instant::now();
         let (mut outcome, known, since) = {
             let mut table = self.table.lock();
@@ -135,7 +143,7 @@ impl Resolver {
                 return Ok(known.addresses.clone());
             }
             let known = known.filter(|known| now < known.since + STALE_FOR).map(|known| known.addresses.clone());
-            let (since, outcome) = self.begin(&mut table, host, now)?;
+            let (since, outcome) = self.begin(&mut table, host, team, now)?;
             (outcome, known, since)
         };
         let found = async {
@@ -154,12 +162,13 @@ impl Resolver {
         self: &Arc<Self>,
         table: &mut Table,
         host: &str,
+        team: Option<&str>,
         now: Instant,
     ) -> io::Result<(Instant, watch::Receiver<Outcome>)> {
         if let Some((since, lookup)) = table.names.get(host).and_then(|name| name.lookup.as_ref()) {
             return Ok((*since, lookup.subscribe()));
         }
-        let lookup = Lookup::new(host);
+        let lookup = Lookup::new(host, team);
         let host = lookup.host.clone();
         if lookup.fits(&table.running, LOOKUPS_MAX) {
             let (resolver, first) = (self.clone(), host.clone());

@@ -138,7 +138,7 @@ impl Logins {
             let Some(Object::User(user)) = present else {
                 return Err(Reason::Unavailable.because("the provider or the User was changed meanwhile"));
             };
-            if session::is_off(user) {
+            if session::has_left(plan.state(), user) {
                 return Err(Reason::Blocked.because("the User is disabled or locked"));
             }
             let new = New { user, by: By::Person(info, proof), kind, scopes: scopes.clone(), life_max, client };

@@ -9,7 +9,7 @@ const BOB: Hash = [2; 16];
 /// A response after items of 1,000 bytes each.
 fn record(key: u8, items: impl IntoIterator<Item = u8>) -> Record {
     let items = items.into_iter().map(|byte| vec![byte; 1000].into()).collect();
-    Record { key: vec![key; 16], json: "{}".into(), base: Vec::new(), items, expires_in_millis: u64::MAX }
+    Record { key: vec![key; 16], json: "{}".into(), base: Vec::new(), items, expires_in_millis: u64::MAX, team: None }
 }
 
 fn deletion(key: u8) -> Record {
@@ -24,7 +24,7 @@ fn a_conversation_is_stored_and_copied_in_linear_size() {
         assert_eq!(added.items.len(), 1);
         copy.put(ANN, &added, now).unwrap();
     }
-    assert!(store.state.lock().bytes < 160_000);
+    assert!(store.state.lock().sizes.total() < 160_000);
     assert_eq!(store.export(ANN, now).iter().map(|record| record.items.len()).sum::<usize>(), 100);
     assert_eq!(copy.get(ANN, [99; 16], true, now).unwrap().items, record(0, 0..100).items);
     assert_eq!(copy.get(BOB, [99; 16], true, now), None);
@@ -44,6 +44,17 @@ fn those_who_store_most_lose_what_they_used_least() {
     assert_eq!(store.put(ANN, &record(1, 0..50), now), Err(PutError::TooLarge));
     assert!(store.get(ANN, [0; 16], false, now).is_some());
     assert_eq!(store.get(BOB, [1; 16], false, now), None);
+}
+
+#[test]
+fn the_users_of_a_team_have_one_share() {
+    let (store, now) = (Store::new(100_000, HOUR), Instant::now());
+    store.put(ANN, &record(0, 0..20), now).unwrap();
+    for user in 2..100 {
+        let added = store.put([user; 16], &Record { team: Some(1), ..record(0, [0]) }, now).unwrap();
+        assert_eq!(added.team, Some(1), "its copies count alike");
+    }
+    assert!(store.get(ANN, [0; 16], false, now).is_some());
 }
 
 #[test]
@@ -70,9 +81,9 @@ proptest! {
         for (owner, key, items) in steps {
             store.put([owner; 16], &if items.is_empty() { deletion(key) } else { record(key, items) }, now).unwrap();
             let state = store.state.lock();
-            prop_assert!(state.bytes <= 40_000 && state.by_size.iter().all(|(bytes, _)| *bytes <= 20_000));
+            prop_assert!(state.sizes.total() <= 40_000 && state.partitions.values().all(|it| it.bytes <= 20_000));
         }
         store.sweep(now + HOUR);
-        prop_assert_eq!(store.state.lock().bytes, 0);
+        prop_assert_eq!(store.state.lock().sizes.total(), 0);
     }
 }

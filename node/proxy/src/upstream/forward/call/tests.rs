@@ -142,6 +142,7 @@ fn callers_request() -> exchange::Request {
         upstream_session: None,
         permit: None,
         user: None,
+        team: None,
     }
 }
 

@@ -127,3 +127,10 @@ async fn one_zone_takes_neither_all_lookups_nor_all_memory() {
     let other = tokio::time::timeout(Duration::from_secs(20), resolver.resolve("api.example.com")).await;
     assert_eq!(*other.unwrap().unwrap(), [address(1)]);
 }
+
+#[test]
+fn the_many_domains_of_a_team_leave_lookups_for_others() {
+    let of_red = |number: usize| super::Lookup::new(&format!("api.{number}.test"), Some("red"));
+    let running: Vec<_> = (0..16).map(of_red).collect();
+    assert!(!of_red(16).fits(&running, 64) && super::Lookup::new("api.blue.test", Some("blue")).fits(&running, 64));
+}

@@ -1,0 +1,108 @@
+//! A team that calls a provider with a lent Secret spends the cluster's money, so the cluster's prices count.
+
+use std::{cmp::Reverse, collections::HashMap, sync::Arc};
+
+use octelium_api::{
+    Kind,
+    core::{
+        Service,
+        service::{Spec, spec::Config},
+    },
+    name, validate,
+};
+use octelium_llm::model::{Description, Source, Tables};
+
+use super::{ModelName, ModelRoute, Target, tables::Prices};
+use crate::router::Route;
+
+/// Whose account at the provider a target uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Funding {
+    /// The cluster's, at one of its own Services.
+    Cluster,
+    /// The cluster's, at a team's Service.
+    Lent,
+    /// The team's own, at prices that it chooses.
+    Team,
+}
+
+impl Funding {
+    /// That of a team's configuration, in which any Secret of the cluster is a lent one.
+    pub(super) fn in_team(config: &Config) -> Self {
+        let spec = Some(Spec { config: Some(config.clone()), ..Spec::default() });
+        let references = validate::references(&Service { spec, ..Service::default() }.into());
+        let is_lent = references.iter().any(|it| it.kind == Kind::Secret && name::suffix(&it.name).is_none());
+        if is_lent { Self::Lent } else { Self::Team }
+    }
+}
+
+/// The targets of the cluster's own Services by their servers, the most specific model first.
+pub struct ClusterTargets(HashMap<Vec<u8>, Vec<ClusterTarget>>);
+
+struct ClusterTarget {
+    route: Arc<Route>,
+    model: Arc<ModelRoute>,
+    target: Arc<Target>,
+}
+
+impl ClusterTargets {
+    pub(in crate::router) fn among<'a>(routes: impl Iterator<Item = &'a Arc<Route>>) -> Self {
+        let mut all = HashMap::<_, Vec<_>>::new();
+        for route in routes.filter(|route| route.confinement.is_none()) {
+            for model in route.models().flat_map(|models| &models.routes) {
+                for target in &model.targets {
+                    let Some(upstream) = &target.config.upstream else { continue };
+                    let one = ClusterTarget { route: route.clone(), model: model.clone(), target: target.clone() };
+                    all.entry(upstream.authority.as_bytes().to_vec()).or_default().push(one);
+                }
+            }
+        }
+        for list in all.values_mut() {
+            list.sort_by_cached_key(|it| {
+                (!it.target.has_one_model, Reverse(it.model.name.len()), it.route.reference.name.clone())
+            });
+        }
+        Self(all)
+    }
+
+    fn describe(&self, lent: &Target, model: &str) -> Option<Description> {
+        self.0.get(lent.config.upstream.as_ref()?.authority.as_bytes())?.iter().find_map(|it| it.describe(model))
+    }
+}
+
+impl ClusterTarget {
+    /// `None` unless it serves the provider's model of this name, and has a price for it.
+    fn describe(&self, name: &str) -> Option<Description> {
+        let Self { route, model, target } = self;
+        let serves = match matches!(target.model, ModelName::Fixed(_)) || model.prefix().is_none() {
+            true => target.model_for(&model.name) == name,
+            false => target.asked_for(model, name).is_some(),
+        };
+        let Description { price, facts } = target.look_up(name, &route.llm.as_ref().filter(|_| serves)?.prices);
+        let (price, source) = price?;
+        // Readers would take `Config` for the team's own.
+        let source = if matches!(source, Source::Config) { Source::Written } else { source };
+        Some(Description { price: Some((price, source)), facts })
+    }
+}
+
+impl Target {
+    /// What the cluster pays for a model with the Secret that it has lent to this target, if it knows.
+    pub fn cluster_price(&self, model: &str, prices: &Prices) -> Option<Description> {
+        if self.funding != Funding::Lent {
+            return None;
+        }
+        prices.cluster_targets.get().and_then(|targets| targets.describe(self, model)).or_else(|| {
+            let found = Tables { config: None, ..prices.tables().ok()? }.describe(&self.site, model);
+            // That a server is free is only the team's word.
+            (!matches!(found.price, None | Some((_, Source::SelfHosted)))).then_some(found)
+        })
+    }
+}
+
+impl ModelRoute {
+    /// Whether a call may spend the cluster's money at a team's Service.
+    pub fn has_lent_target(&self) -> bool {
+        self.targets.iter().any(|target| target.funding == Funding::Lent)
+    }
+}

@@ -1,0 +1,111 @@
+//! Who can reach what, by the rules alone. In doubt, somebody is listed with a condition.
+//!
+//! - `selection` says whom and which Services a review is about, and what its reader may see.
+//! - `grants` asks [`Reach`](octelium_actors::reach::Reach) about each holder, with the `ways` in that have policies of their own, and
+//!   with the Groups that `providers` give.
+//! - `words` writes rules and conditions, and `holder` what else is known of a User.
+//! - `compare` does all that before and after a change.
+
+pub mod compare;
+mod grants;
+mod holder;
+mod providers;
+mod selection;
+mod ways;
+mod words;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use octelium_actors::{issuers::Issuers, policies::PolicyCache, reach::Late, router::Routes, sessions::SessionEntry};
+use octelium_api::control::{AccessHolder, ListAccessRequest, ListAccessResponse};
+use octelium_consensus::State;
+use prost::Message;
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::Code;
+
+use self::{grants::Review, selection::Selection};
+use crate::{
+    Inner,
+    change::{clock::Now, plan::Actor, rejection::Rejection},
+    explain::trial,
+};
+
+/// A page ends with the holder that exceeds one of these, so that others get their turn.
+const PAGE_BYTES: usize = 2 << 20;
+const PAGE_TIME: Duration = Duration::from_secs(2);
+/// When the work on a call is given up, and the same for a team, whose rules may be made to cost much.
+const WITHIN: Duration = Duration::from_secs(30);
+const TEAM_WITHIN: Duration = Duration::from_secs(5);
+const TURN_WITHIN: Duration = Duration::from_secs(60);
+
+/// One state, with what the request path has compiled of it.
+struct Compiled {
+    state: Arc<State>,
+    routes: Arc<Routes>,
+    users: Issuers,
+    sessions: Box<dyn Fn(u128) -> Option<Arc<SessionEntry>> + Send>,
+    /// For what no view has, such as the policies of a Credential without a Session.
+    policies: Arc<PolicyCache>,
+    now: Now,
+}
+
+pub async fn list(inner: &Inner, actor: &Actor, request: ListAccessRequest) -> Result<ListAccessResponse, Rejection> {
+    let store = &inner.store;
+    store.catch_up_views().await?;
+    let selection = Selection::new(actor.rights(), &store.state(), &request)?;
+    let turns = (team_turn(inner, &selection).await?, trial::turn(&inner.trials, TURN_WITHIN).await?);
+    let (state, view) = (store.state(), store.views.sessions.clone());
+    let compiled = Compiled {
+        state,
+        routes: store.views.routes.load_full(),
+        users: Issuers::clone(&view.issuers()),
+        sessions: Box::new(move |uid| view.get(uid)),
+        policies: Arc::default(),
+        now: store.now(),
+    };
+    let work = tokio::task::spawn_blocking(move || {
+        let _turns = turns;
+        page(&compiled, &selection, &request).map_err(|Late| {
+            Rejection::new(Code::ResourceExhausted, "the rules cost too much to review at once; ask about one Service")
+        })
+    });
+    trial::finish(work).await
+}
+
+async fn team_turn(inner: &Inner, selection: &Selection) -> Result<Option<OwnedSemaphorePermit>, Rejection> {
+    Ok(if selection.is_by_role { Some(trial::turn(&inner.team_trials, TURN_WITHIN).await?) } else { None })
+}
+
+fn deadline(selection: &Selection) -> Instant {
+    Instant::now() + if selection.is_by_role { TEAM_WITHIN } else { WITHIN }
+}
+
+fn page(compiled: &Compiled, selection: &Selection, request: &ListAccessRequest) -> Result<ListAccessResponse, Late> {
+    let began = Instant::now();
+    let mut review = Review::new(compiled, selection, deadline(selection))?;
+    let targets: Vec<_> = (0..review.targets.len()).collect();
+    let mut names = selection.holders(compiled).into_iter().filter(|name| *name > request.page_token).peekable();
+    let (mut page, mut bytes) = (ListAccessResponse::default(), 0);
+    while let Some(name) = names.next() {
+        let (grants, user) = (review.grants(&name, &targets)?, compiled.users.user(&name));
+        // An account that reaches nothing is a finding too.
+        let is_wanted =
+            selection.service.is_none() && user.is_some_and(|user| selection.is_insider(&compiled.state, user));
+        if is_wanted || !grants.is_empty() {
+            let facts = user.map(|user| holder::facts(compiled, selection, user)).unwrap_or_default();
+            let grants = grants.iter().map(|grant| review.message(grant, &grant.reached)).collect();
+            let holder = AccessHolder { name: name.clone(), grants, ..facts };
+            bytes += holder.encoded_len();
+            page.holders.push(holder);
+        }
+        let is_full = bytes > PAGE_BYTES || (1..=page.holders.len()).contains(&(request.page_size as usize));
+        if (is_full || began.elapsed() > PAGE_TIME) && names.peek().is_some() {
+            page.next_page_token = name;
+            break;
+        }
+    }
+    Ok(page)
+}

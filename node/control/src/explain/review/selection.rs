@@ -1,0 +1,145 @@
+//! Whom and which Services a review is about, and what its reader may see.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use octelium_actors::{router::Route, sessions::UserEntry};
+use octelium_api::{
+    Kind, Object,
+    control::ListAccessRequest,
+    name::{self, API_SERVICE},
+    team::{Role, Team},
+};
+use octelium_consensus::{State, state::Term};
+use tonic::Code;
+
+use super::{Compiled, providers};
+use crate::{
+    change::{
+        list,
+        rejection::Rejection,
+        rights::{CORE, Rights, Verb},
+    },
+    reports::scope::{Scope, refusal},
+};
+
+/// The holder of anonymous Services.
+pub const ANYONE: &str = "(anyone)";
+/// Everybody outside a team, in its own review. With their names, a team's rules could probe all Users' attributes.
+pub const OTHERS: &str = "(others)";
+
+pub struct Selection {
+    /// The full name.
+    pub service: Option<String>,
+    pub user: Option<String>,
+    /// `None` for the whole cluster.
+    pub teams: Option<BTreeSet<String>>,
+    /// Whether the reader has only a role in those teams.
+    pub is_by_role: bool,
+    rights: Arc<Rights>,
+    /// The kinds of which the reader may get every resource.
+    readable: Vec<Kind>,
+}
+
+impl Selection {
+    /// # Errors
+    /// If the request names what doesn't exist, or is outside the reader's teams. They aren't told which.
+    pub fn new(rights: Arc<Rights>, state: &State, request: &ListAccessRequest) -> Result<Self, Rejection> {
+        let mut teams: Option<BTreeSet<_>> = match rights.scope("ListAccess", Role::Viewer) {
+            Scope::All if rights.may_read(Kind::User) && rights.may_read(Kind::Service) => None,
+            Scope::All => Some(rights.teams().map(str::to_owned).collect()),
+            Scope::Teams(teams) => Some(teams.iter().cloned().collect()),
+        };
+        if teams.as_ref().is_some_and(BTreeSet::is_empty) {
+            return Err(refusal(
+                "",
+                "a review needs the right to call ListAccess, ListUser and ListService, or a role in a team",
+            ));
+        }
+        let is_by_role = teams.is_some();
+        let outside = |path| Err(refusal(path, "it is outside your teams"));
+        let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        if let Some(team) = given(&request.team) {
+            if teams.is_some_and(|own| !own.contains(&team)) {
+                return outside("team");
+            }
+            if Team::of(&list::find(state, Kind::Namespace, "", &team, "team")?.object).is_none() {
+                return Err(Rejection::new(Code::NotFound, format!("Namespace `{team}` has no `spec.team`")));
+            }
+            teams = Some([team].into());
+        }
+        let readable = Kind::ALL.iter().copied().filter(|kind| rights.may(CORE, &Verb::Get.method(*kind))).collect();
+        let service = given(&request.service).map(|service| name::canonical_service(&service));
+        let selection = Self { service, user: given(&request.user), teams, is_by_role, rights, readable };
+        if let Some(service) = selection.service.as_ref().filter(|service| *service != API_SERVICE) {
+            if is_by_role && !selection.has_service(state, service) {
+                return outside("service");
+            }
+            list::find(state, Kind::Service, "", service, "service")?;
+        }
+        // A team gets an empty list for anybody outside it.
+        if !request.user.is_empty() && !is_by_role {
+            list::find(state, Kind::User, "", &request.user, "user")?;
+        }
+        Ok(selection)
+    }
+
+    pub fn may_get(&self, object: &Object) -> bool {
+        self.readable.contains(&object.kind()) || self.rights.may_get(object)
+    }
+
+    pub fn has_team(&self, team: &str) -> bool {
+        self.teams.as_ref().is_none_or(|teams| teams.contains(team))
+    }
+
+    fn has_service(&self, state: &State, service: &str) -> bool {
+        let mut teams = self.teams.iter().flatten().filter_map(|team| state.team(team));
+        service == API_SERVICE
+            || self.has_team(name::split_service(service).1)
+            || teams.any(|team| team.share(service).is_some())
+    }
+
+    /// The Services that serve requests, by name.
+    pub fn routes(&self, compiled: &Compiled) -> Vec<Arc<Route>> {
+        let Compiled { state, routes, .. } = compiled;
+        // A Gateway's own Service only holds its listeners.
+        let routed = routes.routed.values().filter(|route| route.routing.is_some());
+        let all = routes.hosts.values().chain(routed).chain(&routes.api);
+        let all = all.filter(|route| self.service.as_ref().is_none_or(|only| *only == route.reference.name));
+        let by_name: BTreeMap<_, _> = all.map(|route| (&route.reference.name, route)).collect();
+        let is_wanted = |route: &&Arc<Route>| {
+            let is_suspended = route.team().and_then(|team| state.team(team)).is_some_and(|team| team.is_locked);
+            route.check_served().is_ok() && !is_suspended && self.has_service(state, &route.reference.name)
+        };
+        by_name.into_values().filter(is_wanted).cloned().collect()
+    }
+
+    /// The names of all who may have a grant.
+    pub fn holders(&self, compiled: &Compiled) -> BTreeSet<String> {
+        let Compiled { state, users, .. } = compiled;
+        let is_shown =
+            |name: &&str| !self.is_by_role || users.user(name).is_some_and(|user| self.is_insider(state, user));
+        if let Some(user) = self.user.as_deref() {
+            return Some(user).filter(is_shown).map(str::to_owned).into_iter().collect();
+        }
+        let unnamed = if self.is_by_role { vec![OTHERS.to_owned()] } else { providers::holders(state) };
+        let users = state.list(Kind::User).map(|user| user.object.name()).filter(is_shown);
+        users.chain([ANYONE]).map(str::to_owned).chain(unnamed).collect()
+    }
+
+    /// Whether the User belongs to one of the teams, is a member or has a role.
+    pub fn is_insider(&self, state: &State, user: &UserEntry) -> bool {
+        self.teams.is_none()
+            || user.team().is_some_and(|team| self.has_team(team))
+            || !self.teams_of(state, user).is_empty()
+    }
+
+    /// Those of the teams that list the User or one of its Groups, by name.
+    pub fn teams_of<'s>(&self, state: &'s State, user: &UserEntry) -> BTreeMap<&'s str, Team<'s>> {
+        let terms = user.group_names().map(Term::TeamGroup).chain([Term::TeamUser(&user.reference.name)]);
+        let teams = terms.flat_map(|term| state.teams_with(term));
+        teams.filter(|team| self.has_team(team.name)).map(|team| (team.name, team)).collect()
+    }
+}

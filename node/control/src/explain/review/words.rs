@@ -1,0 +1,188 @@
+//! Writes an [`Outlook`] as the names of its rules and one condition. As in `why`, a rule that the reader may not get is only named.
+
+use octelium_api::{
+    Kind,
+    core::{Condition, condition},
+};
+use octelium_consensus::State;
+use octelium_policy::{EvalError, Origin, Outlook, Step};
+
+use super::selection::Selection;
+use crate::explain::why::approvers;
+
+const SOURCE_BYTES_MAX: usize = 1_000;
+const TEXT_BYTES_MAX: usize = 4_000;
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Words {
+    pub rule: String,
+    /// Empty for always.
+    pub condition: String,
+}
+
+pub struct Writer<'a> {
+    pub outlook: &'a Outlook<'a>,
+    pub state: &'a State,
+    pub selection: &'a Selection,
+}
+
+impl Writer<'_> {
+    pub fn words(&self) -> Words {
+        let Outlook { effect, steps, approvals } = self.outlook;
+        let is_named = |step: &&Step<'_>| if effect.is_some() { step.is_deciding } else { step.effect == "ALLOW" };
+        let mut rules: Vec<_> = steps.iter().filter(is_named).map(name).collect();
+        rules.dedup();
+        let mut parts = Vec::new();
+        if effect.is_none() {
+            parts.push(self.allowed().text().unwrap_or_else(|| "its rules allow the request".to_owned()));
+        }
+        for step in approvals {
+            let approval = step.rule.and_then(|rule| rule.approval.as_ref()).filter(|_| self.shows(step));
+            let who = approval.map_or_else(|| "a person".to_owned(), approvers).replace('`', "");
+            let when = self.matches(step).text().filter(|when| !parts.contains(when));
+            parts.push(format!("approved by {who}{}", when.map(|when| format!(" when {when}")).unwrap_or_default()));
+        }
+        Words { rule: cut(rules.join("; "), TEXT_BYTES_MAX), condition: cut(parts.join(", and "), TEXT_BYTES_MAX) }
+    }
+
+    /// One set of rules, the cluster's or the teams', must allow a request, and neither may deny it.
+    fn allowed(&self) -> Formula {
+        let rules = self.outlook.steps.iter().filter(|step| step.rule.is_some());
+        let (of_teams, of_cluster): (Vec<_>, Vec<_>) = rules.partition(|step| step.policy.team().is_some());
+        let first_match = |steps: &[&Step<'_>], otherwise: Formula| {
+            steps.iter().rfold(otherwise, |later, step| match step.effect {
+                "ALLOW" => self.matches(step).join(OR, later),
+                _ => later.join(AND, self.matches(step).negated()),
+            })
+        };
+        let by_teams = first_match(&of_teams, Formula::Always(false));
+        match of_cluster.iter().any(|step| step.effect == "ALLOW") {
+            true => first_match(&of_cluster, by_teams).join(AND, first_match(&of_teams, Formula::Always(true))),
+            false => first_match(&of_cluster, by_teams),
+        }
+    }
+
+    fn matches(&self, step: &Step<'_>) -> Formula {
+        let any = |effect| {
+            let steps = self.outlook.enforcement_of(step.policy).filter(|step| step.effect == effect);
+            steps.fold(Formula::Always(false), |any, step| any.join(OR, holds(step)))
+        };
+        match holds(step).join(AND, any("IGNORE").negated().join(OR, any("ENFORCE"))) {
+            Formula::Text { .. } if !self.shows(step) => Formula::term(format!("[{}] matches", name(step))),
+            formula => formula,
+        }
+    }
+
+    fn shows(&self, step: &Step<'_>) -> bool {
+        let (Origin::Named(owner) | Origin::Inline { owner, .. }) = &**step.policy.origin() else { return true };
+        let stored = owner.kind.parse::<Kind>().ok().and_then(|kind| self.state.get(kind, &owner.uid));
+        stored.is_some_and(|stored| self.selection.may_get(&stored.object))
+    }
+}
+
+fn holds(step: &Step<'_>) -> Formula {
+    match step.result {
+        Ok(holds) => Formula::Always(holds),
+        Err(EvalError::Unknown | EvalError::Budget) => formula(step.source(), SOURCE_BYTES_MAX),
+        Err(_) => Formula::Always(step.rule.is_some()),
+    }
+}
+
+/// A row already names its Service, User and key, so that rows with the same inline rule can be joined.
+fn name(step: &Step<'_>) -> String {
+    let policy = match &**step.policy.origin() {
+        Origin::Named(policy) => format!("Policy {}", policy.name),
+        Origin::Inline { owner, name } => {
+            let policy = if name.is_empty() { "policy".to_owned() } else { format!("policy {name}") };
+            match owner.kind.as_str() {
+                "Group" | "Namespace" => format!("{} {}'s {policy}", owner.kind, owner.name),
+                "Credential" | "Session" | "Device" => format!("its own {policy}"),
+                kind => format!("the {kind}'s {policy}"),
+            }
+        }
+        Origin::BuiltIn(reason) => reason.clone(),
+    };
+    match step.rule.filter(|rule| !rule.name.is_empty()) {
+        Some(rule) => format!("{policy}, rule {}", rule.name),
+        None => policy,
+    }
+}
+
+/// A condition on one line.
+pub fn source(condition: &Condition) -> String {
+    formula(condition, usize::MAX).text().unwrap_or_default()
+}
+
+fn formula(condition: &Condition, bytes_max: usize) -> Formula {
+    let term =
+        |text: &str| Formula::term(cut(text.trim().lines().map(str::trim).collect::<Vec<_>>().join(" "), bytes_max));
+    let joined = |of: &[Condition], operator: &'static str| {
+        of.iter().fold(Formula::Always(operator == AND), |all, one| all.join(operator, formula(one, bytes_max)))
+    };
+    match &condition.r#type {
+        Some(condition::Type::Match(text)) => term(text),
+        Some(condition::Type::Not(text)) => term(text).negated(),
+        Some(condition::Type::All(all)) => joined(&all.of, AND),
+        Some(condition::Type::Any(any)) => joined(&any.of, OR),
+        Some(condition::Type::None(none)) => joined(&none.of, OR).negated(),
+        Some(condition::Type::Opa(opa)) => {
+            let module = opa.r#type.as_ref().map_or("", |condition::opa::Type::Inline(text)| text);
+            term(&format!("Rego {{ {module} }}"))
+        }
+        Some(condition::Type::MatchAny(holds)) => Formula::Always(*holds),
+        None => Formula::Always(false),
+    }
+}
+
+fn cut(mut text: String, bytes_max: usize) -> String {
+    if text.len() > bytes_max {
+        text.truncate(text.floor_char_boundary(bytes_max));
+        text.push('…');
+    }
+    text
+}
+
+const AND: &str = " && ";
+const OR: &str = " || ";
+
+enum Formula {
+    Always(bool),
+    /// With the weakest operator that may stand outside its brackets.
+    Text {
+        text: String,
+        operator: &'static str,
+    },
+}
+
+impl Formula {
+    fn term(text: String) -> Self {
+        Self::Text { operator: if text.contains("||") || text.contains('?') { "?" } else { AND }, text }
+    }
+
+    fn text(self) -> Option<String> {
+        if let Self::Text { text, .. } = self { Some(text) } else { None }
+    }
+
+    fn negated(self) -> Self {
+        match self {
+            Self::Always(holds) => Self::Always(!holds),
+            Self::Text { text, .. } => Self::Text { text: format!("!({text})"), operator: AND },
+        }
+    }
+
+    fn join(self, operator: &'static str, other: Self) -> Self {
+        let operand = |text: String, own| if own == AND || own == operator { text } else { format!("({text})") };
+        match (self, other) {
+            (Self::Always(holds), rest) | (rest, Self::Always(holds)) => {
+                if holds == (operator == AND) {
+                    rest
+                } else {
+                    Self::Always(holds)
+                }
+            }
+            (Self::Text { text: left, operator: of_left }, Self::Text { text: right, operator: of_right }) => {
+                Self::Text { text: operand(left, of_left) + operator + &operand(right, of_right), operator }
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Records who makes a token, and finds the tokens that somebody has made.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use octelium_actors::sessions::{Maker, Standing, makers, table};
+use octelium_api::{
+    Kind, Object,
+    core::{Credential, Session, credential::spec::Type},
+    meta::ObjectReference,
+    name,
+    team::TOKEN_MAKER,
+};
+use octelium_consensus::{State, Stored};
+use tonic::Code;
+
+use super::{credential, session};
+use crate::change::{
+    clock::Now,
+    plan::{Id, Plan},
+    rejection::Rejection,
+};
+
+/// The longest chain of keys that have made each other.
+const MAKERS_MAX: usize = 16;
+
+/// The makers of a token that the plan's actor makes: itself, and whoever may hold the token that it acts with.
+fn of_actor(plan: &Plan) -> Result<Vec<Maker>, Rejection> {
+    let actor = plan.actor();
+    let Some(uid) = actor.session_uid().filter(|_| actor.call.is_some()) else { return Ok(Vec::new()) };
+    let session = table::entry(plan.state(), Arc::default(), uid);
+    let session =
+        session.ok_or_else(|| Rejection::new(Code::Unauthenticated, "your Session has ended; log in again"))?;
+    let mut all = session.principal.sponsors().to_vec();
+    if all.iter().all(|maker| *maker.uid != *actor.user_uid) {
+        let (uid, name) = (actor.user_uid.as_str().into(), actor.author.name.as_str().into());
+        all.insert(0, Maker { uid, name, standing: Standing::Good });
+    }
+    if all.len() > MAKERS_MAX {
+        let message =
+            format!("your own token comes from a chain of {MAKERS_MAX} makers; have a person rotate it first");
+        return Err(Rejection::new(Code::FailedPrecondition, message));
+    }
+    Ok(all)
+}
+
+/// Records the plan's actor as the maker of the Credential's new token, and of the Session that has come with that.
+pub fn record(plan: &mut Plan, before: &Stored, new_session: Option<&Id>) -> Result<(), Rejection> {
+    let (state, all) = (plan.shared_state(), of_actor(plan)?);
+    let id = (Kind::Credential, before.object.uid().to_owned());
+    // A Session without a record of its own would pass for the new maker's.
+    let earlier = Maker::all_of(&state, &before.object).unwrap_or_default();
+    for stored in state.owned_by(Kind::Session, &id.1).filter(|it| Maker::all_of(&state, &it.object).is_none()) {
+        plan.edit(stored, stored.object.clone());
+        if let Some(session) = plan.get_mut(&(Kind::Session, stored.object.uid().to_owned())) {
+            makers::record(session.metadata_mut(), &earlier);
+        }
+    }
+    if let Some(session) = new_session.and_then(|id| plan.get_mut(id)) {
+        makers::record(session.metadata_mut(), &all);
+    }
+    if let Some(Object::Credential(Credential { metadata: Some(metadata), status: Some(status), .. })) =
+        plan.get_mut(&id)
+    {
+        makers::record_for_token(metadata, &status.token_id, &all);
+    }
+    if state.team_of(&before.object).is_some() {
+        // For older nodes, which take every owner for the maker if it is missing.
+        let direct = all.first().filter(|maker| name::suffix(&maker.name).is_none());
+        plan.set_system_label(&id, TOKEN_MAKER, direct.map(|maker| &*maker.uid));
+    }
+    Ok(())
+}
+
+/// Gives a Session the makers of the Credential's present token.
+pub fn pass_on(state: &State, credential: &Credential, session: &mut Session) {
+    if let Some(all) = Maker::all_of(state, &credential.clone().into()) {
+        makers::record(session.metadata.get_or_insert_default(), &all);
+    }
+}
+
+/// Whether a Session of this Credential was begun with a token of other makers than the present one's.
+pub fn differ(state: &State, credential: &Object, session: &Object) -> bool {
+    Maker::all_of(state, session).zip(Maker::all_of(state, credential)).is_some_and(|(own, present)| own != present)
+}
+
+/// What a maker may still hold of another User's Credential.
+pub struct Held<'s> {
+    pub maker: Maker,
+    /// That of the Credential.
+    pub name: &'s str,
+    /// `None` if it was deleted with its last use.
+    pub credential: Option<&'s Object>,
+    pub user: &'s ObjectReference,
+    /// Whether that includes the present token, and this can still be used.
+    pub is_current: bool,
+    pub sessions: Vec<&'s Object>,
+}
+
+/// All that the chosen makers may hold, by the uid of the Credential. It reads every Credential and Session.
+pub fn held_by<'s>(state: &'s State, now: Now, is_chosen: &dyn Fn(&Maker) -> bool) -> BTreeMap<&'s str, Held<'s>> {
+    let choose = |all: Option<Box<[Maker]>>, user: &ObjectReference| {
+        all?.into_iter().find(|maker| *maker.uid != *user.uid && is_chosen(maker))
+    };
+    let mut all = BTreeMap::new();
+    for object in state.list(Kind::Credential).map(|stored| &stored.object) {
+        if let Some(user) = user_of_usable(state, object, now)
+            && let Some(maker) = choose(Maker::all_of(state, object), user)
+        {
+            let (name, credential) = (object.name(), Some(object));
+            all.insert(object.uid(), Held { maker, name, credential, user, is_current: true, sessions: Vec::new() });
+        }
+    }
+    for object in state.list(Kind::Session).map(|stored| &stored.object) {
+        let Object::Session(resource @ Session { status: Some(status), .. }) = object else { continue };
+        let Some((by, user)) = status.credential_ref.as_ref().zip(status.user_ref.as_ref()) else { continue };
+        let credential = state.get(Kind::Credential, &by.uid).map(|stored| &stored.object);
+        if session::is_live(resource, now)
+            && let Some(maker) =
+                choose(Maker::all_of(state, object).or_else(|| Maker::all_of(state, credential?)), user)
+        {
+            let held = Held { maker, name: &by.name, credential, user, is_current: false, sessions: Vec::new() };
+            all.entry(by.uid.as_str()).or_insert(held).sessions.push(object);
+        }
+    }
+    all
+}
+
+/// The Credential's User, unless its token is over for good.
+fn user_of_usable<'s>(state: &State, object: &'s Object, now: Now) -> Option<&'s ObjectReference> {
+    let Object::Credential(Credential { spec: Some(spec), status: Some(status), .. }) = object else { return None };
+    let is_spent = match spec.r#type() {
+        Type::AccessToken | Type::ApiKey => state.count_owned_by(Kind::Session, object.uid()) == 0,
+        _ => spec.max_authentications > 0 && status.total_authentications >= spec.max_authentications,
+    };
+    let has_ended =
+        credential::is_expired(spec, now) || status.token_expires_at.is_some_and(|at| at.seconds <= now.unix());
+    status.user_ref.as_ref().filter(|_| !status.token_id.is_empty() && !is_spent && !has_ended)
+}

@@ -1,0 +1,140 @@
+//! Who can reach what, as a page and as CSV.
+
+use askama::Template;
+use octelium_api::{
+    control::{AccessHolder, ListAccessRequest, ListAccessResponse},
+    name::API_SERVICE,
+    review,
+};
+use tonic::Code;
+
+use super::{
+    Console, Outcome,
+    api::{Failure, Method},
+    text::{self, Room},
+    url,
+};
+use crate::{page, words};
+
+pub const LIST_ACCESS: Method<ListAccessRequest, ListAccessResponse> =
+    Method::new("/octelium.control.v1.ControlService/ListAccess");
+
+const HOLDERS: u32 = 25;
+/// The grants that are shown of each holder, and on a page about one.
+const GRANTS_MAX: [usize; 2] = [8, 100];
+/// A page ends with the holder that exceeds it.
+const PAGE_BYTES: usize = 48 << 10;
+const CSV_BYTES_MAX: usize = 32 << 20;
+
+#[derive(Template)]
+#[template(path = "console/review.html")]
+struct Review {
+    request: ListAccessRequest,
+    is_of_api: bool,
+    holders: Vec<Holder>,
+    csv: String,
+    /// Links, or empty.
+    first: String,
+    next: String,
+}
+
+struct Holder {
+    name: String,
+    /// Empty unless it is a User.
+    link: String,
+    about: String,
+    standing: String,
+    last_login: String,
+    keys: String,
+    grants: Vec<Grant>,
+    /// How many grants aren't shown.
+    more: usize,
+}
+
+struct Grant {
+    services: String,
+    through: String,
+    rule: String,
+    condition: String,
+}
+
+fn request(console: &Console) -> ListAccessRequest {
+    let [service, user, team] = ["service", "user", "team"].map(|name| console.parameter(name));
+    ListAccessRequest { service, user, team, ..ListAccessRequest::default() }
+}
+
+pub async fn show(console: &Console) -> Outcome {
+    let request = ListAccessRequest { page_token: console.parameter("after"), page_size: HOLDERS, ..request(console) };
+    let found = match console.call(LIST_ACCESS, request.clone()).await {
+        Err(failure) if matches!(failure.code, Code::NotFound | Code::InvalidArgument) => {
+            console.warn(failure.message);
+            ListAccessResponse::default()
+        }
+        found => found?,
+    };
+    let (mut holders, mut room, mut after) = (Vec::new(), Room(PAGE_BYTES), &found.next_page_token);
+    for holder in &found.holders {
+        let shown = Holder::of(console, holder, GRANTS_MAX[usize::from(!request.user.is_empty())]);
+        let fits = shown.grants.iter().all(|it| room.takes(150, &[&it.services, &it.rule, &it.condition]));
+        holders.push(shown);
+        if !fits && holders.len() < found.holders.len() {
+            after = &holder.name;
+            break;
+        }
+    }
+    let filters = [("service", &*request.service), ("user", &*request.user), ("team", &*request.team)];
+    let content = Review {
+        is_of_api: request.service == API_SERVICE,
+        holders,
+        csv: url("/console/access.csv", &filters),
+        first: if request.page_token.is_empty() { String::new() } else { url("/console/access", &filters) },
+        next: if after.is_empty() { String::new() } else { console.link(&[("after", after)]) },
+        request,
+    };
+    Ok(console.page_every(0, "Access", &content))
+}
+
+impl Holder {
+    fn of(console: &Console, holder: &AccessHolder, grants_max: usize) -> Self {
+        let grants = holder.grants.iter().take(grants_max).map(|grant| Grant {
+            services: review::services(&grant.services, grant.services.len()),
+            through: grant.through.clone(),
+            rule: text::cut(&grant.rule, 200),
+            condition: text::cut(&grant.condition, 600),
+        });
+        let about = if holder.email.is_empty() { &holder.display_name } else { &holder.email };
+        Self {
+            name: holder.name.clone(),
+            link: if holder.uid.is_empty() { String::new() } else { url("/console/access", &[("user", &holder.name)]) },
+            about: text::cut(about, 100),
+            standing: holder.standing.clone(),
+            last_login: holder
+                .last_login_at
+                .map(|at| words::when(Some(at.seconds), console.now_unix()))
+                .unwrap_or_default(),
+            keys: review::some_keys(holder),
+            grants: grants.collect(),
+            more: holder.grants.len().saturating_sub(grants_max),
+        }
+    }
+}
+
+pub async fn download(console: &Console) -> Outcome {
+    let (mut request, mut text) = (request(console), review::CSV_HEADER.to_owned());
+    loop {
+        let ListAccessResponse { holders, next_page_token } = console.call(LIST_ACCESS, request.clone()).await?;
+        let writing = tokio::task::spawn_blocking(move || {
+            holders
+                .iter()
+                .try_fold(text, |text, holder| Some(text + &review::csv(holder)).filter(|it| it.len() <= CSV_BYTES_MAX))
+        });
+        let too_large = "the review is larger than 32 MiB: filter it, or run `octeliumctl auth review -o csv`";
+        let written = writing.await.map_err(|_| Failure::new(Code::Unavailable, "the node stops"))?;
+        text = written.ok_or_else(|| Failure::new(Code::FailedPrecondition, too_large))?;
+        if next_page_token.is_empty() {
+            break;
+        }
+        request.page_token = next_page_token;
+    }
+    Ok(page::csv("access.csv", text))
+}

@@ -1,0 +1,102 @@
+//! Counts the requests of a batch against rate limits. They are spent when the batch is created, so that one with a bad line costs
+//! nothing, and a file counts again for each batch that is made of it.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use octelium_actors::router::{EffectiveConfig, Route};
+use octelium_plugins::Spent;
+
+use super::Files;
+use crate::{
+    Now,
+    decision::context::RequestContext,
+    exchange::Exchange,
+    plugins,
+    respond::{Code, Rejection},
+};
+
+/// The memory for one batch's counters, and what each counts as beside its key.
+const BYTES_MAX: usize = 1 << 20;
+const COUNTER_BYTES: usize = 128;
+/// After so many, the worker's other requests get a turn.
+const SPENT_AT_ONCE_MAX: u64 = 1024;
+
+#[derive(Default)]
+pub(super) struct Tally {
+    /// By the counter's name and window, and the key.
+    counts: BTreeMap<(Arc<str>, Duration, String), Count>,
+    bytes: usize,
+}
+
+struct Count {
+    config: Arc<EffectiveConfig>,
+    /// The limit's place among its plugins.
+    index: usize,
+    requests: u64,
+}
+
+impl Tally {
+    /// Notes a line that has passed. Refuses one for which no amount of waiting would make room.
+    pub fn add(
+        &mut self,
+        route: &Route,
+        config: Option<&Arc<EffectiveConfig>>,
+        line: &Exchange,
+    ) -> Result<(), Rejection> {
+        let Some(config) = config.filter(|config| !config.plugins.is_empty()) else { return Ok(()) };
+        let (request, session) = (RequestContext::new(&line.request, None), line.session().map(AsRef::as_ref));
+        let context = octelium_actors::context_of(route, session, Some(&request), Now::read().unix_nanos);
+        let caller = session.map(plugins::caller);
+        for (index, key) in octelium_plugins::rate_limits(&config.plugins, &route.reference.name, &context, caller)? {
+            let plugin = &config.plugins[index];
+            let Some(limit) = plugin.rate_limit() else { continue };
+            let bytes = COUNTER_BYTES + key.len();
+            let count = self.counts.entry((limit.counter.clone(), limit.window, key)).or_insert_with(|| {
+                self.bytes += bytes;
+                Count { config: config.clone(), index, requests: 0 }
+            });
+            count.requests += 1;
+            if count.requests > limit.capacity() {
+                let (name, most) = (&plugin.name, limit.capacity());
+                let cause =
+                    format!("the rate limit `{name}` admits at most {most} requests at once; send smaller batches");
+                return Err(Rejection::new(Code::RateLimited, cause));
+            }
+            if self.bytes > BYTES_MAX {
+                return Err(Rejection::new(
+                    Code::LimitExceeded,
+                    "rate limits count this batch by too many keys; split it",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// What is spent before a refusal isn't given back, so it stops if the first line shows that the rest won't fit.
+    pub async fn spend(self, Files { proxy, route, config, exchange, .. }: &Files) -> Result<(), Rejection> {
+        // Where the request that creates the batch was counted, it stands for the first line.
+        let mut carrier = Self::default();
+        carrier.add(route, config.as_ref(), exchange)?;
+        for (counter, Count { config, index, requests }) in self.counts {
+            let requests = requests - u64::from(carrier.counts.contains_key(&counter));
+            let (.., key) = counter;
+            let plugin = &config.plugins[index];
+            let Some(limit) = plugin.rate_limit() else { continue };
+            for left in (0..requests).rev() {
+                match plugins::spend(proxy, route, (&exchange.request, exchange.session()), limit, &key).await {
+                    Spent::Admitted { remaining, reset } if left + 1 == requests && remaining < left => {
+                        return Err(limit.refuse(reset));
+                    }
+                    Spent::Admitted { .. } => {}
+                    Spent::Exceeded { retry_after } => return Err(limit.refuse(retry_after)),
+                    Spent::Unavailable if limit.allows_unavailable || plugin.allows_errors() => break,
+                    Spent::Unavailable => return Err(limit.unavailable()),
+                }
+                if left.is_multiple_of(SPENT_AT_ONCE_MAX) {
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+        Ok(())
+    }
+}

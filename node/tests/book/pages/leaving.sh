@@ -1,0 +1,11 @@
+start_cluster
+resource Group shop-leads
+resource Namespace shop '{team: {owners: {groups: [shop-leads]}}}'
+resource User lea '{type: HUMAN, groups: [shop-leads]}'
+resource User deploy.shop '{type: WORKLOAD}'
+TOKEN=$(octeliumctl create credential lea --user lea -o json | jq -r .authenticationToken.authenticationToken)
+(
+    export OCTELIUM_HOME=$PWD/lea
+    octeliumctl login --domain example.com --ca-file ca.pem --auth-token - <<<"$TOKEN"
+    octeliumctl create key deploy.shop --user deploy.shop --expire-in 90d
+)

@@ -1,0 +1,139 @@
+//! Random histories of creating, deleting, re-creating, sharing, rotating and locking, on a real node and in a model.
+//!
+//! `HISTORY_SEEDS=0..1000` chooses the seeds. A seed gives the same history in any range.
+
+mod model;
+mod properties;
+mod site;
+mod steps;
+
+use std::{collections::BTreeMap, env, ops::Range, thread};
+
+use self::{model::Model, site::Site};
+use crate::support::api::Api;
+
+const DEFAULT_SEEDS: Range<usize> = 0..36;
+const STEPS: usize = 8;
+/// Usage and accounts pile up, and each report reads them all.
+const SEEDS_PER_NODE: usize = 50;
+
+/// What the histories must run into, for their passing to mean something.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Case {
+    NamesakeOfListedUser,
+    NamesakeOfSharedService,
+    NamesakeOfPayingTeam,
+    LockedTeam,
+    OwningKeyOfLeaver,
+    DeniedMaker,
+    MakerWhoNeedsApproval,
+    MakerOfReplacedTokenApproves,
+    ColleagueApproves,
+    TeamPaysForMember,
+    TeamPaysAtAnothersService,
+    MembersOtherWork,
+    KeyChoosesTeam,
+    ReviewSaysAlways,
+    ReviewSaysIf,
+}
+
+impl Case {
+    const COUNT: usize = Self::ReviewSaysIf as usize + 1;
+}
+
+/// SplitMix64, whose neighbouring seeds give unrelated numbers.
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, end: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed >> 33) as usize % end
+    }
+
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.below(all.len())]
+    }
+}
+
+struct History<'a> {
+    seed: usize,
+    dice: Dice,
+    model: Model,
+    site: &'a mut Site,
+    /// The text of each of the model's tokens.
+    secrets: Vec<String>,
+    /// What has happened so far.
+    lines: Vec<String>,
+    cases: &'a mut BTreeMap<Case, usize>,
+}
+
+impl<'a> History<'a> {
+    fn new(seed: usize, site: &'a mut Site, cases: &'a mut BTreeMap<Case, usize>) -> Self {
+        site.tag = format!("-{seed}s");
+        Self {
+            seed,
+            dice: Dice(seed as u64),
+            model: Model::default(),
+            site,
+            secrets: Vec::new(),
+            lines: Vec::new(),
+            cases,
+        }
+    }
+
+    async fn run(mut self) {
+        self.begin().await;
+        self.check().await;
+        for _ in 0..STEPS {
+            let step = (0..1_000).find_map(|_| self.choose()).unwrap();
+            self.take(step).await;
+            self.check().await;
+        }
+        self.end().await;
+    }
+
+    fn api_of(&self, token: usize) -> Api {
+        self.site.cluster.api.with(&self.secrets[token])
+    }
+
+    fn note(&mut self, case: Case, has_occurred: bool) {
+        if has_occurred {
+            *self.cases.entry(case).or_default() += 1;
+        }
+    }
+}
+
+impl Drop for History<'_> {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            eprintln!(
+                "HISTORY_SEEDS={}..{} repeats this history:\n{}",
+                self.seed,
+                self.seed + 1,
+                self.lines.join("\n")
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_right_outgrows_or_outlives_its_grant() {
+    let seeds = Vec::from_iter(env::var("HISTORY_SEEDS").map_or(DEFAULT_SEEDS, |range| {
+        let (start, end) = range.split_once("..").expect("HISTORY_SEEDS is a range, such as 0..1000");
+        start.parse().unwrap()..end.parse().unwrap()
+    }));
+    let mut cases = BTreeMap::new();
+    for seeds in seeds.chunks(SEEDS_PER_NODE) {
+        let mut site = Site::start().await;
+        for &seed in seeds {
+            History::new(seed, &mut site, &mut cases).run().await;
+        }
+        site.stop().await;
+    }
+    println!("{cases:?}");
+    if DEFAULT_SEEDS.into_iter().all(|seed| seeds.contains(&seed)) {
+        assert_eq!(cases.len(), Case::COUNT, "some case never occurred");
+    }
+}
